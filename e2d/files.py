@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 import stat
 from collections.abc import Awaitable, Callable
@@ -13,7 +14,9 @@ __all__ = [
     "explain_error",
     "make_directory",
     "read_file",
+    "read_json",
     "remove_file",
+    "set_aside",
     "sync_directory",
     "write_file",
 ]
@@ -112,6 +115,33 @@ def read_file(path: str, limit: int) -> bytes | None:
     if len(content) > limit:
         raise ValueError(f"it is longer than {limit} bytes")
     return content
+
+
+def read_json(path: str, limit: int) -> object:
+    """
+    Read a small JSON document; None if there is no file.
+
+    :param limit: see `read_file`, which may raise ``ValueError`` as well.
+    :raises ValueError: it is not JSON.
+    :raises RecursionError: it is nested too deeply.
+    """
+    content = read_file(path, limit)
+    return None if content is None else json.loads(content)
+
+
+def set_aside(path: str) -> str:
+    """
+    Rename a file that can't be used, and replace an older one of that name.
+
+    :return: what became of it, for the message that reports the file.
+    """
+    aside = f"{path}.aside"
+    try:
+        os.rename(path, aside)
+        sync_directory(os.path.dirname(path))
+    except OSError as error:
+        return explain_error(error, path, "set it aside")
+    return f"it is kept as {aside}"
 
 
 def write_file(path: str, content: bytes) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import socket
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -16,7 +15,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.cli.daemon_access import DaemonLocation, socket_candidates
 from e2d.cli.rendering import Line, Tone
 from e2d.cli.terminal import Unreachable, WrongUsage
-from e2d.cli.text import printable
+from e2d.cli.text import format_time, printable
 from e2d.etcd.data.examination import DirectoryExaminer
 from e2d.interfaces import StoreError
 from e2d.model import (
@@ -34,7 +33,7 @@ from e2d.model import (
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.old_cluster import OldCluster, watch_seconds
 from e2d.snapshots.restoring import FirstMember, SnapshotRestorer, find_restore_tool
-from e2d.tap.configuration import etcd_url, name_from_host
+from e2d.tap.configuration import default_name, etcd_url
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
@@ -42,8 +41,6 @@ if TYPE_CHECKING:
     from e2d.tap.backups import SnapshotThreads
 
 __all__ = ["NewCluster"]
-
-_TIME = "%Y-%m-%d %H:%M:%S UTC"
 
 PACKAGED_STATE_DIRECTORY = "/var/lib/e2d"
 """``$STATE_DIRECTORY`` of the packaged systemd unit, which a shell does not have."""
@@ -86,9 +83,7 @@ class NewCluster:
                 "there is no etcdutl, which restores snapshots, beside etcd or on PATH:"
                 " install it (Debian: apt install etcd-client)"
             )
-        name = configuration.override_name or name_from_host(
-            socket.gethostname(), secrets.token_hex(3)
-        )
+        name = configuration.override_name or default_name(configuration)
         return cls(
             configuration=configuration,
             data_directory=directory,
@@ -122,12 +117,11 @@ class NewCluster:
         return own.union(_peer_urls_without_data(status))
 
     async def watch_old_cluster(
-        self, pool: SnapshotThreads, backup: Backup, *, from_file: bool
+        self, pool: SnapshotThreads, backup: Backup
     ) -> OldCluster | None:
         """
         Begin to watch the cluster of a backup, if the store has its heartbeat.
 
-        :param from_file: whether the backup was copied from its store.
         :raises StoreError: the heartbeats could not be read.
         """
         from e2d.tap.backups import make_store
@@ -138,7 +132,7 @@ class NewCluster:
         try:
             return await OldCluster.watch(store, pool.reactor, backup.folder.lineage)
         except StoreError as error:
-            if not from_file:
+            if not backup.copied:
                 raise
             # The file is perhaps all that is left.
             why = printable(str(error))
@@ -153,7 +147,7 @@ class NewCluster:
         title, manifest = printable(backup.title), backup.manifest
         if manifest is None:
             return [Line(f"snapshot {title}, written by another program"), _WARNING]
-        taken = manifest.taken_at.strftime(_TIME)
+        taken = format_time(manifest.taken_at)
         lines = [
             Line(
                 f"snapshot {title} of cluster {printable(manifest.cluster_name)},"
@@ -242,7 +236,7 @@ def _member_lines(old: OldCluster) -> list[Line]:
         f"{printable(each.name)} ({printable(', '.join(each.peer_urls))})"
         for each in last.members
     )
-    seen = last.written_at.strftime(_TIME)
+    seen = format_time(last.written_at)
     return [Line(f"its members: {members}; last seen with quorum at {seen}")]
 
 

@@ -13,7 +13,7 @@ from click._termui_impl import ProgressBar
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.names import SnapshotName
 from e2d.cli.rendering import Line, Tone
-from e2d.cli.text import format_count, format_size, printable
+from e2d.cli.text import format_count, format_size, format_time, printable
 from e2d.model import format_id
 from e2d.snapshots.fetching import Backup
 
@@ -26,8 +26,6 @@ __all__ = [
 ]
 
 Document = dict[str, Any]
-
-_TIME = "%Y-%m-%d %H:%M:%S UTC"
 
 
 def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:
@@ -71,7 +69,7 @@ def catalogue_lines(catalogue: Catalogue, *, original: bool) -> list[Line]:
 
 def _snapshot_row(each: StoredSnapshot) -> str:
     name = each.name
-    taken = name.taken_at.strftime(_TIME)
+    taken = format_time(name.taken_at)
     size = format_size(each.stored_bytes)
     return f"{name.version}  {taken}  revision {name.revision}  {size}"
 

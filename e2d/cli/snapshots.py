@@ -249,13 +249,12 @@ def restore(
     from e2d.cli.restoring import NewCluster
 
     new = NewCluster.of(_configuration(config))
-    from_file = version is not None and os.path.isfile(version)
 
     async def make(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> Revision:
         unused = await new.unused_peer_urls(pool.reactor, config)
-        old = await new.watch_old_cluster(pool, backup, from_file=from_file)
+        old = await new.watch_old_cluster(pool, backup)
         if not yes:
             print_lines(new.preview(backup, old), err=True)
             require_terminal("the snapshot would replace the cluster")

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from textwrap import wrap
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from datetime import datetime
 
 __all__ = [
     "WIDTH",
     "format_count",
     "format_list",
     "format_size",
+    "format_time",
     "paragraph",
     "printable",
     "truncated",
@@ -26,6 +31,11 @@ def format_size(size_bytes: float) -> str:
             return f"{size_bytes:.1f} {unit}".replace(".0 ", " ")
         size_bytes /= 1000
     return f"{size_bytes:.1f} TB"
+
+
+def format_time(moment: datetime) -> str:
+    """``2026-01-31 18:00:01 UTC``, of a time in UTC."""
+    return f"{moment:%Y-%m-%d %H:%M:%S} UTC"
 
 
 def format_count(number: int, noun: str) -> str:

@@ -36,7 +36,7 @@ from e2d.interfaces import (
 from e2d.model import Revision
 from e2d.snapshots.keys import SnapshotKeys
 
-__all__ = ["Backup", "SnapshotFetcher", "catalogue_in", "read_up_to"]
+__all__ = ["Backup", "SnapshotFetcher", "catalogue_in", "read_document"]
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -61,12 +61,14 @@ class Backup:
     :param manifest: None if the original e2d or ``etcdctl`` wrote the snapshot.
     :param signed: whether one of our keys signed the manifest. If not, damage is
         noticed, but not manipulation.
+    :param copied: whether it is a file outside of its store.
     """
 
     title: str
     object_name: str
     manifest: Manifest | None
     signed: bool = False
+    copied: bool = False
 
     @property
     def folder(self) -> ClusterFolder | None:
@@ -125,9 +127,13 @@ class SnapshotFetcher:
             with suppress(ObjectMissing):
                 found, signed = await self._manifest(f"{base}{MANIFEST_SUFFIX}", base)
                 return Backup(
-                    title=name, object_name=name, manifest=found, signed=signed
+                    title=name,
+                    object_name=name,
+                    manifest=found,
+                    signed=signed,
+                    copied=True,
                 )
-        return Backup(title=name, object_name=name, manifest=None)
+        return Backup(title=name, object_name=name, manifest=None, copied=True)
 
     async def manifest(self, name: SnapshotName) -> Manifest:
         """
@@ -145,9 +151,7 @@ class SnapshotFetcher:
         :param object_name: the manifest.
         :param name: the name that the manifest must state, or the end of that name.
         """
-        content = await self._store.read(
-            object_name, lambda reader: read_up_to(reader, MAX_MANIFEST_BYTES + 1)
-        )
+        content = await read_document(self._store, object_name)
         version = name.rpartition("-")[2]
         try:
             manifest, signed = self._decode(content)
@@ -249,8 +253,19 @@ def _manifest_mismatch(content: str) -> ArchiveError:
     return ArchiveError(f"it holds {content}, and not what its manifest says")
 
 
-def read_up_to(reader: BlockingReader, limit: int) -> bytes:
-    """Read the whole object, or as much of it as a limit allows."""
+async def read_document(store: ISnapshotStore, name: str) -> bytes:
+    """
+    Read a manifest or a heartbeat, or the beginning of an object that is too long.
+
+    :raises ObjectMissing: there is none.
+    :raises StoreError: it could not be read.
+    """
+    return await store.read(
+        name, lambda reader: _read_up_to(reader, MAX_MANIFEST_BYTES + 1)
+    )
+
+
+def _read_up_to(reader: BlockingReader, limit: int) -> bytes:
     content = b""
     while len(content) < limit and (piece := reader.read(limit - len(content))):
         content += piece

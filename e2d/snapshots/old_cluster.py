@@ -15,15 +15,10 @@ from attrs import frozen
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.archive.manifest import (
-    HEARTBEAT_NAME,
-    MAX_MANIFEST_BYTES,
-    ClusterHeartbeat,
-    decode_heartbeat,
-)
+from e2d.archive.manifest import HEARTBEAT_NAME, ClusterHeartbeat, decode_heartbeat
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
-from e2d.snapshots.fetching import read_up_to
+from e2d.snapshots.fetching import read_document
 
 __all__ = ["OldCluster", "watch_seconds"]
 
@@ -117,9 +112,7 @@ async def _read(store: ISnapshotStore, lineage: str) -> dict[ClusterFolder, byte
         if folder is None or folder.lineage != lineage:
             continue
         try:
-            found[folder] = await store.read(
-                each.name, lambda reader: read_up_to(reader, MAX_MANIFEST_BYTES + 1)
-            )
+            found[folder] = await read_document(store, each.name)
         except ObjectMissing:
             continue
     return found

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import os
 import secrets
-import socket
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from random import SystemRandom
@@ -56,7 +55,7 @@ from e2d.interfaces import (
 )
 from e2d.model import NodeKeys, NodeMeta, NodeName, mark_cluster
 from e2d.services import DelayedStart, OrderedServices, ResourceService
-from e2d.tap.configuration import etcd_url, name_from_host, policy_of
+from e2d.tap.configuration import default_name, etcd_url, policy_of
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -257,20 +256,6 @@ class Composition:
         data_dir = os.path.abspath(configuration.data_dir)
         return ring_parts(self._reactor, configuration, data_dir, self._skipped_seconds)
 
-    def _default_name(self) -> NodeName:
-        """The name for a member that never had one."""
-        configuration, host = self._loaded.configuration, socket.gethostname()
-        if not configuration.gossip_ring.enabled:
-            return name_from_host(host, "")
-        from e2d.tap.ring import check_metadata_length
-
-        name = name_from_host(host, secrets.token_hex(3))
-        try:
-            check_metadata_length(configuration, name)
-        except MetadataTooLong:
-            return NodeName(secrets.token_hex(8))
-        return name
-
     def _make_loop(
         self,
         directory: DataDirectory,
@@ -292,7 +277,7 @@ class Composition:
             directory=directory,
             queries=EtcdQueries(clock=self._reactor, client=client, peers=peers),
             override=None if override is None else NodeName(override),
-            fresh_name=self._default_name(),
+            fresh_name=default_name(self._loaded.configuration),
             nonce=secrets.token_bytes,
             ring=ring,
             certificates=certificates.findings,

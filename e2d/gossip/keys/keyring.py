@@ -28,8 +28,8 @@ from e2d.files import (
     RunInPool,
     explain_error,
     make_directory,
-    read_file,
-    sync_directory,
+    read_json,
+    set_aside,
     write_file,
 )
 from e2d.gossip.keys.messages import KeyOperation, KeyRequest
@@ -382,7 +382,9 @@ class KeyringStore:
 
     async def _load_state(self, configured: tuple[bytes, ...]) -> KeyringState:
         try:
-            document = await self._run_in_pool(self._read)
+            document = await self._run_in_pool(
+                lambda: read_json(self._path, MAX_FILE_BYTES)
+            )
             if document is None:
                 return initial_keyring(configured)
             return restore_keyring(
@@ -398,13 +400,7 @@ class KeyringStore:
         return initial_keyring(configured)
 
     async def _set_aside_unreadable(self, reason: str) -> None:
-        aside = f"{self._path}.aside"
-        try:
-            await self._run_in_pool(lambda: self._set_aside(aside))
-        except OSError as error:
-            why = explain_error(error, self._path, "set it aside")
-        else:
-            why = f"it is kept as {aside}"
+        why = await self._run_in_pool(lambda: set_aside(self._path))
         self._log.error(
             "Keys that were changed across the ring are not known any more: {reason};"
             " {why}. The configured keys are used: if the ring uses another, give it"
@@ -416,14 +412,6 @@ class KeyringStore:
     @property
     def _path(self) -> str:
         return os.path.join(self._directory, FILE_NAME)
-
-    def _read(self) -> object:
-        content = read_file(self._path, MAX_FILE_BYTES)
-        return None if content is None else json.loads(content)
-
-    def _set_aside(self, aside: str) -> None:
-        os.rename(self._path, aside)
-        sync_directory(self._directory)
 
     async def _write(self, state: KeyringState) -> None:
         content = json.dumps(state.to_document(), indent=1).encode() + b"\n"

@@ -36,8 +36,8 @@ from e2d.files import (
     RunInPool,
     explain_error,
     make_directory,
-    read_file,
-    sync_directory,
+    read_json,
+    set_aside,
     write_file,
 )
 from e2d.gossip.addresses import address_of, peer_address
@@ -354,7 +354,9 @@ class PeerCacheFile:
         :param at: the current time.
         """
         try:
-            document = await self._run_in_pool(self._read)
+            document = await self._run_in_pool(
+                lambda: read_json(self._path, MAX_FILE_BYTES)
+            )
             if document is None:
                 return PeerCache(label, own_address)
             cache = PeerCache.from_document(
@@ -414,32 +416,18 @@ class PeerCacheFile:
             or self._clock.seconds() - self._last_attempt >= seconds
         )
 
-    def _read(self) -> object:
-        content = read_file(self._path, MAX_FILE_BYTES)
-        return None if content is None else json.loads(content)
-
     def _write(self, content: bytes) -> None:
         make_directory(self._directory)
         write_file(self._path, content)
 
     async def _set_aside_unreadable(self, reason: str) -> None:
-        aside = f"{self._path}.aside"
-        try:
-            await self._run_in_pool(lambda: self._set_aside(aside))
-        except OSError as error:
-            why = explain_error(error, self._path, "set it aside")
-        else:
-            why = f"it is kept as {aside}"
+        why = await self._run_in_pool(lambda: set_aside(self._path))
         self._log.warn(
             "No peers are remembered: {reason}; {why}. Seeds and discovery are asked"
             " all the same",
             reason=reason,
             why=why,
         )
-
-    def _set_aside(self, aside: str) -> None:
-        os.rename(self._path, aside)
-        sync_directory(self._directory)
 
     def _write_failed(self, problem: str) -> None:
         if problem != self._problem:
