@@ -47,6 +47,7 @@ from e2d.interfaces.gossip import (
     MessageUndelivered,
 )
 from e2d.interfaces.reactor import IDaemonReactor
+from e2d.interfaces.restoring import IRestorer, JobFailed, ReportProgress
 from e2d.interfaces.snapshot_store import (
     ORIGINAL,
     BlockingReader,
@@ -84,17 +85,20 @@ __all__ = [
     "IEtcdPeers",
     "IEtcdServer",
     "IGossipRing",
+    "IRestorer",
     "IRingKeys",
     "ISnapshotControl",
     "ISnapshotStore",
     "IUpload",
     "IWatch",
+    "JobFailed",
     "KeyChangeRefused",
     "KeyValue",
     "MessageUndelivered",
     "ObjectMissing",
     "Page",
     "Put",
+    "ReportProgress",
     "SnapshotFailed",
     "StoreError",
     "StoredObject",

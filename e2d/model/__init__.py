@@ -71,6 +71,7 @@ from e2d.model.identities import (
     Revision,
     format_id,
 )
+from e2d.model.jobs import Job, JobKind, JobProgress
 from e2d.model.peer_state import (
     DataKind,
     PeerReport,
@@ -78,6 +79,19 @@ from e2d.model.peer_state import (
     SeenPosition,
     Voter,
     VoterList,
+)
+from e2d.model.recovery import (
+    GIVEN_FILE,
+    OrderKind,
+    RecoveryOrder,
+    RecoveryRecord,
+    RecoveryState,
+    RestoredData,
+    RestorePhase,
+    RestoreProposal,
+    RestoreRequest,
+    SnapshotSource,
+    SurvivorSource,
 )
 from e2d.model.ring import Announcement, NameClash, RingTraffic, RingView
 from e2d.model.ring_keys import (
@@ -90,6 +104,7 @@ from e2d.model.ring_keys import (
 from e2d.model.store import StoreAnswer, StoreState
 
 __all__ = [
+    "GIVEN_FILE",
     "Absent",
     "Address",
     "AddressDrift",
@@ -118,6 +133,9 @@ __all__ = [
     "InitialMember",
     "InitialState",
     "Invitation",
+    "Job",
+    "JobKind",
+    "JobProgress",
     "Joining",
     "KeyChange",
     "KeyName",
@@ -135,20 +153,30 @@ __all__ = [
     "NodeMeta",
     "NodeName",
     "NodeStatus",
+    "OrderKind",
     "OriginalMeta",
     "Pause",
     "PeerReport",
     "PeerState",
     "ProblemKind",
+    "RecoveryOrder",
+    "RecoveryRecord",
+    "RecoveryState",
+    "RestorePhase",
+    "RestoreProposal",
+    "RestoreRequest",
+    "RestoredData",
     "Revision",
     "RingTraffic",
     "RingView",
     "SeenPosition",
     "Serving",
+    "SnapshotSource",
     "Starting",
     "Stopping",
     "StoreAnswer",
     "StoreState",
+    "SurvivorSource",
     "Swapping",
     "UndecodableMeta",
     "Unreadable",

@@ -53,6 +53,7 @@ from e2d.interfaces import (
     IRingKeys,
     ISnapshotControl,
 )
+from e2d.jobs import JobRunner
 from e2d.model import NodeKeys, NodeMeta, NodeName, mark_cluster
 from e2d.services import DelayedStart, OrderedServices, ResourceService
 from e2d.tap.configuration import default_name, etcd_url, policy_of
@@ -121,6 +122,11 @@ class Composition:
     _reload_configuration: Callable[[], Sequence[str]]
     _api: ApiService | None = field(default=None, init=False)
     _warnings: tuple[str, ...] | None = field(default=None, init=False)
+    _jobs: JobRunner = field(init=False)
+
+    @_jobs.default
+    def _make_jobs(self) -> JobRunner:
+        return JobRunner(self._reactor)
 
     def build(self) -> DaemonParts:
         """
@@ -209,6 +215,7 @@ class Composition:
                 # Stopped after etcd, so that the ring hears of that first.
                 *(() if ring_parts is None else ring_parts.services),
                 ResourceService(_nothing_to_acquire, server.stop),
+                ResourceService(_nothing_to_acquire, self._jobs.stop),
                 loop,
                 *(() if backups is None else backups.services),
                 *self._reporting_services(

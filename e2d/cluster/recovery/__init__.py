@@ -1,0 +1,1 @@
+"""How a lost cluster comes back. Start reading at `e2d.cluster.recovery.restoring`."""

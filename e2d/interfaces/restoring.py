@@ -1,0 +1,43 @@
+"""The long work of a restore, which runs as jobs beside the loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from zope.interface import Interface
+
+from e2d.model import JobProgress, RestoredData, RestoreRequest
+
+__all__ = ["IRestorer", "JobFailed", "ReportProgress"]
+
+ReportProgress = Callable[[JobProgress], None]
+"""Takes the progress of a job. It may be called in any thread."""
+
+
+class JobFailed(Exception):
+    """A job failed. The message says where, what is wrong and what to do, in a line."""
+
+
+class IRestorer(Interface):
+    """
+    Builds the data of a new cluster in ``<dataDir>/e2d/restoring/member``.
+
+    It never touches ``<dataDir>/member``: `IEtcdDataDirectory.install_restored` does.
+    A call that is cancelled ends when its processes and threads have.
+    """
+
+    async def prepare(
+        request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        """
+        Build the data anew, under a fresh cluster token, and sync it.
+
+        :raises JobFailed: it could not; nothing of the attempt is left on disk.
+        """
+
+    async def discard() -> None:
+        """
+        Delete ``<dataDir>/e2d/restoring``, if it exists.
+
+        :raises JobFailed: the disk failed.
+        """

@@ -1,0 +1,123 @@
+"""
+Runs jobs beside the loop, one of each kind, and keeps what became of them.
+
+Nothing here is on disk. After a kill there are no jobs, and whoever started one decides
+from what it left behind whether to finish or to undo it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Mapping
+from typing import Any
+
+from attrs import define, evolve, field
+
+from twisted.internet import defer
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from e2d.interfaces import JobFailed, ReportProgress
+from e2d.model import Job, JobKind, JobProgress
+
+__all__ = ["JobRunner", "Work"]
+
+Work = Callable[[ReportProgress], Coroutine[Any, Any, object]]
+"""Does a job and returns its result, or raises `JobFailed`."""
+
+STOP_SECONDS = 5.0
+"""How long cancelled jobs may take to end when e2d stops: a store may hang."""
+
+
+@define(eq=False)
+class _Run:
+    """:ivar progress: apart from the job, since threads write it."""
+
+    job: Job
+    progress: JobProgress
+    work: Deferred[Any] | None = None
+
+    def report(self, progress: JobProgress) -> None:
+        """See `ReportProgress`."""
+        self.progress = progress
+
+
+@define(eq=False)
+class JobRunner:
+    """Starts and cancels jobs, and tells how far they are."""
+
+    _clock: IReactorTime
+    _log: Logger = field(factory=Logger)
+    _runs: dict[JobKind, _Run] = field(factory=dict, init=False)
+    _locks: dict[JobKind, DeferredLock] = field(factory=dict, init=False)
+    _listeners: list[Callable[[], None]] = field(factory=list, init=False)
+
+    def subscribe(self, listener: Callable[[], None]) -> None:
+        """Call ``listener`` whenever a job has ended."""
+        self._listeners.append(listener)
+
+    def jobs(self) -> Mapping[JobKind, Job]:
+        """The last job of each kind, unless it was cancelled."""
+        return {
+            kind: evolve(run.job, progress=run.progress)
+            for kind, run in self._runs.items()
+        }
+
+    def start(self, kind: JobKind, request: object, work: Work) -> None:
+        """Start a job. One of the same kind is cancelled, and ends first."""
+        before = self._runs.get(kind)
+        again = before is not None and before.job.request == request
+        self.cancel(kind)
+        job = Job(
+            kind=kind,
+            request=request,
+            since=self._clock.seconds(),
+            progress=JobProgress("starting"),
+            failures=before.job.failures if before is not None and again else 0,
+        )
+        run = self._runs[kind] = _Run(job, job.progress)
+        run.work = Deferred.fromCoroutine(self._run(run, work)).addBoth(self._end, run)
+
+    def cancel(self, kind: JobKind) -> None:
+        """Cancel the job of a kind if it runs, and forget it."""
+        run = self._runs.pop(kind, None)
+        if run is not None and run.work is not None:
+            run.work.cancel()
+
+    async def stop(self) -> None:
+        """Cancel all jobs, and wait some seconds at most until they have ended."""
+        for kind in tuple(self._runs):
+            self.cancel(kind)
+        try:
+            await Deferred.fromCoroutine(self._all_ended()).addTimeout(
+                STOP_SECONDS, self._clock
+            )
+        except defer.TimeoutError:
+            self._log.warn("A job does not end; the next start cleans up after it")
+
+    async def _all_ended(self) -> None:
+        for lock in tuple(self._locks.values()):
+            async with lock:
+                continue
+
+    async def _run(self, run: _Run, work: Work) -> object:
+        async with self._locks.setdefault(run.job.kind, DeferredLock()):
+            return await work(run.report)
+
+    def _end(self, outcome: object, run: _Run) -> None:
+        job = evolve(run.job, running=False, since=self._clock.seconds())
+        if isinstance(outcome, Failure):
+            problem = self._problem(outcome, job.kind)
+            run.job = evolve(job, problem=problem, failures=job.failures + 1)
+        else:
+            run.job = evolve(job, result=outcome, failures=0)
+        if self._runs.get(job.kind) is run:
+            for listener in self._listeners:
+                listener()
+
+    def _problem(self, failure: Failure, kind: JobKind) -> str:
+        if failure.check(JobFailed, CancelledError):
+            return str(failure.value) or "it was cancelled"
+        self._log.failure("The job {kind} broke", failure=failure, kind=kind.value)
+        return "a defect of e2d: its log has more"

@@ -1,0 +1,60 @@
+"""Work that runs beside the loop, since it may take longer than a turn."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from attrs import frozen
+
+__all__ = ["Job", "JobKind", "JobProgress"]
+
+
+class JobKind(Enum):
+    """What a job does. A node runs one job of each kind at most."""
+
+    RESTORE = "restore"
+    """Builds the data of a restored cluster, or deletes it if it is not needed."""
+    CLAIM = "claim"
+    """Writes to the store which new cluster is the next one."""
+    COMPARE = "compare"
+    """Compares the keys of a restored cluster's members."""
+    DRILL = "drill"
+    """Restores the newest backup on trial."""
+
+
+@frozen
+class JobProgress:
+    """
+    How far a job is.
+
+    :param stage: what it does now, in a few words, such as ``fetching 3fa2c1d0``.
+    :param done_bytes: of this stage; None if it is not counted.
+    :param total_bytes: of this stage; None if it is not known.
+    """
+
+    stage: str
+    done_bytes: int | None = None
+    total_bytes: int | None = None
+
+
+@frozen(kw_only=True)
+class Job:
+    """
+    The last job of a kind, running or ended.
+
+    :param request: the value that says what it is to do.
+    :param since: when it began or, once it has ended, when that was; in seconds of the
+        reactor's clock.
+    :param result: what it returned; None while it runs, or if it failed.
+    :param problem: why it failed, in a line; None if it did not.
+    :param failures: how often in a row jobs with this request have failed.
+    """
+
+    kind: JobKind
+    request: object
+    since: float
+    progress: JobProgress
+    running: bool = True
+    result: object = None
+    problem: str | None = None
+    failures: int = 0

@@ -1,0 +1,233 @@
+"""How a lost cluster gets its next generation: see docs/recovery-protocol.rst."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from enum import Enum
+
+from attrs import field, frozen
+
+from e2d.model.bootstrap import InitialMember
+from e2d.model.etcd import EtcdMember, LogPosition
+from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
+
+__all__ = [
+    "GIVEN_FILE",
+    "OrderKind",
+    "RecoveryOrder",
+    "RecoveryRecord",
+    "RecoveryState",
+    "RestorePhase",
+    "RestoreProposal",
+    "RestoreRequest",
+    "RestoredData",
+    "SnapshotSource",
+    "SurvivorSource",
+]
+
+GIVEN_FILE = "file"
+"""The name of the snapshot that a command has put into the data directory."""
+
+
+@frozen
+class SnapshotSource:
+    """
+    A backup to restore.
+
+    :param name: of its objects in the store, without their suffix; or ``original`` for
+        the snapshot of the original e2d; or `GIVEN_FILE`.
+    """
+
+    name: str
+
+    @property
+    def version(self) -> str:
+        """What commands and messages call it."""
+        return self.name.rpartition("-")[2]
+
+
+@frozen
+class SurvivorSource:
+    """
+    The data of a stopped member, on the node that restores.
+
+    :param last_entry: the end of its log.
+    """
+
+    cluster_id: ClusterID
+    last_entry: LogPosition
+
+
+@frozen(kw_only=True)
+class RestoreRequest:
+    """
+    What to make the only member of a new cluster from.
+
+    :param name: the name of that member.
+    :param order_id: the order that asks for it; None if e2d restores by itself.
+    :param above_revision: the highest revision that clients may have seen, as far as it
+        is known. It grows while an old cluster serves, and is not compared.
+    """
+
+    source: SnapshotSource | SurvivorSource
+    name: NodeName
+    peer_url: str
+    generation: int
+    order_id: str | None = None
+    above_revision: int = field(default=0, eq=False)
+
+
+@frozen(kw_only=True)
+class RestoredData:
+    """
+    The data of a new cluster, complete and on disk, but not in its place yet.
+
+    :param revision: of the newest write in the source.
+    :param first_revision: at which the new cluster begins: the same if etcd's tool
+        cannot raise it.
+    :param old_members: the members that a snapshot lists; none for a survivor's data.
+    """
+
+    cluster_id: ClusterID
+    member_id: MemberID
+    revision: int
+    first_revision: int
+    old_members: tuple[EtcdMember, ...] = ()
+
+
+@frozen(kw_only=True)
+class RestoreProposal:
+    """
+    The next generation of a lineage, as the node that restores it proposes it.
+
+    :param proposal_id: 32 random hex digits.
+    :param cluster_id: of the new cluster.
+    :param size: how many voters it is to have.
+    :param nodes: the nodes that take part, the restorer first.
+    :param replaces: the clusters that must never run again, the newest last.
+    :param first_revision: as of `RestoredData`.
+    :param ordered: whether there was a `RecoveryOrder` for it.
+    :param assumed: whether a majority of the old voters only counts as gone, by its
+        silence or a person's word: it could come back.
+    """
+
+    proposal_id: str
+    lineage: str
+    generation: int
+    cluster_id: ClusterID
+    size: int
+    nodes: tuple[InitialMember, ...]
+    replaces: tuple[ClusterID, ...]
+    source: SnapshotSource | SurvivorSource
+    first_revision: int
+    ordered: bool = False
+    assumed: bool = False
+
+    @property
+    def restorer(self) -> InitialMember:
+        """The only node that may commit or withdraw it."""
+        return self.nodes[0]
+
+    def names(self, node_id: NodeID | None) -> bool:
+        """Whether a node takes part."""
+        return any(each.node_id == node_id for each in self.nodes)
+
+
+class OrderKind(Enum):
+    """What an order asks for."""
+
+    SNAPSHOT = "snapshot"
+    """Restore a backup, on the node that took the order."""
+    SURVIVORS = "survivors"
+    """Make the next generation from the newest log of a cluster."""
+    KEEP = "keep"
+    """Set the data of all clusters but one aside."""
+    STOP = "stop"
+    """Restore nothing until there is another order, or a quorum."""
+
+
+@frozen(kw_only=True)
+class RecoveryOrder:
+    """
+    A decision about a recovery: a person's, or that of ``recovery.mode: survivor``.
+
+    :param order_id: 32 random hex digits.
+    :param serial: higher than that of each order before; the highest counts.
+    :param by: who gave it, such as ``uid 0``; None if e2d did.
+    :param until_at: when it expires if no work on it has begun.
+    :param generation: the newest one that was committed when it was given, or 0. It
+        ends with a later one.
+    :param snapshot: what to restore, for `OrderKind.SNAPSHOT`.
+    :param cluster_id: whose data is to stay, for `OrderKind.SURVIVORS` and
+        `OrderKind.KEEP`.
+    :param replaces: the clusters whose data the person agreed to give up.
+    :param gone: the voters that the person says are gone for good, by name.
+    :param now: whether not to wait for the old cluster's heartbeat.
+    """
+
+    order_id: str
+    kind: OrderKind
+    serial: int
+    by: str | None
+    until_at: datetime
+    generation: int
+    snapshot: SnapshotSource | None = None
+    cluster_id: ClusterID | None = None
+    replaces: tuple[ClusterID, ...] = ()
+    gone: tuple[str, ...] = ()
+    now: bool = False
+
+
+class RestorePhase(Enum):
+    """What the restorer still has to do for the proposal that it has committed."""
+
+    INSTALL = "install"
+    """Put the restored data in its place."""
+    QUARANTINE = "quarantine"
+    """Keep clients out, until the volatile keys are cleared and there is a copy."""
+    COMPARE = "compare"
+    """Compare the keys of the members that join with its own."""
+
+
+@frozen(kw_only=True)
+class RecoveryRecord:
+    """
+    A node's record of recoveries. It is on disk before other nodes are told.
+
+    :param promises: the proposals that this node has agreed to, its own included, as
+        long as it does not know whether they were committed; the newest last.
+    :param withdrawn: the ids of the last proposals that will never be committed.
+    :param committed: the newest committed proposal that concerns this node.
+    :param phase: None unless this node is the restorer of that one, and has work left.
+    :param order: the order that this node took.
+    """
+
+    promises: tuple[RestoreProposal, ...] = ()
+    withdrawn: tuple[str, ...] = ()
+    committed: RestoreProposal | None = None
+    phase: RestorePhase | None = None
+    order: RecoveryOrder | None = None
+
+
+@frozen(kw_only=True)
+class RecoveryState:
+    """
+    What a node reports about recoveries.
+
+    :param lineage: the lineage on its disk; None if there is none.
+    :param last_entry: the end of its member's log; None unless etcd is stopped for a
+        recovery.
+    :param newest_backup: the name of the backup that it would restore by itself; None
+        if there is none.
+    :param has_backups: whether it has no data, and its store is not empty.
+    :param failures: how often in a row it has failed to restore.
+    :param problem: why that was, in a line.
+    """
+
+    record: RecoveryRecord = RecoveryRecord()
+    lineage: str | None = None
+    last_entry: LogPosition | None = None
+    newest_backup: str | None = None
+    has_backups: bool = False
+    failures: int = 0
+    problem: str | None = None
