@@ -9,13 +9,18 @@ variant of its own, never ``0``, ``""`` or ``()``.
 from __future__ import annotations
 
 from e2d.model.bootstrap import (
+    MAX_INITIAL_MEMBERS,
+    MAX_WITHDRAWN,
     BootstrapPhase,
     BootstrapProposal,
     BootstrapRecord,
     InitialMember,
     Invitation,
     Joining,
+    is_initial_peer,
     is_lineage,
+    is_proposal_id,
+    proposal_problem,
 )
 from e2d.model.certificates import CertificateFinding
 from e2d.model.child import (
@@ -105,6 +110,8 @@ from e2d.model.store import StoreAnswer, StoreState
 
 __all__ = [
     "GIVEN_FILE",
+    "MAX_INITIAL_MEMBERS",
+    "MAX_WITHDRAWN",
     "Absent",
     "Address",
     "AddressDrift",
@@ -183,7 +190,10 @@ __all__ = [
     "Voter",
     "VoterList",
     "format_id",
+    "is_initial_peer",
     "is_lineage",
+    "is_proposal_id",
     "mark_cluster",
     "name_key",
+    "proposal_problem",
 ]

@@ -10,14 +10,36 @@ from attrs import field, frozen
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
 __all__ = [
+    "MAX_INITIAL_MEMBERS",
+    "MAX_WITHDRAWN",
     "BootstrapPhase",
     "BootstrapProposal",
     "BootstrapRecord",
     "InitialMember",
     "Invitation",
     "Joining",
+    "is_initial_peer",
     "is_lineage",
+    "is_proposal_id",
+    "proposal_problem",
 ]
+
+MAX_INITIAL_MEMBERS = 9
+"""How many members a cluster may begin with."""
+
+MAX_WITHDRAWN = 64
+"""
+How many withdrawn proposals a bootstrap record may have.
+
+None is ever removed, and a proposal is withdrawn only after a minute without its
+proposer. So many of them show a problem that an operator should look at first.
+"""
+
+_PROPOSAL_ID = re.compile(r"[0-9a-f]{32}")
+_HEX_16 = re.compile(r"[0-9a-f]{16}")
+_CLUSTER_NAME = re.compile(r"[^\0-\x1f\x7f\ud800-\udfff]{1,128}")
+_NAME = re.compile(r"[^\s,=\0-\x1f\x7f\ud800-\udfff]{1,128}")
+_PEER_URL = re.compile(r"[!-+\--~]{1,300}")
 
 
 @frozen(kw_only=True)
@@ -111,12 +133,45 @@ class BootstrapRecord:
         return self.phase is BootstrapPhase.STARTED
 
 
-_LINEAGE = re.compile("[0-9a-f]{16}")
+def proposal_problem(proposal: BootstrapProposal) -> str | None:
+    """
+    Why a proposal is invalid; None if it is valid.
+
+    The records on disk and gossip both ask this, so a node can record every proposal
+    that it hears.
+    """
+    node_ids = proposal.node_ids
+    for what, valid in (
+        ("'id'", is_proposal_id(proposal.proposal_id)),
+        ("'cluster'", _CLUSTER_NAME.fullmatch(proposal.cluster_name) is not None),
+        ("'lineage'", is_lineage(proposal.lineage)),
+        ("'generation'", 1 <= proposal.generation < 1 << 63),
+        ("'size'", 1 <= proposal.required_size <= MAX_INITIAL_MEMBERS),
+        ("a node id", all(_HEX_16.fullmatch(each) for each in node_ids)),
+        ("a name or URL", all(is_initial_peer(*each) for each in proposal.peers)),
+    ):
+        if not valid:
+            return f"{what} is not what it should be"
+    if list(node_ids) != sorted(set(node_ids)) or proposal.proposer not in node_ids:
+        return "the founders are not in order, or lack the proposer"
+    if proposal.required_size != len(node_ids):
+        return "there are more or fewer founders than it says"
+    return None
+
+
+def is_initial_peer(name: str, peer_url: str) -> bool:
+    """Whether both fit into etcd's ``--initial-cluster``: ``name=URL,name=URL``."""
+    return bool(_NAME.fullmatch(name) and _PEER_URL.fullmatch(peer_url))
+
+
+def is_proposal_id(word: str) -> bool:
+    """Whether a word has the form of a proposal's id: 32 hex digits."""
+    return _PROPOSAL_ID.fullmatch(word) is not None
 
 
 def is_lineage(word: str) -> bool:
     """Whether a word has the form of a lineage: 16 hex digits."""
-    return _LINEAGE.fullmatch(word) is not None
+    return _HEX_16.fullmatch(word) is not None
 
 
 @frozen(kw_only=True)

@@ -17,6 +17,7 @@ from zope.interface import implementer
 
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
+    MAX_WITHDRAWN,
     BootstrapProposal,
     BootstrapRecord,
     ClusterID,
@@ -46,7 +47,6 @@ __all__ = [
 ]
 
 _MAXIMUM_ASIDE = 8
-_MAXIMUM_WITHDRAWN = 64
 
 
 @define(eq=False)
@@ -255,7 +255,7 @@ class FakeDataDirectory:
             self._refuse("a member has lived here")
         assert held.proposal is not None
         withdrawn = (*held.withdrawn, held.proposal.proposal_id)
-        if len(withdrawn) > _MAXIMUM_WITHDRAWN:
+        if len(withdrawn) > MAX_WITHDRAWN:
             self._refuse("too many were withdrawn")
         return withdrawn
 
@@ -351,7 +351,7 @@ class FakeDataDirectory:
             self._refuse("a founding was started")
         if not set(before.withdrawn) <= set(after.withdrawn):
             self._refuse("a withdrawal stays so")
-        if len(after.withdrawn) > _MAXIMUM_WITHDRAWN:
+        if len(after.withdrawn) > MAX_WITHDRAWN:
             self._refuse("too many were withdrawn")
         if after.started and ids[1] in after.withdrawn:
             self._refuse("it was withdrawn")

@@ -343,7 +343,7 @@ def proposals() -> st.SearchStrategy[BootstrapProposal]:
         st.binary(min_size=16, max_size=16).map(bytes.hex),
         texts(),
         node_ids,
-        st.integers(1, (1 << 64) - 1),
+        st.integers(1, (1 << 63) - 1),
         st.sets(node_ids, min_size=1, max_size=9),
     )
 

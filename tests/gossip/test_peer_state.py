@@ -185,6 +185,8 @@ class ReadingTests(SynchronousTestCase):
             (6, [one, three, two]),
             (6, [one, one, two]),
             (6, [one, two, [*three[:2], "no URL"]]),
+            (6, [one, two, [*three[:2], "http://a,n4=http://b"]]),
+            (6, [one, two, [three[0], "n3=x", three[2]]]),
             (6, [one, two, [three[0], "n" * 300, "http://" + "h" * 300]]),
             (6, [[bytes([each] * 8), *one[1:]] for each in range(10)]),
         ):

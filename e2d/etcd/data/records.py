@@ -25,6 +25,8 @@ from attrs import frozen
 from e2d.etcd.data.record_store import invalid_record, read_record
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
+    MAX_INITIAL_MEMBERS,
+    MAX_WITHDRAWN,
     BootstrapPhase,
     BootstrapProposal,
     BootstrapRecord,
@@ -37,12 +39,15 @@ from e2d.model import (
     NodeName,
     Pause,
     format_id,
+    is_initial_peer,
+    is_lineage,
+    is_proposal_id,
+    proposal_problem,
 )
 
 __all__ = [
     "BOOTSTRAP",
     "JOINING",
-    "MAXIMUM_WITHDRAWN",
     "MEMBER",
     "NODE",
     "LastStart",
@@ -77,25 +82,10 @@ MEMBER = "member"
 NODE = "node"
 """The name of the record of the node id."""
 
-MAXIMUM_WITHDRAWN = 64
-"""
-How many withdrawn proposals a bootstrap record may have.
-
-None is ever removed, and a proposal is withdrawn only after a minute without its
-proposer. So many of them show a problem that an operator should look at first.
-"""
-
 # Larger than any cluster, and small enough for the limit of a record's size.
-_MAXIMUM_FOUNDERS = 16
 _MAXIMUM_PEERS = 32
 
-_PROPOSAL_ID = re.compile(r"[0-9a-f]{32}")
-_HEX_16 = re.compile(r"[0-9a-f]{16}")
 _ETCD_ID = re.compile(r"[1-9a-f][0-9a-f]{0,15}")
-_CLUSTER_NAME = re.compile(r"[^\0-\x1f\x7f\ud800-\udfff]{1,255}")
-# Both become parts of etcd's ``--initial-cluster``: ``name=URL,name=URL``.
-_NAME = re.compile(r"[^\s,=\0-\x1f\x7f\ud800-\udfff]{1,128}")
-_PEER_URL = re.compile(r"[!-+\--~]{1,300}")
 
 _V = TypeVar("_V")
 _Record = TypeVar("_Record")
@@ -273,13 +263,13 @@ def _phase(value: str | None, path: str) -> BootstrapPhase | None:
 
 
 def _withdrawn(ids: Sequence[object], path: str) -> tuple[str, ...]:
-    if len(ids) > MAXIMUM_WITHDRAWN:
+    if len(ids) > MAX_WITHDRAWN:
         raise DataDirectoryError(
-            f"{path}: more than {MAXIMUM_WITHDRAWN} foundings were withdrawn here; "
+            f"{path}: more than {MAX_WITHDRAWN} foundings were withdrawn here; "
             "see why none came about, then move the data directory away to start anew"
         )
     texts = [each for each in ids if isinstance(each, str)]
-    if len({each for each in texts if _PROPOSAL_ID.fullmatch(each)}) != len(ids):
+    if len({each for each in texts if is_proposal_id(each)}) != len(ids):
         raise invalid_record(path, "'withdrawn' holds what is no id, or one twice")
     return tuple(texts)
 
@@ -301,28 +291,24 @@ def _proposal_to_json(proposal: BootstrapProposal) -> dict[str, object]:
 
 def _proposal_from_json(record: Mapping[str, object], path: str) -> BootstrapProposal:
     proposal = BootstrapProposal(
-        proposal_id=_matching_text(record, "id", _PROPOSAL_ID, path),
-        cluster_name=_matching_text(record, "cluster", _CLUSTER_NAME, path),
-        lineage=_matching_text(record, "lineage", _HEX_16, path),
+        proposal_id=required_value(record, "id", str, path),
+        cluster_name=required_value(record, "cluster", str, path),
+        lineage=required_value(record, "lineage", str, path),
         generation=required_value(record, "generation", int, path),
         required_size=required_value(record, "size", int, path),
-        proposer=NodeID(_matching_text(record, "proposer", _HEX_16, path)),
+        proposer=NodeID(required_value(record, "proposer", str, path)),
         members=tuple(
             InitialMember(
-                node_id=NodeID(_matching_text(each, "node", _HEX_16, path)),
-                name=NodeName(_matching_text(each, "name", _NAME, path)),
-                peer_url=_matching_text(each, "url", _PEER_URL, path),
+                node_id=NodeID(required_value(each, "node", str, path)),
+                name=NodeName(required_value(each, "name", str, path)),
+                peer_url=required_value(each, "url", str, path),
             )
-            for each in _object_list(record, "founders", _MAXIMUM_FOUNDERS, path)
+            for each in _object_list(record, "founders", MAX_INITIAL_MEMBERS, path)
         ),
     )
-    if not 1 <= proposal.generation < 1 << 63:
-        raise invalid_record(path, "there is no such generation")
-    node_ids = proposal.node_ids
-    if list(node_ids) != sorted(set(node_ids)) or proposal.proposer not in node_ids:
-        raise invalid_record(path, "the founders are not in order")
-    if proposal.required_size != len(node_ids):
-        raise invalid_record(path, "there are more or fewer founders than it says")
+    problem = proposal_problem(proposal)
+    if problem is not None:
+        raise invalid_record(path, problem)
     return proposal
 
 
@@ -343,21 +329,23 @@ def joining_from_json(record: Mapping[str, object], path: str) -> Joining:
     :raises DataDirectoryError: something is missing or invalid.
     """
     identity = member_identity_from_json(record, path)
-    lineage = None
-    if _optional_value(record, "lineage", str, path) is not None:
-        lineage = _matching_text(record, "lineage", _HEX_16, path)
-    peers = _object_list(record, "peers", _MAXIMUM_PEERS, path)
+    lineage = _optional_value(record, "lineage", str, path)
+    if lineage is not None and not is_lineage(lineage):
+        raise invalid_record(path, "'lineage' is not what it should be")
+    peers = tuple(
+        (
+            NodeName(required_value(each, "name", str, path)),
+            required_value(each, "url", str, path),
+        )
+        for each in _object_list(record, "peers", _MAXIMUM_PEERS, path)
+    )
+    if not all(is_initial_peer(*each) for each in peers):
+        raise invalid_record(path, "a 'name' or 'url' is not what it should be")
     return Joining(
         cluster_id=identity.cluster_id,
         member_id=identity.member_id,
         lineage=lineage,
-        peers=tuple(
-            (
-                NodeName(_matching_text(each, "name", _NAME, path)),
-                _matching_text(each, "url", _PEER_URL, path),
-            )
-            for each in peers
-        ),
+        peers=peers,
     )
 
 

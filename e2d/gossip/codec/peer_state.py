@@ -26,6 +26,8 @@ from e2d.gossip.codec.packing import (
     read_url,
 )
 from e2d.model import (
+    MAX_INITIAL_MEMBERS,
+    MAX_WITHDRAWN,
     BootstrapPhase,
     BootstrapProposal,
     BootstrapRecord,
@@ -43,6 +45,7 @@ from e2d.model import (
     SeenPosition,
     Voter,
     VoterList,
+    proposal_problem,
 )
 
 __all__ = ["MAX_STORE_BYTES", "peer_state_values", "read_peer_state"]
@@ -50,10 +53,6 @@ __all__ = ["MAX_STORE_BYTES", "peer_state_values", "read_peer_state"]
 MAX_STORE_BYTES = 64
 """The limit for the identifier of the snapshot store."""
 
-_MAX_MEMBERS = 9
-"""The highest number of members in a cluster of e2d."""
-
-_MAX_WITHDRAWN = 64
 _MAX_UNANSWERED = 64
 _MAX_PEERS = 64
 _MAX_LOG_POSITIONS = 64
@@ -74,7 +73,6 @@ The limit for a name and a URL. A node's metadata has the same limit for both, a
 more.
 """
 
-_MAX_NAME_BYTES = 128
 _MAX_HOLDER_BYTES = 128
 _MAX_LINEAGE_BYTES = 64
 _NODE_ID_BYTES = 8
@@ -121,7 +119,7 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
     assert store is None or len(store.encode()) <= MAX_STORE_BYTES
     if record is not None:
         # The newest are at the end.
-        record = evolve(record, withdrawn=record.withdrawn[-_MAX_WITHDRAWN:])
+        record = evolve(record, withdrawn=record.withdrawn[-MAX_WITHDRAWN:])
     return [
         _NO_VALUE if data is None else _DATA_NUMBERS[data],
         None if member is None else [member.cluster_id, member.member_id],
@@ -282,7 +280,7 @@ def _read_bootstrap_record(value: object) -> BootstrapRecord | None:
     proposal, phase, withdrawn = read_record(value, "the bootstrap record", 3)
     ids = tuple(
         read_bytes(each, "a proposal's id", _PROPOSAL_ID_BYTES).hex()
-        for each in read_list(withdrawn, "the withdrawn proposals", _MAX_WITHDRAWN)
+        for each in read_list(withdrawn, "the withdrawn proposals", MAX_WITHDRAWN)
     )
     phase_number = read_number(phase, "the phase of a proposal")
     if (proposal is None) != (phase_number == _NO_VALUE):
@@ -303,27 +301,25 @@ def _read_bootstrap_proposal(value: object) -> BootstrapProposal:
     )
     members = tuple(
         _read_member(each)
-        for each in read_list(member_values, "the proposed members", _MAX_MEMBERS)
-    )
-    node_ids = [each.node_id for each in members]
-    proposed_by = _read_node_id(proposer, "the proposer's id")
-    if sorted(set(node_ids)) != node_ids or proposed_by not in node_ids:
-        raise PayloadError(
-            "the proposed members are not in order, or lack the proposer"
+        for each in read_list(
+            member_values, "the proposed members", MAX_INITIAL_MEMBERS
         )
-    if size != len(members):
-        raise PayloadError("the proposal has another size than its members")
-    return BootstrapProposal(
+    )
+    proposal = BootstrapProposal(
         proposal_id=read_bytes(
             proposal_id, "a proposal's id", _PROPOSAL_ID_BYTES
         ).hex(),
-        cluster_name=read_text(cluster_name, "the proposal's cluster", _MAX_NAME_BYTES),
+        cluster_name=read_text(cluster_name, "the proposal's cluster"),
         lineage=read_bytes(lineage, "the lineage", _PROPOSAL_LINEAGE_BYTES).hex(),
-        generation=_read_nonzero(generation, "the generation"),
-        required_size=len(members),
-        proposer=proposed_by,
+        generation=read_number(generation, "the generation"),
+        required_size=read_number(size, "the proposal's size"),
+        proposer=_read_node_id(proposer, "the proposer's id"),
         members=members,
     )
+    problem = proposal_problem(proposal)
+    if problem is not None:
+        raise PayloadError(f"in the bootstrap proposal, {problem}")
+    return proposal
 
 
 def _read_member(value: object) -> InitialMember:
