@@ -38,6 +38,7 @@ from e2d.interfaces.etcd_client import (
     TxnResult,
 )
 from e2d.interfaces.etcd_server import IEtcdServer
+from e2d.interfaces.etcd_tools import SCRATCH_MEMBER, FirstMember, IEtcdTools
 from e2d.interfaces.gossip import (
     DiscoveryFailed,
     IDiscovery,
@@ -60,6 +61,7 @@ from e2d.interfaces.snapshot_store import (
 
 __all__ = [
     "ORIGINAL",
+    "SCRATCH_MEMBER",
     "BlockingReader",
     "ClusterChangeRefused",
     "Compare",
@@ -74,6 +76,7 @@ __all__ = [
     "EtcdRefused",
     "EtcdUnavailable",
     "Event",
+    "FirstMember",
     "IByteSource",
     "IClusterControl",
     "IDaemonControl",
@@ -84,6 +87,7 @@ __all__ = [
     "IEtcdDataDirectory",
     "IEtcdPeers",
     "IEtcdServer",
+    "IEtcdTools",
     "IGossipRing",
     "IRestorer",
     "IRingKeys",

@@ -1,0 +1,71 @@
+"""Etcd's programs, run on directories that are not this node's data."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+
+from attrs import frozen
+
+from zope.interface import Interface
+
+from e2d.interfaces.etcd_client import IEtcdClient
+from e2d.model import NodeName, RestoredData
+
+__all__ = ["SCRATCH_MEMBER", "FirstMember", "IEtcdTools"]
+
+
+@frozen(kw_only=True)
+class FirstMember:
+    """The only member of the cluster that a restore makes."""
+
+    name: NodeName
+    peer_url: str
+
+
+SCRATCH_MEMBER = FirstMember(name=NodeName("scratch"), peer_url="http://127.0.0.1:0")
+"""The member of data that only `IEtcdTools.boot` will use."""
+
+
+class IEtcdTools(Interface):
+    """
+    Restores snapshots into scratch directories, and runs etcd on them.
+
+    Paths are absolute. The caller deletes the directories, also after a failure. Each
+    method may raise `JobFailed`. A call that is cancelled ends when its process has,
+    and no process outlives e2d.
+    """
+
+    async def check() -> None:
+        """Make sure that etcd is installed, and a restore tool of its minor version."""
+
+    async def restore(
+        snapshot: str,
+        directory: str,
+        member: FirstMember = SCRATCH_MEMBER,
+        *,
+        above_revision: int | None = None,
+        verified: bool = False,
+    ) -> RestoredData:
+        """
+        Make ``<directory>/member`` from a snapshot, under a fresh cluster token.
+
+        The result is not synced.
+
+        :param snapshot: a file as ``etcdctl snapshot save`` writes it; it stays.
+        :param directory: must not exist.
+        :param above_revision: if the tool can, the data begins a billion revisions
+            above this one and the snapshot's, and all before counts as compacted. None
+            keeps the revision and the history.
+        :param verified: the caller has just compared the file's checksum, so that the
+            tool need not.
+        """
+
+    def boot(directory: str) -> AbstractAsyncContextManager[IEtcdClient]:
+        """
+        Run etcd on what `restore` made, for an ``async with`` block.
+
+        The block begins when etcd serves. It listens on loopback, with the configured
+        TLS and quota, never compacts, and connects to nobody. Leases expire as usual.
+        At the end etcd is killed, so the directory is of no further use. An `EtcdError`
+        of the block becomes `JobFailed`.
+        """
