@@ -37,6 +37,7 @@ from start import PORTS, configuration, first_put, scratch, started
 from e2d.cli.terminal import run_with_reactor
 from e2d.config import HostFacts, read_configuration
 from e2d.interfaces import IDaemonReactor
+from e2d.snapshots.keys import load_keys
 from e2d.tap.backups import SnapshotThreads, make_client, make_store, make_taker
 
 MEGABYTES = 100
@@ -134,7 +135,7 @@ def take(config: str) -> None:
             store = make_store(settings, pool.run)
             taker = make_taker(settings, client, store, pool)
             state = await taker.read_state()
-            await taker.write_heartbeat(state)
+            await pool.run(lambda: load_keys(settings, os.urandom))  # as at rest
             forget_the_most()
             before, began = resident("VmRSS"), time.perf_counter()
             await taker.take(state)

@@ -67,6 +67,14 @@ class MemorySnapshotStore:
         await self.answering("write")
         self.content[name] = content
 
+    async def create(self, name: str, content: bytes) -> bool:
+        """See `ISnapshotStore.create`."""
+        await self.answering("create")
+        if name in self.content:
+            return False
+        self.content[name] = content
+        return True
+
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """See `ISnapshotStore.upload`."""
         await self.answering("upload")

@@ -8,7 +8,7 @@ Each backup has a **manifest** (`Manifest`), which says which cluster the snapsh
 and what size and checksum it must have.
 
 Each cluster has one **heartbeat** (`ClusterHeartbeat`), which names its voters. It is
-written at each snapshot interval, even if nothing changed, after a linearizable read
+written at least once a minute, even if nothing changed, after a linearizable read
 has proved quorum. A node that finds a cluster's snapshots but none of its members can
 tell by the heartbeat whether the cluster is gone or only unreachable: while the
 heartbeat changes, some members have quorum. No clocks are compared.
@@ -27,7 +27,7 @@ from typing import TypeVar
 from attrs import frozen
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.names import ClusterFolder
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
 
@@ -175,7 +175,7 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
     sha256 = _field(document, "stored_sha256", str)
     if _SHA256.fullmatch(sha256) is None:
         raise _invalid_field("stored_sha256")
-    keys, previous = document.get("keys", []), document.get("previous")
+    keys = document.get("keys", [])
     if not isinstance(keys, list) or not all(isinstance(each, dict) for each in keys):
         raise _invalid_field("keys")
     return Manifest(
@@ -189,7 +189,7 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
         snapshot_bytes=_field(document, "snapshot_bytes", int),
         stored_bytes=_field(document, "stored_bytes", int),
         stored_sha256=sha256,
-        previous=None if previous is None else _field(document, "previous", str),
+        previous=_optional(document, "previous", str),
         keys=tuple(keys),
     )
 
@@ -213,6 +213,10 @@ def _field(document: Mapping[str, object], key: str, kind: type[_V]) -> _V:
     ):
         raise _invalid_field(key)
     return value
+
+
+def _optional(document: Mapping[str, object], key: str, kind: type[_V]) -> _V | None:
+    return None if document.get(key) is None else _field(document, key, kind)
 
 
 def _time(document: Mapping[str, object], key: str) -> datetime:
@@ -246,6 +250,10 @@ class ClusterHeartbeat:
     :param written_at: only for people who read the file.
     :param beat: a random string that differs in each heartbeat.
     :param members: all members of the cluster; only the voters are written.
+    :param size: the size in force; None if the heartbeat does not say.
+    :param interval: seconds between two heartbeats; None if it does not say.
+    :param snapshot: the name of the newest complete backup in this folder, without its
+        suffix; None if there is none, or the heartbeat does not say.
     """
 
     folder: ClusterFolder
@@ -254,6 +262,9 @@ class ClusterHeartbeat:
     written_at: datetime
     beat: str
     members: Sequence[EtcdMember]
+    size: int | None = None
+    interval: float | None = None
+    snapshot: str | None = None
 
 
 def heartbeat_path(folder: ClusterFolder) -> str:
@@ -271,6 +282,9 @@ def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> 
         "revision": heartbeat.revision,
         "written_at": heartbeat.written_at.astimezone(UTC).isoformat(),
         "beat": heartbeat.beat,
+        "size": heartbeat.size,
+        "interval": heartbeat.interval,
+        "snapshot": heartbeat.snapshot,
         "voters": [
             {
                 "member_id": format_id(each.member_id),
@@ -308,7 +322,30 @@ def decode_heartbeat(
         written_at=_time(document, "written_at"),
         beat=_field(document, "beat", str),
         members=tuple(map(_decode_voter, _field(document, "voters", list))),
+        size=_optional(document, "size", int),
+        interval=_decode_interval(document.get("interval")),
+        snapshot=_decode_backup(document, "snapshot", folder),
     )
+
+
+def _decode_interval(value: object) -> float | None:
+    if value is None:
+        return None
+    if isinstance(value, int | float) and 0 < value <= _MAX_NUMBER:
+        return float(value)
+    raise _invalid_field("interval")
+
+
+def _decode_backup(
+    document: Mapping[str, object], key: str, folder: ClusterFolder
+) -> str | None:
+    text = _optional(document, key, str)
+    if text is None:
+        return None
+    name = SnapshotName.parse(text)
+    if name is None or name.folder != folder:
+        raise _invalid_field(key)
+    return text
 
 
 def _decode_voter(voter: object) -> EtcdMember:

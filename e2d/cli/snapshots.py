@@ -296,7 +296,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
         due = [
             name
             for folder in catalogue.folders
-            for name in pruner.expired(catalogue, folder)
+            for name in await pruner.expired(catalogue, folder)
         ]
         if due and not yes:
             what = format_count(len(due), "snapshot")

@@ -19,9 +19,14 @@ from e2d.cluster.membership.members import Membership, MemberView
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
-from e2d.model import Serving
+from e2d.model import EtcdRole, Serving
 
-__all__ = ["may_prune", "should_take_snapshots", "snapshots_are_late"]
+__all__ = [
+    "heartbeat_content",
+    "may_prune",
+    "should_take_snapshots",
+    "snapshots_are_late",
+]
 
 _LATE_SECONDS = 600.0
 """No warning comes sooner: a store may be unreachable for some minutes."""
@@ -74,6 +79,19 @@ def may_prune(situation: Situation) -> bool:
     if situation.pause is not None:
         return False
     return not any(each.paused for each in situation.peers)
+
+
+def heartbeat_content(observation: Observation) -> object:
+    """A value that changes when the heartbeat in the store is out of date."""
+    members, keys = observation.members, observation.keys
+    if members is None or keys is None:
+        return None
+    voters = {
+        (each.member_id, each.name, each.peer_urls)
+        for each in members
+        if each.role is EtcdRole.VOTER
+    }
+    return voters, keys.size, keys.snapshot
 
 
 def _has_store(view: MemberView) -> bool:

@@ -29,7 +29,12 @@ from e2d.cluster.peers import own_lineage
 from e2d.cluster.planning import plan
 from e2d.cluster.policy import Policy, pause_in_force
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import may_prune, should_take_snapshots, snapshots_are_late
+from e2d.cluster.snapshots import (
+    heartbeat_content,
+    may_prune,
+    should_take_snapshots,
+    snapshots_are_late,
+)
 from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import DONE, StepFailed, StepRunner
 from e2d.convergence.decision_log import DecisionLog, PlanLog
@@ -316,6 +321,11 @@ class ConvergenceService(Service):
         if situation is None or snapshots is None:
             return False
         return should_take_snapshots(situation, snapshots.interval)
+
+    def heartbeat_content(self) -> object:
+        """What the heartbeat in the store has to say, as of the last turn."""
+        observation = self._observation
+        return None if observation is None else heartbeat_content(observation)
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed, as of the last turn."""

@@ -22,7 +22,7 @@ __all__ = [
 _T = TypeVar("_T")
 
 ORIGINAL = "original"
-"""The name of the original e2d's snapshot. All other names contain a slash."""
+"""The name of the original e2d's snapshot. No other object has this name."""
 
 
 class StoreError(Exception):
@@ -104,6 +104,17 @@ class ISnapshotStore(Interface):
 
     async def write(name: str, content: bytes) -> None:
         """Write a small object, and replace any that was there."""
+
+    async def create(name: str, content: bytes) -> bool:
+        """
+        Write a small object, unless there is one of that name.
+
+        Of several calls at once, one succeeds. A store without conditional writes looks
+        first and writes then, so there several may succeed.
+
+        :return: False if the object exists. It may be the caller's own, written by an
+            attempt whose answer was lost: its content tells.
+        """
 
     async def upload(name: str, expected_bytes: int) -> IUpload:
         """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -40,6 +41,9 @@ _LOST_AND_FOUND = "lost+found"
 
 _ABANDONED_SECONDS = 24 * 3600.0
 """A temporary file without a write for so long was left behind by a killed process."""
+
+_NO_HARD_LINKS = {errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS}
+"""How a file system without hard links refuses: link(2) names the first."""
 
 _MAX_OBJECTS = 200_000
 """Ten times as many as hourly backups of two clusters make in a year."""
@@ -108,8 +112,20 @@ class DirectoryStore:
             await upload.abort()
             raise
 
+    async def create(self, name: str, content: bytes) -> bool:
+        """Write a temporary file, and link it: unlike a rename, that replaces none."""
+        upload = await self._begin(name)
+        try:
+            await upload.write(content)
+            return await upload.link()
+        finally:
+            await upload.abort()
+
     async def upload(self, name: str, expected_bytes: int) -> IUpload:  # noqa: ARG002 - a disk says it when it is full
         """Write to a temporary file beside the final one, with a unique name."""
+        return await self._begin(name)
+
+    async def _begin(self, name: str) -> _Upload:
         path = self._path(name)
         directory, base = os.path.split(path)
 
@@ -237,6 +253,18 @@ class _Upload:
 
         await self._store.in_pool("write", complete)
 
+    async def link(self) -> bool:
+        """Sync the temporary file, and give it its name; False if that is taken."""
+
+        def link() -> bool:
+            os.fsync(self._file.fileno())
+            self._file.close()
+            linked = _link(self._temporary, self._path)
+            sync_directory(os.path.dirname(self._path))
+            return linked
+
+        return await self._store.in_pool("write", link)
+
     async def abort(self) -> None:
         """See `IUpload.abort`."""
 
@@ -248,6 +276,20 @@ class _Upload:
             await self._store.in_pool("remove", abort)
         except StoreError:
             return  # listings ignore it
+
+
+def _link(source: str, target: str) -> bool:
+    try:
+        os.link(source, target)
+    except FileExistsError:
+        return False
+    except OSError as error:
+        if error.errno not in _NO_HARD_LINKS:
+            raise
+        if os.path.lexists(target):
+            return False
+        os.rename(source, target)
+    return True
 
 
 def _is_temporary(name: str) -> bool:

@@ -8,12 +8,12 @@ from attrs import evolve, frozen
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import encode_manifest
+from e2d.archive.manifest import decode_heartbeat, encode_manifest, heartbeat_path
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.recipients import unwrap_key
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
-from e2d.interfaces import ISnapshotStore
-from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.snapshots.fetching import SnapshotFetcher, read_document
 from e2d.snapshots.keys import SnapshotKeys
 
 __all__ = ["Pruner", "Rekeyer"]
@@ -31,12 +31,27 @@ class Pruner:
     _store: ISnapshotStore
     _policy: RetentionPolicy
 
-    def expired(
+    async def expired(
         self, catalogue: Catalogue, folder: ClusterFolder
     ) -> Sequence[SnapshotName]:
-        """List the backups of a cluster to remove, abandoned uploads first."""
+        """
+        List the backups of a cluster to remove, abandoned uploads first.
+
+        :raises StoreError: the store refused, or did not answer.
+        """
         old = [each.name for each in expired_snapshots(catalogue, folder, self._policy)]
+        if old:
+            named = await self._named_by_heartbeat(folder)
+            old = [each for each in old if str(each) != named]
         return [*abandoned_uploads(catalogue, folder), *old][:_MAX_REMOVED]
+
+    async def _named_by_heartbeat(self, folder: ClusterFolder) -> str | None:
+        """A restore does not trust a listing that lacks this backup."""
+        try:
+            content = await read_document(self._store, heartbeat_path(folder))
+            return decode_heartbeat(content, folder, ()).snapshot
+        except (ObjectMissing, ArchiveError):
+            return None
 
     async def remove(self, names: Sequence[SnapshotName]) -> None:
         """

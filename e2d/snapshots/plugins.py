@@ -8,6 +8,9 @@ that runs blocking calls in threads. It returns an `ISnapshotStore`::
     [options.entry_points]
     e2d.snapshot_stores =
         gs = my_package:open_store
+
+The store may leave out ``create``. e2d then reads the object, and writes it if it is
+missing.
 """
 
 from __future__ import annotations
@@ -70,4 +73,4 @@ class _FailingStore:
     async def _fail(self, *_arguments: object) -> NoReturn:
         raise StoreError(self._problem)
 
-    objects = original = read = write = upload = remove = _fail
+    objects = original = read = write = create = upload = remove = _fail

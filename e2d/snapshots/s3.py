@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from http import HTTPStatus
 from threading import Lock
 from typing import Any, TypeVar
 
@@ -153,6 +154,12 @@ _T = TypeVar("_T")
 
 _MAX_OBJECTS = 200_000
 
+_MAX_CONFLICTS = 5
+"""
+How often a conditional write is repeated after 409, which means that another request
+for the object was under way (``IfNoneMatch`` in boto3's reference of ``put_object``).
+"""
+
 _MAX_RESUMES = 5
 """How often a broken download of an object is resumed."""
 
@@ -224,6 +231,16 @@ class S3Store:
                 **self._request_key(name), Body=content, ContentMD5=content_md5(content)
             ),
         )
+
+    async def create(self, name: str, content: bytes) -> bool:
+        """Write with ``If-None-Match: *``. Look first, since some servers ignore it."""
+        key = self._request_key(name)
+        try:
+            await self.ask(f"read {name}", lambda client: client.head_object(**key))
+        except ObjectMissing:
+            request = {**key, "Body": content, "ContentMD5": content_md5(content)}
+            return await self.ask(f"write {name}", partial(_put_if_absent, request))
+        return False
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """Begin a multipart upload."""
@@ -298,6 +315,25 @@ class S3Store:
             more = page.get("IsTruncated", False)
         if more:
             raise StoreError(f"{self.url}: it listed only {seen} objects of more")
+
+
+def _put_if_absent(request: dict[str, Any], client: Client) -> bool:
+    conflicts = 0
+    while True:
+        try:
+            client.put_object(**request, IfNoneMatch="*")
+        except ClientError as error:
+            match error.response.get("ResponseMetadata", {}).get("HTTPStatusCode"):
+                case HTTPStatus.PRECONDITION_FAILED:
+                    return False
+                case HTTPStatus.NOT_IMPLEMENTED:
+                    client.put_object(**request)
+                case HTTPStatus.CONFLICT if conflicts < _MAX_CONFLICTS:
+                    conflicts += 1
+                    continue
+                case _:
+                    raise
+        return True
 
 
 @define

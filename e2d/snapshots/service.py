@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
 from typing import Any, TypeVar
 
@@ -67,6 +67,7 @@ class SnapshotService(Service):
 
     :param is_responsible: whether this node is responsible now.
     :param may_prune: whether old snapshots may be removed, which a pause forbids.
+    :param on_taken: awaited after each snapshot, before old ones are removed.
     :param url: the store's URL, for the status.
     :param interval: seconds between two snapshots.
     """
@@ -78,6 +79,7 @@ class SnapshotService(Service):
     _pruner: Pruner
     _is_responsible: Callable[[], bool]
     _may_prune: Callable[[], bool]
+    _on_taken: Callable[[], Awaitable[object]]
     _url: str
     _interval: float
     _log: Logger = field(factory=Logger)
@@ -137,8 +139,12 @@ class SnapshotService(Service):
 
     async def _save_changes(self) -> tuple[LastSnapshot, bool]:
         state = await self._taker.read_state()
-        last = state.keys.snapshot
-        if last is None or state.changed or not await self._taker.is_stored(last):
+        last = state.last_snapshot
+        if (
+            last is None
+            or state.changed
+            or not await self._taker.is_stored(last, state)
+        ):
             return (await self._take(state)).record, True
         return last, False
 
@@ -198,7 +204,6 @@ class SnapshotService(Service):
         :return: seconds until the next check.
         """
         state = await self._taker.read_state()
-        await self._taker.write_heartbeat(state)
         wait = await self._seconds_until_due(state)
         if wait > 0:
             self._problem = None
@@ -206,14 +211,14 @@ class SnapshotService(Service):
         began = self._clock.seconds()
         taken = await self._take(state)
         lasted = self._clock.seconds() - began
-        if self._may_prune() and self._taker.catalogue is None:
+        if self._may_prune() and state.catalogue is None:
             await self._prune(taken.name)
         # Rest as long as the snapshot took, even if the interval is shorter.
         return max(self._interval - lasted, lasted)
 
     async def _seconds_until_due(self, state: ClusterState) -> float:
         """How long it is until a snapshot may be due; 0 if one is due now."""
-        last = state.keys.snapshot
+        last = state.last_snapshot
         if last is None:
             return 0.0
         age = (self._wall_clock() - last.taken_at).total_seconds()
@@ -221,7 +226,7 @@ class SnapshotService(Service):
             return 0.0
         if age < self._interval:
             return self._interval - age
-        if state.changed or not await self._taker.is_stored(last):
+        if state.changed or not await self._taker.is_stored(last, state):
             return 0.0
         return min(self._interval, MAX_AGE_SECONDS - age)
 
@@ -233,6 +238,7 @@ class SnapshotService(Service):
         finally:
             self._taking = False
         self._succeeded(taken, self._clock.seconds() - began)
+        await self._on_taken()
         return taken
 
     def _on_progress(self, _done: int) -> None:
@@ -251,7 +257,8 @@ class SnapshotService(Service):
             if catalogue.newest_in(taken.folder) != taken:
                 self._taker.forget_generation()
                 return
-            await self._pruner.remove(self._pruner.expired(catalogue, taken.folder))
+            expired = await self._pruner.expired(catalogue, taken.folder)
+            await self._pruner.remove(expired)
         except StoreError as error:
             problem = str(error)
         if problem is not None and problem != self._prune_problem:

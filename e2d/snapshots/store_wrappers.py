@@ -16,6 +16,7 @@ from e2d.interfaces import (
     BlockingReader,
     ISnapshotStore,
     IUpload,
+    ObjectMissing,
     StoredObject,
     StoreError,
 )
@@ -66,6 +67,18 @@ class LazyStore:
     async def write(self, name: str, content: bytes) -> None:
         """See `ISnapshotStore.write`."""
         await (await self._get_store()).write(name, content)
+
+    async def create(self, name: str, content: bytes) -> bool:
+        """See `ISnapshotStore.create`, which the store of a plugin need not have."""
+        store = await self._get_store()
+        if hasattr(store, "create"):
+            return await store.create(name, content)
+        try:
+            await store.read(name, lambda reader: reader.read(1))
+        except ObjectMissing:
+            await store.write(name, content)
+            return True
+        return False
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """See `ISnapshotStore.upload`."""

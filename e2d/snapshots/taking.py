@@ -32,11 +32,8 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
-    ClusterHeartbeat,
     Manifest,
-    encode_heartbeat,
     encode_manifest,
-    heartbeat_path,
 )
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import PackingStage, SnapshotPacker, gzip, zstd
@@ -59,7 +56,6 @@ from e2d.interfaces import (
     CompareResult,
     CompareTarget,
     EtcdError,
-    EtcdRefused,
     EtcdUnavailable,
     IByteSource,
     IEtcdClient,
@@ -125,6 +121,8 @@ class ClusterState:
         if there was none.
     :param members_digest: a hash of members and users, whose changes do not increase
         the revision.
+    :param catalogue: the content of the store, if it had to be listed. Listing is
+        expensive, so it is kept.
     """
 
     folder: ClusterFolder
@@ -134,15 +132,22 @@ class ClusterState:
     revision: Revision
     recorded_at: int
     members_digest: str
+    catalogue: Catalogue | None = None
+
+    @property
+    def last_snapshot(self) -> LastSnapshot | None:
+        """The last snapshot of this cluster, not of one that it was restored from."""
+        last = self.keys.snapshot
+        if last is None or not last.name.startswith(f"{self.folder}/"):
+            return None
+        return last
 
     @property
     def changed(self) -> bool:
         """Whether anything has changed since the last snapshot."""
-        last = self.keys.snapshot
+        last = self.last_snapshot
         if last is None or last.state != self.members_digest:
             return True
-        if not last.name.startswith(f"{self.folder}/"):
-            return True  # that was of the cluster from which this one was restored
         # Recording the last snapshot in etcd was a write, too.
         own_writes = 1 if self.revision == self.recorded_at else 0
         return last.revision < self.revision - own_writes
@@ -173,8 +178,6 @@ class SnapshotTaker:
     :param wall_clock: the current time as an aware datetime.
     :param nonce: returns random bytes, given their number.
     :ivar cannot_open: whether this node can't open the last snapshot that it sealed.
-    :ivar catalogue: the content of the store, if the last `read_state` had to list it.
-        Listing is expensive, so it is kept.
     """
 
     _clock: IReactorTime
@@ -186,26 +189,26 @@ class SnapshotTaker:
     _wall_clock: Callable[[], datetime]
     _nonce: Callable[[int], bytes]
     cannot_open: bool = field(default=False, init=False)
-    catalogue: Catalogue | None = field(default=None, init=False)
     _unrecorded: tuple[LastSnapshot, int] | None = field(default=None, init=False)
     _checked_folder: ClusterFolder | None = field(default=None, init=False)
 
     async def read_state(self) -> ClusterState:
         """
-        Read the state of the cluster.
+        Read the state of the cluster, for a snapshot.
 
         :raises NotReady: etcd does not answer, or the cluster has no lineage yet.
         :raises SnapshotFailed: etcd refuses, or the store fails.
         """
-        self.catalogue = None
+        await self._retry_record()
+        return await self.observe()
+
+    async def observe(self) -> ClusterState:
+        """Like `read_state`, but safe to call while a snapshot is being taken."""
         try:
-            await self._retry_record()
             state = await self._read_state()
-            return (
-                state
-                if state.folder == self._checked_folder
-                else await self._check_generation()
-            )
+            if state.folder == self._checked_folder:
+                return state
+            return await self._check_generation()
         except EtcdUnavailable as error:
             raise NotReady(str(error)) from None
         except (EtcdError, StoreError) as error:
@@ -217,7 +220,7 @@ class SnapshotTaker:
 
     async def _check_generation(self) -> ClusterState:
         """See Note [Restored by hand]."""
-        self.catalogue = catalogue = await catalogue_in(self._store)
+        catalogue = await catalogue_in(self._store)
         state = await self._read_state()
         folder = state.folder
         generation = catalogue.generation_of(folder, state.revision)
@@ -230,7 +233,7 @@ class SnapshotTaker:
             await self._client.transact([as_read], [Put(LINEAGE, after)], [])
             state = await self._read_state()
         self._checked_folder = state.folder
-        return state
+        return evolve(state, catalogue=catalogue)
 
     async def _read_state(self) -> ClusterState:
         """See Note [What a snapshot holds at least]."""
@@ -253,36 +256,14 @@ class SnapshotTaker:
             members_digest=_members_digest(members, users),
         )
 
-    async def write_heartbeat(self, state: ClusterState) -> None:
-        """
-        Write the heartbeat of the cluster, which shows that it has quorum.
-
-        :param state: what `read_state` has just returned.
-        :raises SnapshotFailed: it could not be written.
-        """
-        heartbeat = ClusterHeartbeat(
-            folder=state.folder,
-            cluster_name=self._settings.cluster_name,
-            revision=state.revision,
-            written_at=self._wall_clock(),
-            beat=self._nonce(_VERSION_BYTES).hex(),
-            members=state.members,
-        )
-        try:
-            keys = await self._run_in_pool(self._keys)
-            written = encode_heartbeat(heartbeat, keys.signing_key)
-            await self._store.write(heartbeat_path(state.folder), written)
-        except StoreError as error:
-            raise SnapshotFailed(str(error)) from None
-
-    async def is_stored(self, last: LastSnapshot) -> bool:
+    async def is_stored(self, last: LastSnapshot, state: ClusterState) -> bool:
         """
         Whether the store still lists a snapshot, with the right size.
 
         :raises SnapshotFailed: the store did not answer.
         """
         try:
-            catalogue = self.catalogue or await catalogue_in(self._store)
+            catalogue = state.catalogue or await catalogue_in(self._store)
         except StoreError as error:
             raise SnapshotFailed(str(error)) from None
         wanted = (last.name, last.stored_bytes)
@@ -390,7 +371,7 @@ class SnapshotTaker:
     async def _retry_record(self) -> None:
         """Record the last snapshot in etcd if that failed before."""
         if self._unrecorded is not None:
-            with suppress(EtcdRefused):
+            with suppress(EtcdError):
                 await self._record(*self._unrecorded)
 
     async def _copy(

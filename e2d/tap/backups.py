@@ -26,6 +26,11 @@ from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdClient, ISnapshotStore
 from e2d.services import ResourceService
 from e2d.snapshots.directory import DirectoryStore
+from e2d.snapshots.heartbeats import (
+    HeartbeatService,
+    HeartbeatWriter,
+    heartbeat_interval,
+)
 from e2d.snapshots.keys import load_keys
 from e2d.snapshots.maintenance import Pruner
 from e2d.snapshots.plugins import open_plugin
@@ -48,8 +53,8 @@ __all__ = [
 
 _T = TypeVar("_T")
 
-MAX_THREADS = 4
-"""One compresses, one writes, and two are for queries meanwhile."""
+MAX_THREADS = 5
+"""One compresses, one writes, one is for heartbeats, and two are for queries."""
 
 
 def wall_clock() -> datetime:
@@ -109,11 +114,13 @@ class LoopCallbacks:
     The methods of the loop that snapshots use; see `e2d.convergence.service`.
 
     :param takes_snapshots: whether this node takes the cluster's snapshots.
+    :param heartbeat_content: changes when a heartbeat is due before its time.
     :param may_prune: whether old snapshots may be removed.
     :param wake: starts a turn of the loop.
     """
 
     takes_snapshots: Callable[[], bool]
+    heartbeat_content: Callable[[], object]
     may_prune: Callable[[], bool]
     wake: Callable[[], None]
 
@@ -130,19 +137,36 @@ def backup_parts(
         return None
     pool = SnapshotThreads(reactor)
     store = make_store(configuration, pool.run)
+    taker = make_taker(configuration, client, store, pool)
+    heartbeats = HeartbeatService(
+        clock=reactor,
+        writer=HeartbeatWriter(
+            observe=taker.observe,
+            store=store,
+            keys=lambda: load_keys(configuration, secrets.token_bytes),
+            run_in_pool=pool.run,
+            wall_clock=wall_clock,
+            nonce=secrets.token_bytes,
+            cluster_name=configuration.cluster_name,
+            interval=heartbeat_interval(configuration.snapshot.interval),
+        ),
+        is_responsible=loop.takes_snapshots,
+        content=loop.heartbeat_content,
+    )
     snapshots = SnapshotService(
         clock=reactor,
         wall_clock=wall_clock,
-        taker=make_taker(configuration, client, store, pool),
+        taker=taker,
         store=store,
         pruner=make_pruner(configuration, store),
         is_responsible=loop.takes_snapshots,
         may_prune=loop.may_prune,
+        on_taken=heartbeats.beat,
         url=url,
         interval=configuration.snapshot.interval,
     )
     store_check = StoreCheck(clock=reactor, store=store, on_change=loop.wake)
-    services = (ResourceService(pool.threads.start, pool.stop), snapshots)
+    services = (ResourceService(pool.threads.start, pool.stop), heartbeats, snapshots)
     return BackupParts(services, store_check, snapshots)
 
 

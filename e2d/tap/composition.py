@@ -244,6 +244,7 @@ class Composition:
             client,
             LoopCallbacks(
                 takes_snapshots=lambda: loop().takes_snapshots(),
+                heartbeat_content=lambda: loop().heartbeat_content(),
                 may_prune=lambda: loop().may_prune(),
                 wake=lambda: loop().wake(),
             ),

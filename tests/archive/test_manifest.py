@@ -133,9 +133,10 @@ class HeartbeatTests(SynchronousTestCase):
             decode_heartbeat(content, FOLDER, (b"other",))
 
     def test_without_a_name(self) -> None:
-        """The first heartbeats did not name their folder."""
+        """The first heartbeats had no folder, size, interval or snapshot."""
         document = json.loads(encode_heartbeat(HEARTBEAT, None))
-        del document["name"]
+        for key in ["name", "size", "interval", "snapshot"]:
+            del document[key]
         content = json.dumps(document).encode()
         self.assertEqual(decode_heartbeat(content, FOLDER, ()), HEARTBEAT)
 

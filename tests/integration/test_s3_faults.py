@@ -95,6 +95,20 @@ class FaultTests(S3TestCase):
         return said
 
     @driven
+    async def test_create(self) -> None:
+        """Creating outlasts a conflict, and a server without conditional writes."""
+        for status, code, created in [
+            (409, "ConditionalRequestConflict", True),
+            (501, "NotImplemented", True),
+            (412, "PreconditionFailed", False),
+        ]:
+            self.proxy.faults = {"write": iter([refuse(status, code)])}
+            self.assertEqual(await self.faulty.create(code, b"x"), created)
+        self.assertEqual(len(await self.sound.objects()), 2)
+        self.proxy.faults = {"write": repeat(refuse(409, "Conflict"))}
+        await self.refused(self.faulty.create("never", b"x"))
+
+    @driven
     async def test_for_ever(self) -> None:
         """A save that can't be is told in a line, and nothing of it counts."""
         for kind, fault, words in [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from twisted.internet.defer import Deferred, gatherResults
 from zope.interface.verify import verifyObject
 
 from e2d.interfaces import (
@@ -63,6 +64,24 @@ class StoreContract(DrivenTests):
         self.assertEqual(found, [StoredObject(*each) for each in sizes])
         self.assertEqual(await self.store.read("a/b/large", whole), b"".join(large))
         self.assertEqual(await self.store.read("a/b/small", whole), b"second")
+
+    @driven
+    async def test_created_once(self) -> None:
+        """Creating an object never replaces one, at the top or in a folder."""
+        for name in ["founding-000001.json", "a/claim.json"]:
+            self.assertEqual(await self.store.create(name, b"first"), True)
+            self.assertEqual(await self.store.create(name, b"second"), False)
+            self.assertEqual(await self.store.read(name, whole), b"first")
+            self.assertIn(StoredObject(name, 5), await self.store.objects())
+
+    @driven
+    async def test_created_at_once(self) -> None:
+        """Of several who create an object at once, one succeeds."""
+        calls = [self.store.create("claim", bytes([each])) for each in range(4)]
+        won = await gatherResults([Deferred.fromCoroutine(each) for each in calls])
+        self.assertEqual(won.count(True), 1)
+        content = await self.store.read("claim", whole)
+        self.assertEqual(content, bytes([won.index(True)]))
 
     @driven
     async def test_not_finished(self) -> None:

@@ -20,6 +20,7 @@ from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IByteSource
 from e2d.model import EtcdStart, InitialState, MemberID, NodeName
+from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.maintenance import Pruner
 from e2d.snapshots.service import SnapshotService
@@ -107,6 +108,7 @@ class Saving:
     :param limit_rate: bytes per second.
     :ivar appointed: whether it is this node's turn.
     :ivar may_prune: whether nobody has paused it.
+    :ivar seen: what the loop knows of the heartbeat's content.
     :ivar off: seconds that the wall clock is wrong by.
     """
 
@@ -116,6 +118,8 @@ class Saving:
     etcd: SavedEtcd = field(init=False)
     taker: SnapshotTaker = field(init=False)
     service: SnapshotService = field(init=False)
+    heartbeats: HeartbeatService = field(init=False)
+    seen: object = None
     limit_rate: int | None = None
     appointed: bool = True
     may_prune: bool = True
@@ -142,6 +146,21 @@ class Saving:
             wall_clock=self.wall_clock,
             nonce=random.randbytes,
         )
+        self.heartbeats = HeartbeatService(
+            clock=self.clock,
+            writer=HeartbeatWriter(
+                observe=self.taker.observe,
+                store=self.store,
+                keys=SnapshotKeys,
+                run_in_pool=at_once,
+                wall_clock=self.wall_clock,
+                nonce=random.randbytes,
+                cluster_name="e2d",
+                interval=INTERVAL,
+            ),
+            is_responsible=lambda: self.appointed,
+            content=lambda: self.seen,
+        )
         keeping = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
         self.service = SnapshotService(
             clock=self.clock,
@@ -151,6 +170,7 @@ class Saving:
             pruner=Pruner(self.store, keeping),
             is_responsible=lambda: self.appointed,
             may_prune=lambda: self.may_prune,
+            on_taken=self.heartbeats.beat,
             url="memory://",
             interval=INTERVAL,
         )

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import directlyProvides
 
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.plugins import has_plugin, open_plugin
+from e2d.snapshots.store_wrappers import LazyStore
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.test_directory import at_once
 
@@ -39,6 +42,14 @@ class PluginTests(SynchronousTestCase):
         self.assertTrue(has_plugin("mem"))
         self.assertEqual(self.opened().url, "mem://x/")
 
+    def test_without_create(self) -> None:
+        """Objects are created in a store that can only read and write them."""
+        self.install(f"{__name__}:without_create")
+        store = LazyStore("mem://x/", at_once, self.opened)
+        for created in [True, False]:
+            creating = Deferred.fromCoroutine(store.create("a", b"x"))
+            self.assertEqual(self.successResultOf(creating), created)
+
     def test_broken(self) -> None:
         """Defects of a plugin are reported when the store is used."""
         for factory in [
@@ -56,6 +67,15 @@ class PluginTests(SynchronousTestCase):
 def store_at(url: str, _run_in_pool: object) -> MemorySnapshotStore:
     """A factory that works."""
     return MemorySnapshotStore(url)
+
+
+def without_create(url: str, _run_in_pool: object) -> object:
+    """A factory whose store has no ``create``."""
+    memory = MemorySnapshotStore(url)
+    names = set(ISnapshotStore.names()) - {"create"}
+    store = SimpleNamespace(**{name: getattr(memory, name) for name in names})
+    directlyProvides(store, ISnapshotStore)
+    return store
 
 
 def breaks(_url: str, _run_in_pool: object) -> None:

@@ -1,0 +1,164 @@
+"""Writes the cluster's heartbeat to the store, which shows that it has quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime
+
+from attrs import define, field, frozen
+
+from twisted.application.service import Service
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
+from e2d.files import RunInPool
+from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.services import Repeater
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.taking import ClusterState, NotReady
+
+__all__ = ["HeartbeatService", "HeartbeatWriter", "heartbeat_interval"]
+
+MAX_INTERVAL_SECONDS = 60.0
+"""A restore watches for several heartbeats, so rare snapshots must not delay it."""
+
+POLL_SECONDS = 1.0
+"""How often to check what the loop has seen. That asks neither etcd nor the store."""
+
+RETRY_SECONDS = 5.0
+"""How long to wait after a failure, unless the interval is shorter."""
+
+_BEAT_BYTES = 4
+
+
+def heartbeat_interval(snapshot_interval: float) -> float:
+    """Seconds between two heartbeats."""
+    return min(snapshot_interval, MAX_INTERVAL_SECONDS)
+
+
+@frozen(kw_only=True)
+class HeartbeatWriter:
+    """
+    Writes one heartbeat.
+
+    :param observe: reads the state of the cluster, linearizably.
+    :param keys: loads the key that signs; called in a thread.
+    :param nonce: returns random bytes, given their number.
+    :param interval: see `heartbeat_interval`.
+    """
+
+    _observe: Callable[[], Awaitable[ClusterState]]
+    _store: ISnapshotStore
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    _wall_clock: Callable[[], datetime]
+    _nonce: Callable[[int], bytes]
+    _cluster_name: str
+    interval: float
+
+    async def write(self) -> None:
+        """
+        Prove quorum, and write the heartbeat.
+
+        :raises NotReady: etcd does not answer.
+        :raises SnapshotFailed: etcd refuses, or the store fails.
+        """
+        state = await self._observe()
+        size, last = state.keys.size, state.last_snapshot
+        heartbeat = ClusterHeartbeat(
+            folder=state.folder,
+            cluster_name=self._cluster_name,
+            revision=state.revision,
+            written_at=self._wall_clock(),
+            beat=self._nonce(_BEAT_BYTES).hex(),
+            members=state.members,
+            size=None if size is None else size.size,
+            interval=self.interval,
+            snapshot=None if last is None else last.name,
+        )
+        try:
+            keys = await self._run_in_pool(self._keys)
+            written = encode_heartbeat(heartbeat, keys.signing_key)
+            await self._store.write(heartbeat_path(state.folder), written)
+        except (StoreError, ArchiveError) as error:
+            raise SnapshotFailed(str(error)) from None
+
+
+@define(eq=False, kw_only=True)
+class HeartbeatService(Service):
+    """
+    Writes a heartbeat at each interval, and when its content has changed.
+
+    :param is_responsible: whether this node writes the heartbeats now.
+    :param content: returns a value that changes when the voters, the size in force or
+        the last snapshot do.
+    :ivar problem: why the last heartbeat was not written; None if it was.
+    """
+
+    _clock: IReactorTime
+    _writer: HeartbeatWriter
+    _is_responsible: Callable[[], bool]
+    _content: Callable[[], object]
+    _log: Logger = field(factory=Logger)
+    problem: str | None = field(default=None, init=False)
+    _repeater: Repeater = field(init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _writing: Deferred[None] | None = field(default=None, init=False)
+    _due: float | None = field(default=None, init=False)
+    _seen: object = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(
+            clock=self._clock, turn=self._turn, retry_seconds=RETRY_SECONDS
+        )
+
+    def startService(self) -> None:
+        """Write the first heartbeat as soon as this node is responsible."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> None:
+        """Cancel a write without waiting for it, since a store may hang."""
+        super().stopService()
+        self._repeater.stop()  # type: ignore[unused-awaitable]
+        if self._writing is not None:
+            self._writing.cancel()
+
+    async def beat(self) -> None:
+        """Write a heartbeat now, after any that is under way. A failure is logged."""
+        async with self._lock:
+            if self.running:
+                began = self._clock.seconds()
+                self._seen = self._content()
+                self._due = began + min(await self._write(), self._writer.interval)
+
+    async def _write(self) -> float:
+        """:return: seconds until the next attempt."""
+        try:
+            await self._writer.write()
+        except NotReady:
+            return POLL_SECONDS
+        except SnapshotFailed as error:
+            if self.problem is None:
+                self._log.warn("No heartbeat was written: {why}", why=str(error))
+            self.problem = str(error)
+            return RETRY_SECONDS
+        self.problem = None
+        return self._writer.interval
+
+    async def _turn(self) -> float:
+        if not self._is_responsible():
+            self._due = self.problem = None
+            return POLL_SECONDS
+        if self._seconds_left() <= 0 or self._content() != self._seen:
+            self._writing = Deferred.fromCoroutine(self.beat())
+            with suppress(CancelledError):
+                await self._writing
+        return min(POLL_SECONDS, self._seconds_left())
+
+    def _seconds_left(self) -> float:
+        return 0.0 if self._due is None else self._due - self._clock.seconds()
