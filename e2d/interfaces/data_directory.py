@@ -12,6 +12,8 @@ from e2d.model import (
     NodeID,
     NodeName,
     Pause,
+    RecoveryRecord,
+    RestoreProposal,
 )
 
 __all__ = ["DataDirectoryError", "IEtcdDataDirectory"]
@@ -153,6 +155,13 @@ class IEtcdDataDirectory(Interface):
         :raises DataDirectoryError: also if too many directories are aside already.
         """
 
+    async def check_can_set_aside() -> None:
+        """
+        Check, while etcd runs, that `set_aside` is not at its limit.
+
+        :raises DataDirectoryError: it is, so etcd must not be stopped for it.
+        """
+
     async def finish_swap() -> None:
         """Finish an interrupted swap. Idempotent."""
 
@@ -161,3 +170,34 @@ class IEtcdDataDirectory(Interface):
 
     async def record_pause(pause: Pause) -> None:
         """Record a pause; one that has already ended cancels the one before."""
+
+    async def recovery_record() -> RecoveryRecord:
+        """
+        The record of recoveries. This creates nothing.
+
+        :return: an empty one if there is none, or if not even that can be seen.
+        :raises DataDirectoryError: there is one, and it can't be read.
+        """
+
+    async def record_recovery(record: RecoveryRecord) -> None:
+        """
+        Write the record of recoveries.
+
+        :raises DataDirectoryError: also if it could not be read back.
+        """
+
+    async def has_restore_files() -> bool:
+        """Whether ``e2d/restoring`` or ``e2d/given-snapshot.db`` exists. Can't fail."""
+
+    async def install_restored(proposal: RestoreProposal) -> bool:
+        """
+        Make ``e2d/restoring/member`` this node's data. Etcd must be stopped.
+
+        What etcd left in ``member/`` is set aside. The restorer's name, the lineage and
+        the new member are recorded, and the breadcrumb is renewed. Idempotent: after a
+        kill, call it again.
+
+        :return: whether ``member/`` has data of the proposal's cluster now. If neither
+            directory has such data, nothing is changed.
+        :raises DataDirectoryError: also if too many directories are aside already.
+        """

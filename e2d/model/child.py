@@ -83,12 +83,14 @@ class Starting:
     :param since: when, in seconds of the reactor's clock.
     :param adopted: whether an earlier e2d had started it, and left it running.
     :param address_drift: None: its addresses are as configured, as far as is known.
+    :param quarantined: as of `EtcdStart`.
     """
 
     pid: int
     since: float
     adopted: bool = False
     address_drift: AddressDrift | None = None
+    quarantined: bool = False
 
 
 @frozen(kw_only=True)
@@ -99,6 +101,7 @@ class Serving:
     :param since: when it first answered, in seconds of the reactor's clock.
     :param address_drift: as of `Starting`.
     :param answering: False while it runs but its health checks fail.
+    :param quarantined: as of `EtcdStart`.
     """
 
     pid: int
@@ -106,6 +109,7 @@ class Serving:
     adopted: bool = False
     address_drift: AddressDrift | None = None
     answering: bool = True
+    quarantined: bool = False
 
 
 @frozen(kw_only=True)

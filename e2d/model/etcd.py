@@ -127,9 +127,12 @@ class EtcdStart:
     :param peers: name and peer URL of every initial member, this one included.
     :param token: ``--initial-cluster-token``: the id of the bootstrap proposal.
     :param state: NEW only for a new cluster, while this member has no data.
+    :param quarantined: whether this node's e2d is its only client. It takes part in
+        Raft and advertises its client URL as always, but does not listen there.
     """
 
     name: NodeName
     peers: tuple[tuple[NodeName, str], ...]
     token: str
     state: InitialState
+    quarantined: bool = False

@@ -54,7 +54,7 @@ from e2d.interfaces import (
     ISnapshotControl,
 )
 from e2d.jobs import JobRunner
-from e2d.model import NodeKeys, NodeMeta, NodeName, mark_cluster
+from e2d.model import Address, NodeKeys, NodeMeta, NodeName, mark_cluster
 from e2d.services import DelayedStart, OrderedServices, ResourceService
 from e2d.tap.configuration import default_name, etcd_url, policy_of
 
@@ -145,6 +145,9 @@ class Composition:
         async def on_disk(function: Callable[[], _T]) -> _T:
             return await deferToThreadPool(reactor, disk, function)
 
+        def quarantine_address() -> Address | None:
+            return server.quarantine_address()
+
         sessions = ClusterSessions()
         client = EtcdClient(
             reactor,
@@ -153,6 +156,7 @@ class Composition:
             tls=own_etcd_tls(configuration),
             login=etcd_login(configuration),
             sessions=sessions,
+            redirect=quarantine_address,
         )
         directory = DataDirectory(
             run_in_pool=on_disk,
@@ -190,6 +194,7 @@ class Composition:
                 configuration.client.advertise,
                 own_etcd_address(configuration),
                 own_etcd_tls(configuration),
+                quarantine_address,
             ),
         )
         certificates = CertificateMonitor(

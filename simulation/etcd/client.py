@@ -84,6 +84,8 @@ class FakeEtcdClient:
         process = None if machine is None else machine.process
         if process is None or process.node is None:
             raise EtcdUnavailable(self.endpoint, "connection refused")
+        if process.quarantined and self._origin is not machine:
+            raise EtcdUnavailable(self.endpoint, "connection refused")
         return process
 
     # -- the member and its cluster -------------------------------------------------

@@ -15,6 +15,7 @@ from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
+from e2d.cluster.recovery.documents import record_from_json, record_to_json
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
     MAX_WITHDRAWN,
@@ -33,6 +34,8 @@ from e2d.model import (
     NodeID,
     NodeName,
     Pause,
+    RecoveryRecord,
+    RestoreProposal,
     Unreadable,
 )
 from simulation.etcd.member import RULES, FakeEtcd, Logged, Rules
@@ -103,6 +106,7 @@ class FakeDisk:
     :ivar failing: why the disk can neither be read nor written; None while it can.
     :ivar full: why nothing can be written; None while it can.
     :ivar peers: the file of remembered peers; None: there is none.
+    :ivar restoring: the data in ``e2d/restoring``; None: there is none.
     """
 
     node_id: NodeID
@@ -117,6 +121,8 @@ class FakeDisk:
     failing: str | None = field(default=None, init=False)
     full: str | None = field(default=None, init=False)
     peers: bytes | None = field(default=None, init=False)
+    recovery: RecoveryRecord = field(factory=RecoveryRecord, init=False)
+    restoring: EtcdData | None = field(default=None, init=False)
 
     def write(self, holds: HoldsMember) -> None:
         """Have data of which this can be read, without an etcd that wrote it."""
@@ -306,6 +312,10 @@ class FakeDataDirectory:
         disk.lose_member()
         return where
 
+    async def check_can_set_aside(self) -> None:
+        """`IEtcdDataDirectory.check_can_set_aside`."""
+        self._check_room_aside(self._readable())
+
     async def finish_swap(self) -> None:
         """`IEtcdDataDirectory.finish_swap`: a swap in memory is never interrupted."""
         self._readable()
@@ -317,6 +327,43 @@ class FakeDataDirectory:
     async def record_pause(self, pause: Pause) -> None:
         """`IEtcdDataDirectory.record_pause`."""
         self._writable().pause = pause
+
+    async def recovery_record(self) -> RecoveryRecord:
+        """`IEtcdDataDirectory.recovery_record`."""
+        disk = self._mount.disk
+        return disk.recovery if disk.failing is None else RecoveryRecord()
+
+    async def record_recovery(self, record: RecoveryRecord) -> None:
+        """`IEtcdDataDirectory.record_recovery`."""
+        try:
+            self._writable().recovery = record_from_json(record_to_json(record))
+        except ValueError as error:
+            self._refuse(str(error))
+
+    async def has_restore_files(self) -> bool:
+        """`IEtcdDataDirectory.has_restore_files`."""
+        disk = self._mount.disk
+        return disk.failing is None and disk.restoring is not None
+
+    async def install_restored(self, proposal: RestoreProposal) -> bool:
+        """`IEtcdDataDirectory.install_restored`."""
+        disk, restorer = self._readable(), proposal.restorer
+        if disk.etcd is not None and disk.etcd.cluster_id == proposal.cluster_id:
+            return True
+        restored = disk.restoring
+        if restored is None or restored.cluster_id != proposal.cluster_id:
+            return False
+        if self._writable().etcd is not None:
+            self._move_aside(disk, "before-a-restore")
+        disk.joining = Joining(
+            cluster_id=restored.cluster_id,
+            member_id=restored.node.member_id,
+            lineage=proposal.lineage,
+            peers=((restorer.name, restorer.peer_url),),
+        )
+        disk.name, disk.etcd, disk.restoring = restorer.name, restored, None
+        await self.record_member(restored.holds)
+        return True
 
     # -- inside ---------------------------------------------------------------------
 
@@ -356,9 +403,12 @@ class FakeDataDirectory:
         if after.started and ids[1] in after.withdrawn:
             self._refuse("it was withdrawn")
 
-    def _move_aside(self, disk: FakeDisk, reason: str) -> str:
+    def _check_room_aside(self, disk: FakeDisk) -> None:
         if len(disk.aside) >= _MAXIMUM_ASIDE:
             self._refuse("too many lie aside already")
+
+    def _move_aside(self, disk: FakeDisk, reason: str) -> str:
+        self._check_room_aside(disk)
         where = f"{self.path}/e2d/aside/{reason}-{len(disk.aside) + 1}/member"
         disk.aside.append((where, disk.etcd))
         return where
@@ -368,7 +418,15 @@ def _lost(holds: HoldsMember) -> Lost:
     return Lost(member_id=holds.member_id, cluster_id=holds.cluster_id)
 
 
-_RECORDS = ("node_id", "name", "agreement", "joining", "pending_start", "last_member")
+_RECORDS = (
+    "node_id",
+    "name",
+    "agreement",
+    "joining",
+    "pending_start",
+    "last_member",
+    "recovery",
+)
 
 
 @frozen(kw_only=True, eq=False)

@@ -233,6 +233,11 @@ class FakeProcess:
         """Whether it has read its disk, runs and is not stopped."""
         return self.node is not None and self.node.answers
 
+    @property
+    def quarantined(self) -> bool:
+        """Whether the daemon on its machine is the only client that reaches it."""
+        return self._start.quarantined
+
     # -- signals --------------------------------------------------------------------
 
     def terminate(self) -> None:

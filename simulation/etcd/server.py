@@ -97,7 +97,11 @@ class FakeEtcdServer:
         self.started.append(start)
         self.on_start(start)
         pid = FIRST_PID + len(self.started)
-        self._become(Starting(pid=pid, since=self._clock.seconds()))
+        self._become(
+            Starting(
+                pid=pid, since=self._clock.seconds(), quarantined=start.quarantined
+            )
+        )
 
     async def stop(self) -> None:
         """See `IEtcdServer.stop`."""
@@ -124,6 +128,7 @@ class FakeEtcdServer:
                 pid=self._state.pid,
                 since=self._clock.seconds(),
                 adopted=self._state.adopted,
+                quarantined=self._state.quarantined,
             )
         )
 
@@ -269,7 +274,12 @@ class WorldServer:
             self._serves(process)
         else:
             self._become(
-                Starting(pid=process.pid, since=process.since, adopted=self._adopted)
+                Starting(
+                    pid=process.pid,
+                    since=process.since,
+                    adopted=self._adopted,
+                    quarantined=process.quarantined,
+                )
             )
 
     def _serves(self, process: FakeProcess) -> None:
@@ -286,6 +296,7 @@ class WorldServer:
                 since=self._served_at,
                 adopted=self._adopted,
                 answering=not missed,
+                quarantined=process.quarantined,
             )
         )
 

@@ -352,6 +352,8 @@ class EtcdWorld:
         process = self.machines[name].process
         if process is None or not (process.serving and process.answers):
             return None
+        if process.quarantined:
+            return None
         node, consensus = process.node, process.consensus
         assert node is not None
         assert consensus is not None

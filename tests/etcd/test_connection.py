@@ -70,7 +70,7 @@ class SilentConnection(Connection):
 
     channel: SilentChannel
 
-    def _make_channel(self) -> GrpcChannel:
+    def _make_channel(self, *_target: object) -> GrpcChannel:
         return cast("GrpcChannel", self.channel)
 
 

@@ -28,8 +28,8 @@ from simulation.contracts.data_directory import (
     FOUNDING,
     JOINING,
     STARTED,
-    EtcdStartsContract,
 )
+from simulation.contracts.restored_data import RestoredDataContract
 from tests.etcd import original
 from tests.etcd.on_disk import (
     HEAD_ONLY,
@@ -40,17 +40,26 @@ from tests.etcd.on_disk import (
     write_log,
     write_snapshot,
 )
+from tests.etcd.written_logs import WrittenLog
 
 T = TypeVar("T")
 
 
-class DataDirectoryContractTests(OnDisk, EtcdStartsContract):
+class DataDirectoryContractTests(OnDisk, RestoredDataContract):
     """`DataDirectory` passes the contract suite."""
 
     def setUp(self) -> None:
         """Given a data directory on a new disk."""
         super().setUp()
         self.directory = self.make()
+
+    def restore(self) -> None:
+        """Write a log with one entry."""
+        WrittenLog().entry(1, 1).write(self.path / "e2d/restoring/member/wal")
+
+    def count_aside(self) -> int:
+        """Count them on the disk."""
+        return len(list(self.path.glob("e2d/aside/*/member")))
 
 
 class IdentityTests(OnDisk):

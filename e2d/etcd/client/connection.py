@@ -45,7 +45,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakSet
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred, DeferredLock
@@ -69,7 +69,7 @@ from e2d.model import Address
 if TYPE_CHECKING:
     from e2d.etcd.client.channel import GrpcChannel, GrpcStream
 
-__all__ = ["ClientTLS", "Connection", "Timeouts"]
+__all__ = ["ClientTLS", "Connection", "Redirect", "Timeouts", "no_redirect"]
 
 _T = TypeVar("_T")
 
@@ -77,6 +77,13 @@ GRPC_EXTRA_SECONDS = 3600.0
 """gRPC's deadline is this much later than that of the call; see Note [Deadlines]."""
 
 _MAX_FILE_BYTES = 1024 * 1024
+
+Redirect = Callable[[], Address | None]
+"""Returns where this node's own etcd listens for now; None: at its usual address."""
+
+
+def no_redirect() -> None:
+    """The `Redirect` of a member that is always at the same address."""
 
 
 @frozen(kw_only=True)
@@ -146,6 +153,7 @@ class Connection:
     :param pool: runs already; stop it after `close`.
     :param sessions: the sessions with the members of the cluster; this connection adds
         its own.
+    :param redirect: asked before each call.
     :ivar tls_error: why TLS failed at the last call; empty if it did not.
     """
 
@@ -156,8 +164,10 @@ class Connection:
     _login: Login | None
     timeouts: Timeouts
     _sessions: ClusterSessions = field(factory=ClusterSessions)
+    _redirect: Redirect = no_redirect
     tls_error: str = field(default="", init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
+    _channel_address: Address | None = field(default=None, init=False)
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
     _closed: bool = field(default=False, init=False)
@@ -178,7 +188,14 @@ class Connection:
     @property
     def endpoint(self) -> str:
         """``host:port``."""
-        return str(self._address)
+        return str(self._redirect() or self._address)
+
+    def target(self) -> tuple[Address, ClientTLS | None]:
+        """Where to connect to now, and with which credentials."""
+        address, tls = self._redirect(), self._tls
+        if address is None:
+            return self._address, tls
+        return address, None if tls is None else evolve(tls, advertised_host=None)
 
     async def call(self, method: Method, fields: Fields, seconds: float) -> Reply:
         """
@@ -300,21 +317,22 @@ class Connection:
     async def _open_channel(self) -> GrpcChannel:
         async with self._channel_lock:
             self._check_not_closed()
-            if self._channel is None:
-                channel = await self._in_pool(self._make_channel)
+            address, tls = self.target()
+            if self._channel is None or self._channel_address != address:
+                channel = await self._in_pool(lambda: self._make_channel(address, tls))
                 self._check_not_closed()  # the garbage collector closes the new channel
-                self._channel = channel
+                self._channel, self._channel_address = channel, address
             return self._channel
 
     def _check_not_closed(self) -> None:
         if self._closed:
             raise EtcdUnavailable(self.endpoint, "this client was closed")
 
-    def _make_channel(self) -> GrpcChannel:
+    def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.
         from e2d.etcd.client.channel import open_channel  # noqa: PLC0415
 
-        return open_channel(self._address.host, self._address.port, self._tls)
+        return open_channel(address.host, address.port, tls)
 
     async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)

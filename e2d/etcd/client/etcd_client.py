@@ -19,7 +19,13 @@ from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
 from e2d.etcd.client import methods
-from e2d.etcd.client.connection import ClientTLS, Connection, Timeouts
+from e2d.etcd.client.connection import (
+    ClientTLS,
+    Connection,
+    Redirect,
+    Timeouts,
+    no_redirect,
+)
 from e2d.etcd.client.methods import Fields, Method, Reply
 from e2d.etcd.client.metrics import AuthRevision, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
@@ -78,6 +84,7 @@ class EtcdClient:
         certificate is the user.
     :param sessions: the sessions with the members of the cluster; this client adds its
         own.
+    :param redirect: lets the client follow this node's etcd into quarantine and back.
     """
 
     def __init__(
@@ -90,15 +97,16 @@ class EtcdClient:
         login: Login | None = None,
         timeouts: Timeouts | None = None,
         sessions: ClusterSessions | None = None,
+        redirect: Redirect = no_redirect,
     ) -> None:
         self.endpoint = str(address)
         self._timeouts = timeouts or Timeouts()
         shared = ClusterSessions() if sessions is None else sessions
         self._connection = Connection(
-            reactor, pool, address, tls, login, self._timeouts, shared
+            reactor, pool, address, tls, login, self._timeouts, shared, redirect
         )
         self.log_in_as = self._connection.log_in_as
-        self._read_metrics = partial(read_metrics, reactor, pool, address, tls)
+        self._read_metrics = partial(read_metrics, reactor, pool)
 
     @property
     def tls_error(self) -> str:
@@ -172,7 +180,7 @@ class EtcdClient:
         """See Note [Revision of users and roles] of `e2d.etcd.client.metrics`."""
         metrics = AuthRevision()
         try:
-            await self._read_metrics(metrics)
+            await self._read_metrics(*self._connection.target(), metrics)
         except EtcdUnavailable:
             return None
         return metrics.revision

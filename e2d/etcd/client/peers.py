@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
-from e2d.etcd.client.connection import ClientTLS, Timeouts
+from e2d.etcd.client.connection import ClientTLS, Redirect, Timeouts, no_redirect
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.metrics import ReceivedBytes, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
@@ -58,11 +58,13 @@ class OwnEtcd:
     :param advertised: the address that other nodes use.
     :param address: the address that this node uses.
     :param tls: for ``address``; None for plain text.
+    :param redirect: returns the address that replaces both during a quarantine.
     """
 
     advertised: Address
     address: Address
     tls: ClientTLS | None = None
+    redirect: Redirect = no_redirect
 
 
 @implementer(IEtcdPeers)
@@ -158,6 +160,7 @@ class EtcdPeers:
         return usable_address(client_urls, secure=self._tls is not None)
 
     def _connect(self, address: Address) -> EtcdClient:
+        own = self._own
         return EtcdClient(
             self._reactor,
             self._pool,
@@ -166,6 +169,7 @@ class EtcdPeers:
             login=self._login,
             timeouts=self._timeouts,
             sessions=self._sessions,
+            redirect=own.redirect if own and address == own.advertised else no_redirect,
         )
 
     def _must_close_oldest(self, now: float) -> bool:
@@ -194,7 +198,7 @@ class EtcdPeers:
     async def _read_received_bytes(self, address: Address) -> Mapping[MemberID, int]:
         own, tls = self._own, self._tls
         if own is not None and address == own.advertised:
-            address, tls = own.address, own.tls
+            address, tls = own.redirect() or own.address, own.tls
         received = ReceivedBytes()
         await read_metrics(self._reactor, self._pool, address, tls, received)
         return received.counts

@@ -6,7 +6,8 @@ blocking functions in the injected pool, one write at a time. The functions them
 are in other modules: `e2d.etcd.data.examination` decides what state the directory is
 in, `e2d.etcd.data.first_start` prepares the first start of a member,
 `e2d.etcd.data.swap` sets data aside, `e2d.etcd.data.records` reads and writes e2d's
-records, and `e2d.etcd.data.breadcrumb` tells an unmounted volume from an empty one.
+records, `e2d.etcd.data.restored` installs restored data, and
+`e2d.etcd.data.breadcrumb` tells an unmounted volume from an empty one.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from e2d.etcd.data.member_files import START_MARK, WAL
 from e2d.etcd.data.record_store import RecordStore, read_record, write_record
 from e2d.etcd.data.records import (
     MEMBER,
+    NAME,
     NODE,
     MemberIdentity,
     member_identity_to_json,
@@ -43,7 +45,13 @@ from e2d.etcd.data.records import (
     read_node_id,
     required_value,
 )
-from e2d.etcd.data.swap import finish_swap, set_aside
+from e2d.etcd.data.restored import (
+    has_restore_files,
+    install_restored,
+    read_recovery_record,
+    write_recovery_record,
+)
+from e2d.etcd.data.swap import check_can_set_aside, finish_swap, set_aside
 from e2d.files import RunInPool, remove_file
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
@@ -59,6 +67,8 @@ from e2d.model import (
     NodeID,
     NodeName,
     Pause,
+    RecoveryRecord,
+    RestoreProposal,
     Unreadable,
 )
 
@@ -66,7 +76,6 @@ __all__ = ["DataDirectory"]
 
 _log = Logger()
 
-_NAME = "name"
 _PAUSE = "pause"
 _NODE_ID_BYTES = 8
 
@@ -210,16 +219,16 @@ class DataDirectory:
 
     async def node_name(self) -> NodeName | None:
         """`IEtcdDataDirectory.node_name`."""
-        record = await self._records.read(_NAME)
+        record = await self._records.read(NAME)
         if record is None:
             return None
-        return NodeName(required_value(record, "name", str, self._record_path(_NAME)))
+        return NodeName(required_value(record, "name", str, self._record_path(NAME)))
 
     async def record_name(self, name: NodeName) -> None:
         """`IEtcdDataDirectory.record_name`."""
         async with self._write_lock:
             await self._run_in_pool(
-                lambda: self._write_if_changed(_NAME, {"name": name})
+                lambda: self._write_if_changed(NAME, {"name": name})
             )
 
     async def bootstrap_record(self) -> BootstrapRecord:
@@ -316,6 +325,10 @@ class DataDirectory:
             self._write_if_changed(MEMBER, member_identity_to_json(identity))
         return set_aside(self.path, reason, now_at)
 
+    async def check_can_set_aside(self) -> None:
+        """`IEtcdDataDirectory.check_can_set_aside`."""
+        await self._run_in_pool(lambda: check_can_set_aside(self.path))
+
     async def finish_swap(self) -> None:
         """`IEtcdDataDirectory.finish_swap`."""
         async with self._write_lock:
@@ -331,6 +344,40 @@ class DataDirectory:
     async def record_pause(self, pause: Pause) -> None:
         """`IEtcdDataDirectory.record_pause`."""
         await self._records.write(_PAUSE, pause_to_json(pause))
+
+    async def recovery_record(self) -> RecoveryRecord:
+        """`IEtcdDataDirectory.recovery_record`."""
+        return await self._run_in_pool(
+            lambda: read_recovery_record(self._e2d_directory)
+        )
+
+    async def record_recovery(self, record: RecoveryRecord) -> None:
+        """`IEtcdDataDirectory.record_recovery`."""
+        async with self._write_lock:
+            await self._run_in_pool(
+                lambda: write_recovery_record(self._e2d_directory, record)
+            )
+
+    async def has_restore_files(self) -> bool:
+        """`IEtcdDataDirectory.has_restore_files`."""
+        return await self._run_in_pool(lambda: has_restore_files(self._e2d_directory))
+
+    async def install_restored(self, proposal: RestoreProposal) -> bool:
+        """`IEtcdDataDirectory.install_restored`."""
+        now_at = self._utc_now()
+        async with self._write_lock:
+            member_id = await self._run_in_pool(
+                lambda: install_restored(self.path, proposal, now_at)
+            )
+        if member_id is None:
+            return False
+        installed = self._last_state = HoldsMember(
+            member_id=member_id,
+            cluster_id=proposal.cluster_id,
+            name=proposal.restorer.name,
+        )
+        await self.record_member(installed)
+        return True
 
     def _write_if_changed(self, name: str, record: Mapping[str, object]) -> None:
         """Write a record unless it has this content already: the disk may be full."""

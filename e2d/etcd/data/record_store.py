@@ -73,11 +73,14 @@ def write_record(directory: str, name: str, record: Mapping[str, object]) -> Non
     """
     Replace a record. It is on disk when this returns. Blocks. One writer at a time.
 
-    :raises DataDirectoryError: the disk fails; the old record is still there.
+    :raises DataDirectoryError: it is too long or the disk fails; the old record stays.
     """
     path = _path(directory, name)
     content = json.dumps(dict(record), indent=1, sort_keys=True).encode() + b"\n"
-    assert len(content) <= _LIMIT_BYTES, name
+    if len(content) > _LIMIT_BYTES:
+        raise DataDirectoryError(
+            f"{path}: not written: it would be longer than {_LIMIT_BYTES} bytes"
+        )
     try:
         make_directory(directory)
         write_file(path, content)

@@ -49,6 +49,7 @@ __all__ = [
     "BOOTSTRAP",
     "JOINING",
     "MEMBER",
+    "NAME",
     "NODE",
     "LastStart",
     "MemberIdentity",
@@ -78,6 +79,9 @@ JOINING = "joining"
 
 MEMBER = "member"
 """The name of the record of the member that etcd runs as, or is about to run as."""
+
+NAME = "name"
+"""The name of the record of the node's name."""
 
 NODE = "node"
 """The name of the record of the node id."""

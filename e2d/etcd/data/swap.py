@@ -23,6 +23,7 @@ from e2d.interfaces import DataDirectoryError
 
 __all__ = [
     "MAXIMUM_ASIDE",
+    "check_can_set_aside",
     "finish_swap",
     "last_set_aside",
     "set_aside",
@@ -58,17 +59,31 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
     if not os.path.isdir(os.path.join(data_directory, "member")):
         raise DataDirectoryError(f"{data_directory}: no member/ to set aside")
     aside = os.path.join(own, _ASIDE)
+    count = _count_below_limit(aside)
+    words = re.sub(r"[^a-z0-9]+", "-", reason.lower()).strip("-")[:40] or "unknown"
+    name = f"{now_at:%Y%m%dT%H%M%SZ}-{words}-{count + 1}"
+    write_record(own, _INTENT, {"aside": name})
+    finish_swap(data_directory)
+    return os.path.join(aside, name, "member")
+
+
+def check_can_set_aside(data_directory: str) -> None:
+    """
+    Check that `set_aside` is not at its limit. Blocks.
+
+    :raises DataDirectoryError: it is, or the disk fails.
+    """
+    _count_below_limit(os.path.join(data_directory, "e2d", _ASIDE))
+
+
+def _count_below_limit(aside: str) -> int:
     count = _count(aside)
     if count >= MAXIMUM_ASIDE:
         raise DataDirectoryError(
             f"{aside}: {count} directories lie aside already; look at what is wrong, "
             f"then remove those that nobody needs: rm -r {aside}/<name>"
         )
-    words = re.sub(r"[^a-z0-9]+", "-", reason.lower()).strip("-")[:40] or "unknown"
-    name = f"{now_at:%Y%m%dT%H%M%SZ}-{words}-{count + 1}"
-    write_record(own, _INTENT, {"aside": name})
-    finish_swap(data_directory)
-    return os.path.join(aside, name, "member")
+    return count
 
 
 def _count(aside: str) -> int:

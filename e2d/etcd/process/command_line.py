@@ -17,10 +17,18 @@ largest number of spares that e2d allows, whatever the present number is. An etc
 lower limit than the others ignores the learners beyond it, and does not start if its
 own data has more. So a node that is to have fewer spares keeps the old limit until the
 learners are removed.
+
+Note [Quarantine]: etcd can't refuse all clients but one. So a quarantined etcd listens
+for clients only where none looks for it. That is not 127.0.0.1, which local clients
+use, but another loopback address: Linux has all of 127.0.0.0/8. The address follows
+from the data directory, so a later e2d knows it without a record. This keeps out
+clients that mean no harm; certificates and passwords keep out the others, as always.
 """
 
 from __future__ import annotations
 
+import os
+import zlib
 from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import frozen
@@ -47,7 +55,9 @@ __all__ = [
     "inherited_environment",
     "max_learners",
     "max_learners_in",
+    "quarantine_host",
     "settings_warnings",
+    "start_address_flags",
     "stop_timeout_seconds",
 ]
 
@@ -167,6 +177,17 @@ class EtcdSettings:
         wanted = (*self.client.listen_addresses, self.peer.listen, *metrics)
         return tuple(dict.fromkeys(wanted))
 
+    @property
+    def quarantine_address(self) -> Address:
+        """Where a quarantined etcd listens for e2d; see Note [Quarantine]."""
+        return Address(quarantine_host(self.data_dir), self.client.listen.port)
+
+
+def quarantine_host(data_dir: str) -> str:
+    """An address in 127.128.0.0/10, far from those that people choose."""
+    _, second, third, fourth = zlib.crc32(os.fsencode(data_dir)).to_bytes(4)
+    return f"127.{128 + second % 64}.{third}.{1 + fourth % 254}"
+
 
 def settings_warnings(settings: EtcdSettings) -> tuple[str, ...]:
     """Warnings for the operator about these settings, one line each."""
@@ -232,11 +253,20 @@ def address_flags(settings: EtcdSettings) -> dict[str, str]:
     }
 
 
+def start_address_flags(settings: EtcdSettings, start: EtcdStart) -> dict[str, str]:
+    """The flags with etcd's addresses for one start; see Note [Quarantine]."""
+    flags = address_flags(settings)
+    if start.quarantined:
+        scheme = "https" if settings.client_tls else "http"
+        flags["listen-client-urls"] = _url(scheme, settings.quarantine_address)
+    return flags
+
+
 def _identity_flags(settings: EtcdSettings, start: EtcdStart) -> dict[str, str | None]:
     return {
         "name": start.name,
         "data-dir": settings.data_dir,
-        **address_flags(settings),
+        **start_address_flags(settings, start),
         "initial-cluster": ",".join(f"{name}={url}" for name, url in start.peers),
         "initial-cluster-state": start.state.value,
         "initial-cluster-token": start.token,

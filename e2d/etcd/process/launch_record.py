@@ -22,8 +22,9 @@ from attrs import evolve, frozen
 from e2d.etcd.process.command_line import (
     LAUNCH_VARIABLE,
     EtcdSettings,
-    address_flags,
     etcd_arguments,
+    quarantine_host,
+    start_address_flags,
 )
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.etcd.process.versions import line_of
@@ -102,6 +103,7 @@ class LaunchRecord:
                 peers=tuple(_peer(each) for each in peers.split(",")),
                 token=token,
                 state=InitialState(state),
+                quarantined=_is_quarantined(command),
             )
         except (KeyError, ValueError):
             return None
@@ -117,12 +119,13 @@ class LaunchRecord:
     def from_record(cls, record: Mapping[str, object]) -> LaunchRecord | None:
         """The launch in a record, None if the record has another form."""
         try:
+            command = tuple(_text(each) for each in _list(record["command"]))
             return cls(
                 launch_id=_text(record["launch_id"]),
                 boot_id=_text(record["boot_id"]),
                 version=_text(record["version"]),
-                command=tuple(_text(each) for each in _list(record["command"])),
-                start=_start(record["start"]),
+                command=command,
+                start=_start(record["start"], command),
                 pid=_number(record.get("pid")),
                 start_time=_number(record.get("start_time")),
             )
@@ -211,7 +214,8 @@ def address_drift(launch: LaunchRecord, settings: EtcdSettings) -> AddressDrift 
     :return: the addresses in use that differ; None if none does, or if the running
         etcd's are not known.
     """
-    present, wanted = _flags_of(launch.command), address_flags(settings)
+    present = _flags_of(launch.command)
+    wanted = start_address_flags(settings, launch.start)
     changed = {flag for flag, url in wanted.items() if present.get(flag, url) != url}
     clients, peers = "listen-client-urls", "listen-peer-urls"
     advertised = "initial-advertise-peer-urls"
@@ -254,7 +258,13 @@ def _flags_of(command: Sequence[str]) -> dict[str, str]:
     return dict(each[2:].split("=", 1) for each in command if "=" in each[2:])
 
 
-def _start(value: object) -> EtcdStart:
+def _is_quarantined(command: Sequence[str]) -> bool:
+    flags = _flags_of(command)
+    host = quarantine_host(flags.get("data-dir", ""))
+    return f"://{host}:" in flags.get("listen-client-urls", "")
+
+
+def _start(value: object, command: Sequence[str]) -> EtcdStart:
     if not isinstance(value, dict):
         raise ValueError  # noqa: TRY004 - one error for every invalid record
     peers = []
@@ -266,6 +276,7 @@ def _start(value: object) -> EtcdStart:
         peers=tuple(peers),
         token=_text(value["token"]),
         state=InitialState(value["state"]),
+        quarantined=_is_quarantined(command),
     )
 
 

@@ -249,10 +249,11 @@ class Launcher:
         """
         binary = await self.find_binary()
         settings = self._settings
+        addresses = settings.listen_addresses
+        if start.quarantined:
+            addresses = (*addresses, settings.quarantine_address)
         obstacle = await self._run_in_pool(
-            lambda: start_obstacle(
-                settings.data_dir, settings.listen_addresses, self._processes
-            )
+            lambda: start_obstacle(settings.data_dir, addresses, self._processes)
         )
         if obstacle is not None:
             raise LaunchFailed(obstacle)

@@ -117,6 +117,7 @@ class SupervisedProcess:
     :param state: the state that others see.
     :param child: the process, None if there is none.
     :param adopted: an earlier e2d started the process.
+    :param quarantined: the process was started in quarantine.
     :param stop_requested: a stop waits for other work; see Note [Stop during other
         work].
     :param is_cleaning_up: see Note [Cleanup].
@@ -141,6 +142,7 @@ class SupervisedProcess:
     state: ChildState = field(factory=Absent)
     child: Child | None = None
     adopted: bool = False
+    quarantined: bool = False
     stop_requested: bool = False
     is_cleaning_up: bool = False
     foreign_member: MemberID | None = None
@@ -377,7 +379,13 @@ def _start_health_checks(
     )
     now = process.clock.seconds()
     process.set_state(
-        Starting(pid=child.pid, since=now, adopted=adopted, address_drift=address_drift)
+        Starting(
+            pid=child.pid,
+            since=now,
+            adopted=adopted,
+            address_drift=address_drift,
+            quarantined=process.quarantined,
+        )
     )
 
 
@@ -419,6 +427,7 @@ def _start_serving(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
             since=now,
             adopted=started.adopted,
             address_drift=started.address_drift,
+            quarantined=started.quarantined,
         )
     )
 

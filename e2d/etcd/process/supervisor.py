@@ -58,6 +58,7 @@ from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdServer
 from e2d.model import (
     Absent,
+    Address,
     ChildFailed,
     ChildState,
     EtcdStart,
@@ -152,6 +153,11 @@ class EtcdSupervisor:
         """The present state of the process."""
         return self._process.state
 
+    def quarantine_address(self) -> Address | None:
+        """Where e2d reaches a quarantined etcd; None unless such an etcd runs."""
+        quarantined = self._process.child is not None and self._process.quarantined
+        return self._settings.quarantine_address if quarantined else None
+
     def version(self) -> EtcdVersion | None:
         """The version of the etcd binary, None until the binary was asked."""
         return self._launcher.version
@@ -178,7 +184,7 @@ class EtcdSupervisor:
         if self._process.foreign_member is None:
             return None
         who = f"member {format_id(self._process.foreign_member)}"
-        where = self._settings.client.listen
+        where = self.quarantine_address() or self._settings.client.listen
         why = "end what listens there (ss -ltnp shows it)"
         if self._process.adopted:
             why = (
@@ -222,10 +228,12 @@ class EtcdSupervisor:
             return
         pid = adopted.child.pid
         self._process.stop_seconds = _stop_timeout(self._process.limits, self._settings)
+        launch = adopted.launch
+        self._process.quarantined = launch is not None and launch.start.quarantined
         attempt.adopted(adopted)
         self._log.info("Adopted the etcd that runs already (pid {pid})", pid=pid)
         if not self._process.stop_requested:
-            self._start_comparison(adopted.launch)
+            self._start_comparison(launch)
         await self._log_follower.start(f"/proc/{pid}/fd/2")
 
     async def start(self, start: EtcdStart) -> None:
@@ -268,6 +276,7 @@ class EtcdSupervisor:
             self._process.stop_seconds = _stop_timeout(
                 self._process.limits, self._settings
             )
+            self._process.quarantined = prepared.launch.start.quarantined
             attempt.spawned(child)
             return child
         finally:

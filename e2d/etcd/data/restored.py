@@ -1,0 +1,150 @@
+"""
+The record of recoveries, and how restored data gets into its place. All of it blocks.
+
+Note [Installing restored data]: the old ``member/`` is set aside, the records of the
+new member are written, and one rename ends it. Until that rename the restored data is
+still in ``e2d/restoring``, so all steps can be repeated after a kill. From then on the
+records make the directory `Lost` if the data disappears, never `Empty`.
+"""
+
+from __future__ import annotations
+
+import os
+from datetime import datetime
+
+from e2d.cluster.recovery.documents import record_from_json, record_to_json
+from e2d.etcd.data.disk import disk_error
+from e2d.etcd.data.member_files import E2D_FILES, WAL, read_wal_head
+from e2d.etcd.data.record_store import invalid_record, read_record, write_record
+from e2d.etcd.data.records import (
+    JOINING,
+    MEMBER,
+    NAME,
+    MemberIdentity,
+    joining_from_json,
+    joining_to_json,
+    member_identity_to_json,
+)
+from e2d.etcd.data.swap import finish_swap, set_aside
+from e2d.etcd.data.wal import WalError
+from e2d.files import remove_file, sync_directory
+from e2d.interfaces import DataDirectoryError
+from e2d.model import Joining, MemberID, RecoveryRecord, RestoreProposal
+
+__all__ = [
+    "has_restore_files",
+    "install_restored",
+    "read_recovery_record",
+    "write_recovery_record",
+]
+
+_RECOVERY = "recovery"
+_RESTORING = "restoring"
+_GIVEN_SNAPSHOT = "given-snapshot.db"
+
+
+def read_recovery_record(e2d_directory: str) -> RecoveryRecord:
+    """`IEtcdDataDirectory.recovery_record`."""
+    path = os.path.join(e2d_directory, f"{_RECOVERY}.json")
+    document = read_record(e2d_directory, _RECOVERY) if os.path.lexists(path) else None
+    try:
+        return RecoveryRecord() if document is None else record_from_json(document)
+    except ValueError as error:
+        raise invalid_record(path, str(error)) from error
+
+
+def write_recovery_record(e2d_directory: str, record: RecoveryRecord) -> None:
+    """`IEtcdDataDirectory.record_recovery`."""
+    document = record_to_json(record)
+    try:
+        record_from_json(document)
+    except ValueError as error:
+        path = os.path.join(e2d_directory, f"{_RECOVERY}.json")
+        raise DataDirectoryError(f"{path}: not written: {error}") from error
+    write_record(e2d_directory, _RECOVERY, document)
+
+
+def has_restore_files(e2d_directory: str) -> bool:
+    """`IEtcdDataDirectory.has_restore_files`."""
+    return any(
+        os.path.lexists(os.path.join(e2d_directory, name))
+        for name in (_RESTORING, _GIVEN_SNAPSHOT)
+    )
+
+
+def install_restored(
+    path: str, proposal: RestoreProposal, now_at: datetime
+) -> MemberID | None:
+    """
+    See Note [Installing restored data].
+
+    :param path: the data directory.
+    :param now_at: an aware datetime, for the name of the directory that is set aside.
+    :return: the member in ``member/``; None if there is no data of the new cluster.
+    :raises DataDirectoryError: too many directories are aside, or the disk fails.
+    """
+    finish_swap(path)
+    member = os.path.join(path, "member")
+    restored = os.path.join(path, "e2d", _RESTORING, "member")
+    try:
+        identity = _identity(member)
+        if identity is None or identity.cluster_id != proposal.cluster_id:
+            identity = _identity(restored)
+            if identity is None or identity.cluster_id != proposal.cluster_id:
+                return None
+            _prepare(path, proposal, identity, now_at)
+            os.rename(restored, member)
+            sync_directory(os.path.dirname(restored))
+        sync_directory(path)
+    except OSError as error:
+        raise disk_error(error, member, "put the restored data there") from error
+    return identity.member_id
+
+
+def _identity(member: str) -> MemberIdentity | None:
+    """Whose log a ``member/`` has; None if it has none that can be understood."""
+    try:
+        head = read_wal_head(os.path.join(member, WAL))
+    except (FileNotFoundError, NotADirectoryError, WalError):
+        return None
+    if head is None or head.unwritten:
+        return None
+    return MemberIdentity(head.member_id, head.cluster_id)
+
+
+def _prepare(
+    path: str, proposal: RestoreProposal, identity: MemberIdentity, now_at: datetime
+) -> None:
+    """Do all that comes before the rename."""
+    own, restorer = os.path.join(path, "e2d"), proposal.restorer
+    joining = joining_to_json(
+        Joining(
+            cluster_id=identity.cluster_id,
+            member_id=identity.member_id,
+            lineage=proposal.lineage,
+            peers=((restorer.name, restorer.peer_url),),
+        )
+    )
+    joining_from_json(joining, os.path.join(own, f"{JOINING}.json"))
+    _vacate(path, now_at)
+    write_record(own, NAME, {"name": restorer.name})
+    write_record(own, JOINING, joining)
+    write_record(own, MEMBER, member_identity_to_json(identity))
+
+
+def _vacate(path: str, now_at: datetime) -> None:
+    """Leave no ``member/``, or an empty one, which a rename replaces."""
+    member = os.path.join(path, "member")
+    try:
+        names = set(os.listdir(member))
+    except FileNotFoundError:
+        return
+    if names <= E2D_FILES:
+        for name in names:
+            remove_file(os.path.join(member, name))
+        return
+    old = _identity(member)
+    if old is not None:
+        # With this record the directory is Lost after a kill, never Empty.
+        write_record(os.path.join(path, "e2d"), MEMBER, member_identity_to_json(old))
+    set_aside(path, "before a restore", now_at)
