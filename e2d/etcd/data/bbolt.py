@@ -88,13 +88,50 @@ class Database:
         :return: nothing if there is no such bucket.
         :raises BboltError: a page that was read is damaged.
         """
-        for pair in self._walk(self._page(self._meta.root), 0, bucket):
-            if pair.is_bucket and pair.key == bucket:
-                inner = self._bucket(pair.value)
-                for item in self._walk(inner, 0, None):
-                    if not item.is_bucket:
-                        yield item.key, item.value
-                return
+        value = self._find_bucket(bucket)
+        if value is not None:
+            for item in self._walk(self._bucket(value), 0, None):
+                if not item.is_bucket:
+                    yield item.key, item.value
+
+    def last_key(self, bucket: bytes) -> bytes | None:
+        """
+        The greatest key of a top-level bucket. Its values may have any size.
+
+        :return: None if the bucket is empty, or there is none.
+        :raises BboltError: a page that was read is damaged.
+        """
+        value = self._find_bucket(bucket)
+        if value is None:
+            return None
+        number, _ = BUCKET.unpack(_slice(value, 0, BUCKET.size))
+        if not number:
+            return max((key for key, _ in self.pairs(bucket)), default=None)
+        for _ in range(_MAXIMUM_DEPTH):
+            own_number, flags, count, _ = PAGE.unpack(self._part(number, 0, PAGE.size))
+            if own_number != number or flags not in {LEAF_PAGE, BRANCH_PAGE}:
+                raise BboltError(f"page {number} is not where it should be")
+            if not count:
+                return None
+            if flags == LEAF_PAGE:
+                at = PAGE.size + (count - 1) * LEAF_ELEMENT.size
+                element = self._part(number, at, LEAF_ELEMENT.size)
+                _, position, key_size, _ = LEAF_ELEMENT.unpack(element)
+                return self._part(number, at + position, key_size)
+            number = _children(self._page(number), count, None)[-1]
+        raise BboltError("the tree is too deep")
+
+    def _find_bucket(self, name: bytes) -> bytes | None:
+        pairs = self._walk(self._page(self._meta.root), 0, name)
+        return next(
+            (each.value for each in pairs if each.is_bucket and each.key == name), None
+        )
+
+    def _part(self, number: int, at: int, size: int) -> bytes:
+        """Read some bytes of a page or of its overflow pages."""
+        if number >= self._meta.page_count or size > _MAXIMUM_PAGE_BYTES:
+            raise BboltError(f"page {number} is out of bounds")
+        return _slice(self._read(number * self._meta.page_size + at, size), 0, size)
 
     def _bucket(self, value: bytes) -> bytes:
         if len(value) < BUCKET.size:

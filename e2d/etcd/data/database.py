@@ -35,10 +35,12 @@ from e2d.model import EtcdMember, EtcdRole, MemberID
 
 __all__ = [
     "DataFormat",
+    "DatabaseSummary",
     "MinorVersion",
     "members_in_database",
     "open_unused_database",
     "read_data_format",
+    "summarize_database",
 ]
 
 _READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
@@ -96,6 +98,49 @@ def _members(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[EtcdMember]:
             peer_urls=urls_of(entry.get("peerURLs")),
             client_urls=client_urls,
         )
+
+
+@frozen(kw_only=True)
+class DatabaseSummary:
+    """
+    What a restore needs to know of a database.
+
+    :param revision: at which etcd would serve it.
+    :param last_key_revision: of the newest change that is kept, or 0. It is lower than
+        ``revision`` if that was a deletion, and is compacted.
+    """
+
+    revision: int
+    last_key_revision: int
+    members: tuple[EtcdMember, ...]
+    has_alarms: bool
+
+
+def summarize_database(path: str) -> DatabaseSummary:
+    """
+    Read a few pages of a database or a snapshot. Blocks.
+
+    :raises OSError: see `open_unused_database`.
+    :raises BboltError: the database is damaged.
+    :raises ValueError: likewise.
+    """
+    with open_unused_database(path) as database:
+        if database is None:
+            raise BboltError("the file is empty")
+        meta = dict(islice(database.pairs(b"meta"), _MAXIMUM_KEYS))
+        last = _main_revision(database.last_key(b"key"))
+        scheduled = _main_revision(meta.get(b"scheduledCompactRev"))
+        finished = _main_revision(meta.get(b"finishedCompactRev"))
+        return DatabaseSummary(
+            revision=max(1, last, scheduled, finished),
+            last_key_revision=last,
+            members=members_in_database(database),
+            has_alarms=database.last_key(b"alarm") is not None,
+        )
+
+
+def _main_revision(stored: bytes | None) -> int:
+    return int.from_bytes((stored or b"")[:8], "big")
 
 
 MinorVersion = tuple[int, int]

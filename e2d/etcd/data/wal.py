@@ -48,6 +48,7 @@ __all__ = [
     "protobuf_fields",
     "read_blocks",
     "read_head",
+    "read_newest_head",
     "read_record_at",
 ]
 
@@ -184,6 +185,20 @@ def read_head(block: bytes) -> WalHead:
         cluster_id=ClusterID(cluster_id),
         unwritten=not any(block[position:]),
     )
+
+
+def read_newest_head(path: str) -> WalHead:
+    """
+    Read the head of a log's newest file. Blocks.
+
+    :param path: the path of ``member/wal``.
+    :raises WalError: there is no file, or it has no valid head.
+    """
+    files = log_files(path)
+    if not files:
+        raise WalError("the log has no file")
+    with open(open_log_file(files[-1]), "rb") as file:
+        return read_head(file.read(HEAD_BYTES))
 
 
 def _is_initial_snapshot(record: Record) -> bool:

@@ -1,0 +1,161 @@
+"""
+Starts etcd's programs through `e2d.etcd.scratch.confine`, and waits for their end.
+
+They have neither the launch id nor the ``--data-dir`` of this node's etcd, so
+`e2d.etcd.process.procfs` never takes one of them for it.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+
+from attrs import define, field, frozen
+
+from twisted.internet import defer
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.error import ProcessDone, ProcessExitedAlready, ProcessTerminated
+from twisted.internet.protocol import ProcessProtocol
+from twisted.python.failure import Failure
+
+from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, parse_line
+from e2d.interfaces import IDaemonReactor, JobFailed
+
+__all__ = ["Program", "ProgramRunner"]
+
+LOW_PRIORITY_ENVIRONMENT = {"GOMAXPROCS": "1", "GOMEMLIMIT": "256MiB"}
+"""One core, and a soft limit above which Go collects garbage eagerly."""
+
+_SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "confine.py")
+_OUTPUT_LIMIT_BYTES = 64 * 1024
+_REASON_LIMIT = 400
+_KILLED = 128 + signal.SIGKILL
+
+
+@define(eq=False)
+class Program(ProcessProtocol):
+    """
+    One process.
+
+    :ivar output: the beginning of its standard output.
+    :ivar exit_code: as a shell has it; None while it runs.
+    """
+
+    output: bytes = field(default=b"", init=False)
+    exit_code: int | None = field(default=None, init=False)
+    _unfinished_line: bytes = field(default=b"", init=False)
+    _last_line: str = field(default="", init=False)
+    _fatal_line: str = field(default="", init=False)
+    _waiting: list[Deferred[None]] = field(factory=list, init=False)
+
+    def outReceived(self, data: bytes) -> None:
+        """Keep the output, up to a limit."""
+        self.output = (self.output + data)[:_OUTPUT_LIMIT_BYTES]
+
+    def errReceived(self, data: bytes) -> None:
+        """Keep the lines that may explain a failure."""
+        *lines, rest = (self._unfinished_line + data).split(b"\n")
+        self._unfinished_line = rest[:LINE_LIMIT_BYTES]
+        for line in map(parse_line, lines):
+            self._last_line = line.text or self._last_line
+            if line.level is LogLevel.FATAL or line.message.startswith("Error: "):
+                self._fatal_line = self._fatal_line or line.text
+
+    def processEnded(self, reason: Failure) -> None:
+        """Wake those who wait."""
+        end = reason.value
+        assert isinstance(end, ProcessDone | ProcessTerminated)
+        self.errReceived(b"\n")
+        self.exit_code = 128 + end.signal if end.signal else end.exitCode
+        for each in self._waiting:
+            if not each.called:
+                each.callback(None)
+
+    @property
+    def problem(self) -> str:
+        """Why it ended, in a line."""
+        if self.exit_code == _KILLED:
+            return "it was killed, perhaps for lack of memory"
+        line = (self._fatal_line or self._last_line).removeprefix("Error: ")
+        return line[:_REASON_LIMIT] or f"it ended with {self.exit_code}"
+
+    def ended(self) -> Deferred[None]:
+        """Wait for its end."""
+        if self.exit_code is not None:
+            return defer.succeed(None)
+        self._waiting.append(Deferred())
+        return self._waiting[-1]
+
+    async def kill(self) -> None:
+        """Kill it, and wait for its end even if this call is cancelled."""
+        assert self.transport is not None
+        with suppress(ProcessExitedAlready):
+            self.transport.signalProcess("TERM")
+        try:
+            await self.ended()
+        except CancelledError:
+            await self.ended()
+            raise
+
+
+@frozen(kw_only=True)
+class ProgramRunner:
+    """
+    Runs programs.
+
+    :param environment: all that they get.
+    :param low_priority: whether they come last for processor, disk and memory.
+    """
+
+    _reactor: IDaemonReactor
+    _environment: Mapping[str, str]
+    _low_priority: bool
+
+    @asynccontextmanager
+    async def running(
+        self, command: Sequence[str], directory: str = os.curdir
+    ) -> AsyncIterator[Program]:
+        """
+        Run a program until the end of an ``async with`` block, at most.
+
+        :param directory: its working directory.
+        :raises JobFailed: no process could be made.
+        """
+        program, low = Program(), self._low_priority
+        script = (_SCRIPT, str(os.getpid()), directory, "low" if low else "normal")
+        try:
+            self._reactor.spawnProcess(
+                program,
+                sys.executable,
+                [sys.executable, "-I", "-S", *script, *command],
+                env={**self._environment, **(LOW_PRIORITY_ENVIRONMENT if low else {})},
+            )
+        except OSError as error:
+            raise JobFailed(
+                f"{command[0]}: no process could be made: {error.strerror}; raise the"
+                " limits of processes and memory"
+            ) from None
+        try:
+            yield program
+        finally:
+            await program.kill()
+
+    async def output(self, command: Sequence[str], action: str, seconds: float) -> str:
+        """
+        Run a program to its end, and return what it printed.
+
+        :param action: what it does, as in "could not *restore the snapshot*".
+        :raises JobFailed: it failed, or did not end in time.
+        """
+        failed = f"{command[0]} could not {action}"
+        async with self.running(command) as program:
+            try:
+                await program.ended().addTimeout(seconds, self._reactor)
+            except defer.TimeoutError:
+                raise JobFailed(f"{failed} within {seconds:.0f} s") from None
+        if program.exit_code != 0:
+            raise JobFailed(f"{failed}: {program.problem}")
+        return program.output.decode("utf-8", "replace")

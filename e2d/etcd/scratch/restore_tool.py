@@ -1,0 +1,104 @@
+"""Finds and runs the program that restores snapshots: etcdutl, or etcdctl up to 3.5."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from e2d.etcd.process.binary import Binary
+from e2d.etcd.scratch.programs import ProgramRunner
+from e2d.interfaces import FirstMember, JobFailed
+
+__all__ = ["RestoreTool", "find_restore_tool", "restore_tool_candidates"]
+
+_TOOLS = ("etcdutl", "etcdctl")
+_VERSION = re.compile(r"etcd[uc]tl version: (\d{1,4})\.(\d{1,4})\.")
+
+_ANSWER_SECONDS = 120.0
+"""For printing a few lines, at the lowest priority on a busy machine."""
+
+_RESTORE_SECONDS = 3 * 3600.0
+"""Enough to copy 8 GiB, etcd's largest suggested quota, at 1 MB/s."""
+
+
+@frozen
+class RestoreTool:
+    """
+    A program that restores snapshots.
+
+    :param can_bump: whether it has ``--bump-revision``, as from 3.4.27 and 3.5.10 on.
+    """
+
+    _runner: ProgramRunner
+    path: str
+    can_bump: bool
+
+    async def restore(
+        self, snapshot: str, directory: str, member: FirstMember, flags: Sequence[str]
+    ) -> None:
+        """:raises JobFailed: the program failed."""
+        command = [
+            *(self.path, "snapshot", "restore", snapshot, f"--data-dir={directory}"),
+            f"--name={member.name}",
+            f"--initial-cluster={member.name}={member.peer_url}",
+            f"--initial-advertise-peer-urls={member.peer_url}",
+            *flags,
+        ]
+        await self._runner.output(command, "restore the snapshot", _RESTORE_SECONDS)
+
+
+def restore_tool_candidates(etcd: str, path: str) -> list[str]:
+    """
+    List the programs that may restore snapshots, those beside etcd first.
+
+    :param etcd: a path, or a name on ``path``.
+    :param path: ``PATH``.
+    """
+    binary = shutil.which(etcd, path=path)
+    binaries = () if binary is None else (binary, os.path.realpath(binary))
+    places = (*map(os.path.dirname, binaries), *path.split(os.pathsep))
+    found = (shutil.which(tool, path=where) for where in places for tool in _TOOLS)
+    return list(dict.fromkeys(os.path.abspath(each) for each in found if each))
+
+
+async def find_restore_tool(
+    runner: ProgramRunner, etcd: Binary, path: str
+) -> RestoreTool:
+    """
+    Find a tool of etcd's own minor version: others write data in another format.
+
+    :param path: ``PATH``.
+    :raises JobFailed: there is none.
+    """
+    problems = []
+    for candidate in restore_tool_candidates(etcd.path, path):
+        try:
+            return await _examine(runner, candidate, etcd.version.line)
+        except JobFailed as problem:
+            problems.append(f" ({problem})")
+    name = "etcdctl" if etcd.version.line < (3, 5) else "etcdutl"
+    raise JobFailed(
+        f"there is no {name} {etcd.version.major}.{etcd.version.minor}, which restores"
+        f" snapshots, beside {etcd.path} or on PATH{''.join(problems[:1])}: install it"
+        " (Debian: apt install etcd-client)"
+    )
+
+
+async def _examine(
+    runner: ProgramRunner, tool: str, line: tuple[int, int]
+) -> RestoreTool:
+    found = _VERSION.search(
+        await runner.output([tool, "version"], "tell its version", _ANSWER_SECONDS)
+    )
+    if found is None or (int(found[1]), int(found[2])) != line:
+        raise JobFailed(f"{tool} is of another version")
+    usage = await runner.output(
+        [tool, "snapshot", "restore", "--help"], "list its flags", _ANSWER_SECONDS
+    )
+    if "--initial-cluster-token" not in usage:
+        raise JobFailed(f"{tool} restores none")
+    return RestoreTool(runner, tool, "--bump-revision" in usage)

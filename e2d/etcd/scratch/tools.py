@@ -1,0 +1,129 @@
+"""The implementation of `IEtcdTools`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+
+from attrs import define, field
+
+from zope.interface import implementer
+
+from e2d.etcd.data.bbolt import BboltError
+from e2d.etcd.data.database import DatabaseSummary, summarize_database
+from e2d.etcd.data.wal import WalError, read_newest_head
+from e2d.etcd.process.binary import Binary, BinaryFinder, BinaryUnusable
+from e2d.etcd.scratch.programs import ProgramRunner
+from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
+from e2d.etcd.scratch.server import ScratchServer
+from e2d.files import RunInPool, explain_error
+from e2d.interfaces import (
+    SCRATCH_MEMBER,
+    FirstMember,
+    IEtcdClient,
+    IEtcdTools,
+    JobFailed,
+)
+from e2d.model import RestoredData
+
+__all__ = ["ADDED_REVISIONS", "EtcdTools"]
+
+ADDED_REVISIONS = 1_000_000_000
+"""
+The revision of the restored data grows by so much. So a client that watches never sees
+a revision twice with different content, whatever was written after the snapshot. It is
+the number of https://etcd.io/docs/v3.6/op-guide/recovery/ ("Restoring with revision
+bump").
+"""
+
+
+@implementer(IEtcdTools)
+@define(eq=False, kw_only=True)
+class EtcdTools:
+    """
+    The configured etcd and its restore tool.
+
+    :param path: ``PATH``.
+    :param make_token: returns a random cluster token, which makes etcd choose new ids.
+    """
+
+    _run_in_pool: RunInPool
+    _finder: BinaryFinder
+    _runner: ProgramRunner
+    _server: ScratchServer
+    _path: str
+    _make_token: Callable[[], str]
+    _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
+
+    async def check(self) -> None:
+        """See `IEtcdTools.check`."""
+        self._found = None
+        await self._find_tool()
+
+    async def restore(
+        self,
+        snapshot: str,
+        directory: str,
+        member: FirstMember = SCRATCH_MEMBER,
+        *,
+        above_revision: int | None = None,
+        verified: bool = False,
+    ) -> RestoredData:
+        """See `IEtcdTools.restore`."""
+        tool = await self._find_tool()
+        old = await self._summarize(snapshot)
+        flags = [f"--initial-cluster-token={self._make_token()}"]
+        if verified:
+            flags.append("--skip-hash-check")
+        if above_revision is not None and tool.can_bump:
+            first = max(old.revision, above_revision) + ADDED_REVISIONS
+            # The tool counts from the last key, even if a compaction went further.
+            bump = first - old.last_key_revision
+            flags += [f"--bump-revision={bump}", "--mark-compacted"]
+        await tool.restore(snapshot, directory, member, flags)
+        new = await self._summarize(os.path.join(directory, "member", "snap", "db"))
+        wal = os.path.join(directory, "member", "wal")
+        with _as_job_failure(wal, "read"):
+            head = await self._run_in_pool(lambda: read_newest_head(wal))
+        return RestoredData(
+            cluster_id=head.cluster_id,
+            member_id=head.member_id,
+            revision=old.revision,
+            first_revision=new.revision,
+            old_members=old.members,
+        )
+
+    @asynccontextmanager
+    async def boot(self, directory: str) -> AsyncIterator[IEtcdClient]:
+        """See `IEtcdTools.boot`."""
+        async with self._server.serving(await self._find_etcd(), directory) as client:
+            yield client
+
+    async def _summarize(self, path: str) -> DatabaseSummary:
+        with _as_job_failure(path, "read"):
+            return await self._run_in_pool(lambda: summarize_database(path))
+
+    async def _find_etcd(self) -> Binary:
+        try:
+            return await self._finder.find()
+        except BinaryUnusable as error:
+            raise JobFailed(f"{error}; {error.problem.remedy}") from None
+
+    async def _find_tool(self) -> RestoreTool:
+        etcd = await self._find_etcd()
+        if self._found is None or self._found[0] != etcd:
+            self._found = etcd, await find_restore_tool(self._runner, etcd, self._path)
+        return self._found[1]
+
+
+@contextmanager
+def _as_job_failure(path: str, action: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise JobFailed(explain_error(error, path, action)) from None
+    except (BboltError, WalError, ValueError, RecursionError) as error:
+        raise JobFailed(
+            f"{path} is damaged: {error}; restore from another source"
+        ) from None
