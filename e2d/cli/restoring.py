@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import secrets
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -17,8 +16,11 @@ from e2d.cli.rendering import Line, Tone
 from e2d.cli.terminal import Unreachable, WrongUsage
 from e2d.cli.text import format_time, printable
 from e2d.etcd.data.examination import DirectoryExaminer
-from e2d.interfaces import StoreError
+from e2d.etcd.scratch.restore_tool import restore_tool_candidates
+from e2d.files import sync_directory
+from e2d.interfaces import FirstMember, JobFailed, StoreError
 from e2d.model import (
+    GIVEN_FILE,
     DataState,
     Empty,
     GossipState,
@@ -26,14 +28,16 @@ from e2d.model import (
     Lost,
     Missing,
     NodeName,
+    RestoreRequest,
     Revision,
+    SnapshotSource,
     Unreadable,
     format_id,
 )
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.old_cluster import OldCluster, watch_seconds
-from e2d.snapshots.restoring import FirstMember, SnapshotRestorer, find_restore_tool
 from e2d.tap.configuration import default_name, etcd_url
+from e2d.tap.restoring import make_restorer
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
@@ -48,16 +52,11 @@ PACKAGED_STATE_DIRECTORY = "/var/lib/e2d"
 
 @frozen(kw_only=True)
 class NewCluster:
-    """
-    What is made of a snapshot, and where.
-
-    :param tool: the program that restores snapshots.
-    """
+    """What is made of a snapshot, and where."""
 
     configuration: Configuration
     data_directory: str
     member: FirstMember
-    tool: str
 
     @classmethod
     def of(cls, configuration: Configuration) -> NewCluster:
@@ -77,8 +76,7 @@ class NewCluster:
         if refused is not None:
             raise click.ClickException(refused)
         etcd = configuration.etcd.binary or "etcd"
-        tool = find_restore_tool(etcd, os.environ.get("PATH", os.defpath))
-        if tool is None:
+        if not restore_tool_candidates(etcd, os.environ.get("PATH", os.defpath)):
             raise click.ClickException(
                 "there is no etcdutl, which restores snapshots, beside etcd or on PATH:"
                 " install it (Debian: apt install etcd-client)"
@@ -87,10 +85,7 @@ class NewCluster:
         return cls(
             configuration=configuration,
             data_directory=directory,
-            member=FirstMember(
-                name=NodeName(name), peer_url=peer_url, token=secrets.token_hex(16)
-            ),
-            tool=tool,
+            member=FirstMember(name=NodeName(name), peer_url=peer_url),
         )
 
     async def unused_peer_urls(
@@ -164,13 +159,29 @@ class NewCluster:
         progress: Callable[[int], None],
         confirm_lost: Callable[[], Awaitable[None]],
     ) -> Revision:
-        """Restore the snapshot; see `SnapshotRestorer.restore`."""
-        restorer = SnapshotRestorer(
-            reactor=pool.reactor, run_in_pool=pool.run, fetcher=fetcher, tool=self.tool
+        """Restore the snapshot, and put it in its place if the old cluster is lost."""
+        restorer = make_restorer(pool.reactor, self.configuration)
+        work = restorer.work
+        request = RestoreRequest(
+            source=SnapshotSource(GIVEN_FILE),
+            name=self.member.name,
+            peer_url=self.member.peer_url,
+            generation=0,
         )
-        return await restorer.restore(
-            backup, self.data_directory, self.member, progress, confirm_lost
-        )
+        try:
+            with work.locked():
+                try:
+                    await restorer.discard()
+                    await fetcher.fetch_unsynced(backup, work.given_snapshot, progress)
+                    data = await restorer.prepare(request, lambda _progress: None)
+                    await confirm_lost()
+                    os.rename(f"{work.path}/member", f"{self.data_directory}/member")
+                    sync_directory(self.data_directory)
+                finally:
+                    await restorer.discard()
+        except JobFailed as error:
+            raise StoreError(str(error)) from None
+        return Revision(data.revision)
 
     def lost_check(
         self, old: OldCluster | None, unused: frozenset[str]

@@ -9,7 +9,8 @@ from attrs import frozen
 from zope.interface import Interface
 
 from e2d.interfaces.etcd_client import IEtcdClient
-from e2d.model import NodeName, RestoredData
+from e2d.interfaces.restoring import ReportProgress
+from e2d.model import NodeName, RestoredData, SurvivorSource
 
 __all__ = ["SCRATCH_MEMBER", "FirstMember", "IEtcdTools"]
 
@@ -37,6 +38,9 @@ class IEtcdTools(Interface):
 
     async def check() -> None:
         """Make sure that etcd is installed, and a restore tool of its minor version."""
+
+    async def has_alarms(snapshot: str) -> bool:
+        """Whether a snapshot has alarms, which `restore` keeps."""
 
     async def restore(
         snapshot: str,
@@ -68,4 +72,15 @@ class IEtcdTools(Interface):
         TLS and quota, never compacts, and connects to nobody. Leases expire as usual.
         At the end etcd is killed, so the directory is of no further use. An `EtcdError`
         of the block becomes `JobFailed`.
+        """
+
+    def boot_survivor(
+        member: str, source: SurvivorSource, directory: str, progress: ReportProgress
+    ) -> AbstractAsyncContextManager[IEtcdClient]:
+        """
+        As `boot`, on a copy of a stopped member's data, with its whole log applied.
+
+        :param member: the path of ``member/``, which is only read. It must be as
+            ``source`` describes it.
+        :param directory: for the copy; must not exist.
         """

@@ -37,7 +37,7 @@ class IRestorer(Interface):
 
     async def discard() -> None:
         """
-        Delete ``<dataDir>/e2d/restoring``, if it exists.
+        Delete ``<dataDir>/e2d/restoring`` and a command's snapshot, if they exist.
 
         :raises JobFailed: the disk failed.
         """

@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import BinaryIO
 
 from attrs import frozen
 
@@ -36,7 +37,13 @@ from e2d.interfaces import (
 from e2d.model import Revision
 from e2d.snapshots.keys import SnapshotKeys
 
-__all__ = ["Backup", "SnapshotFetcher", "catalogue_in", "read_document"]
+__all__ = [
+    "Backup",
+    "SnapshotFetcher",
+    "catalogue_in",
+    "create_private_file",
+    "read_document",
+]
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -106,6 +113,24 @@ class SnapshotFetcher:
         if may_be_original and await self._store.original() is not None:
             return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
         name = (catalogue.find(version) if version else catalogue.newest()).name
+        return await self.named(str(name))
+
+    async def named(self, full_name: str) -> Backup:
+        """
+        Find a backup without listing the store.
+
+        :param full_name: of its objects, without their suffix; or ``original``.
+        :raises ArchiveError: that names no backup, or its manifest is not valid.
+        :raises StoreError: its manifest could not be read.
+        """
+        if full_name == ORIGINAL and await self._store.original() is not None:
+            return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
+        name = SnapshotName.parse(full_name)
+        if name is None:
+            raise ArchiveError(
+                f"{self._store.url} has no snapshot {full_name[:200]!a}: see e2d"
+                " snapshot list"
+            )
         manifest, signed = await self._manifest(name.manifest, str(name))
         return Backup(
             title=name.version,
@@ -201,9 +226,9 @@ class SnapshotFetcher:
         directory = os.path.abspath(directory)
         temporary = os.path.join(directory, f".{base}.{secrets.token_hex(4)}.tmp")
         try:
-            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-            with open(os.open(temporary, flags, 0o600), "wb", buffering=0) as file:
+            with create_private_file(temporary) as file:
                 revision = await self._unpack(backup, file.write, progress)
+                file.flush()
                 os.fsync(file.fileno())
             os.rename(temporary, output)
             sync_directory(directory)
@@ -214,6 +239,20 @@ class SnapshotFetcher:
         finally:
             remove_file(temporary)
         return revision
+
+    async def fetch_unsynced(
+        self, backup: Backup, output: str, progress: Callable[[int], None]
+    ) -> Revision:
+        """
+        As `fetch`, for a scratch file that the caller deletes, also after a failure.
+
+        :raises StoreError: the backup could not be read, or the file not be written.
+        """
+        try:
+            with create_private_file(output) as file:
+                return await self._unpack(backup, file.write, progress)
+        except OSError as error:
+            raise StoreError(explain_error(error, output, "write")) from None
 
     async def _unpack(
         self,
@@ -247,6 +286,12 @@ class SnapshotFetcher:
             return await self._store.read(backup.object_name, consume)
         except ArchiveError as error:
             raise ArchiveError(f"{backup.title}: {error}") from None
+
+
+def create_private_file(path: str) -> BinaryIO:
+    """Create a file with mode 0600. To close it ends a thread that writes to it."""
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return open(os.open(path, flags, 0o600), "wb")
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:

@@ -1,230 +1,239 @@
 """
-Restores a snapshot into a data directory that is empty, with etcd's own tool.
+Builds the data of a new cluster from a backup, or from the data of a survivor.
 
-The new data is made in a directory beside the final place, on the same file system. One
-rename puts it there, so that a restore that is interrupted leaves the data directory
-empty, and the next one begins anew.
+Either source first becomes a plain snapshot, which etcd's own tool restores. That file
+is never synced, and is deleted before the result is.
+
+Note [Old alarms]: alarms are stored in the database, and etcd's tool keeps them. The
+new cluster would refuse writes (NOSPACE), or reads as well (CORRUPT), for a member that
+it does not have. So a scratch etcd disarms them first. If the data still exceeds the
+quota, the new member raises an alarm of its own.
 """
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable
+from functools import partial
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
-from twisted.internet.utils import getProcessOutputAndValue
+from twisted.logger import Logger
+from zope.interface import implementer
 
-from e2d.files import RunInPool, explain_error, make_directory, sync_directory
-from e2d.interfaces import IDaemonReactor, StoreError
-from e2d.model import NodeName, Revision
-from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.archive.errors import ArchiveError
+from e2d.files import remove_file
+from e2d.interfaces import (
+    FirstMember,
+    IEtcdClient,
+    IEtcdTools,
+    IRestorer,
+    ISnapshotStore,
+    JobFailed,
+    ReportProgress,
+    StoreError,
+)
+from e2d.model import (
+    GIVEN_FILE,
+    Alarm,
+    JobProgress,
+    RestoredData,
+    RestoreRequest,
+    SnapshotSource,
+    SurvivorSource,
+    format_id,
+)
+from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.thread_calls import ThreadCalls
+from e2d.snapshots.work_directory import WorkDirectory
 
-__all__ = ["FirstMember", "SnapshotRestorer", "find_restore_tool"]
-
-ADDED_REVISIONS = 1_000_000_000
-"""
-The revision of the restored data grows by so much. So a client that watches never sees
-a revision twice with different content, whatever was written after the snapshot. It is
-the number of https://etcd.io/docs/v3.6/op-guide/recovery/ ("Restoring with revision
-bump"); etcd 3.5.10 and later have the flags.
-"""
-
-_WORK_DIRECTORY = "restoring"
-_TOOLS = ("etcdutl", "etcdctl")
+__all__ = ["Restorer"]
 
 
+@implementer(IRestorer)
 @frozen(kw_only=True)
-class FirstMember:
+class Restorer:
     """
-    The only member of the cluster that a restore makes.
+    Restores with etcd's own programs, one call at a time.
 
-    :param token: a random cluster token, which makes etcd choose new ids.
-    """
-
-    name: NodeName
-    peer_url: str
-    token: str
-
-
-def find_restore_tool(etcd: str, path: str) -> str | None:
-    """
-    Find the program that restores snapshots: etcdutl, or etcdctl of etcd 3.4.
-
-    :param etcd: the configured etcd, beside which it is looked for first.
-    :param path: ``PATH``.
-    """
-    binary = shutil.which(etcd, path=path)
-    beside = "" if binary is None else os.path.dirname(binary)
-    found = (
-        shutil.which(tool, path=where) for where in (beside, path) for tool in _TOOLS
-    )
-    return next((tool for tool in found if tool is not None), None)
-
-
-@frozen(kw_only=True)
-class SnapshotRestorer:
-    """
-    Restores one snapshot.
-
-    :param tool: see `find_restore_tool`.
+    :param threads: through which the tools and the store run their calls, too.
+    :param store: None if none is configured.
+    :param keys: reads the keys that open backups; blocks.
     """
 
-    _reactor: IDaemonReactor
-    _run_in_pool: RunInPool
-    _fetcher: SnapshotFetcher
-    _tool: str
+    _threads: ThreadCalls
+    _tools: IEtcdTools
+    _work: WorkDirectory
+    _store: ISnapshotStore | None
+    _keys: Callable[[], SnapshotKeys]
+    _log: Logger = field(factory=Logger)
 
-    async def restore(
-        self,
-        backup: Backup,
-        data_directory: str,
-        member: FirstMember,
-        progress: Callable[[int], None],
-        confirm_lost: Callable[[], Awaitable[None]],
-    ) -> Revision:
-        """
-        Restore a snapshot, and put the data in its place.
+    async def prepare(
+        self, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        """See `IRestorer.prepare`."""
+        with self._work.locked():
+            try:
+                await self._empty()
+                await self._tools.check()
+                if isinstance(request.source, SurvivorSource):
+                    data = await self._from_survivor(request.source, request, progress)
+                else:
+                    data = await self._from_snapshot(request.source, request, progress)
+                progress(JobProgress("syncing"))
+                await self._threads.run(partial(remove_file, self._snapshot))
+                await self._threads.run(partial(self._work.keep, self._restored))
+            except BaseException:
+                await self._empty()
+                raise
+        return data
 
-        :param data_directory: absolute; it has no ``member/``.
-        :param progress: called in a thread with the number of bytes fetched so far.
-        :param confirm_lost: called once the data is ready; raises an error if the old
-            cluster still serves. Then nothing is put in its place.
-        :return: the revision of the newest write in the snapshot.
-        :raises ArchiveError: the snapshot is damaged, or can't be opened.
-        :raises StoreError: it could not be read, or not be restored.
-        """
-        with _work_directory(data_directory) as work:
-            saved, restored = os.path.join(work, "snapshot"), os.path.join(work, "data")
-            revision = await self._fetcher.fetch(backup, saved, progress)
-            await self._run_tool(saved, restored, member)
-            await self._run_in_pool(lambda: _sync(restored, data_directory))
-            await confirm_lost()
-            # Not in a thread, which would go on if the command were interrupted.
-            _put_in_place(restored, data_directory)
-        return revision
+    async def discard(self) -> None:
+        """See `IRestorer.discard`."""
+        given = await self._threads.run(self._work.given_files)
+        if given or os.path.lexists(self._work.path):
+            with self._work.locked():
+                try:
+                    for path in given:
+                        await self._threads.run(partial(remove_file, path))
+                finally:
+                    await self._empty()
 
-    async def _run_tool(self, saved: str, restored: str, member: FirstMember) -> None:
-        arguments = [
-            *("snapshot", "restore", saved, f"--data-dir={restored}"),
-            f"--name={member.name}",
-            f"--initial-cluster={member.name}={member.peer_url}",
-            f"--initial-advertise-peer-urls={member.peer_url}",
-            f"--initial-cluster-token={member.token}",
-        ]
-        help_text = await self._output(["snapshot", "restore", "--help"])
-        if "--bump-revision" in help_text:
-            arguments += [f"--bump-revision={ADDED_REVISIONS}", "--mark-compacted"]
-        await self._output(arguments)
+    @property
+    def _snapshot(self) -> str:
+        return os.path.join(self._work.path, "snapshot.db")
 
-    async def _output(self, arguments: Sequence[str]) -> str:
-        """
-        Run the tool.
+    @property
+    def _scratch(self) -> str:
+        return os.path.join(self._work.path, "scratch")
 
-        :raises StoreError: it failed.
-        """
-        # etcdctl of etcd 3.3 and older speaks the second version of the API otherwise.
-        environment = {**os.environ, "ETCDCTL_API": "3"}
-        out, errors, code = await getProcessOutputAndValue(
-            self._tool, arguments, environment, reactor=self._reactor
-        )
-        if code != 0:
-            lines = errors.decode("utf-8", "replace").strip().splitlines()
-            reason = lines[-1] if lines else f"it ended with {code}"
-            raise StoreError(f"{self._tool} could not restore the snapshot: {reason}")
-        return str(out.decode("utf-8", "replace"))
+    @property
+    def _restored(self) -> str:
+        return os.path.join(self._work.path, "restored")
 
-
-@contextmanager
-def _work_directory(data_directory: str) -> Iterator[str]:
-    """
-    An empty directory on the same file system, deleted at the end.
-
-    :raises StoreError: another restore uses it, or it can't be made.
-    """
-    own = os.path.join(data_directory, "e2d")
-    path = os.path.join(own, _WORK_DIRECTORY)
-    try:
-        if not os.path.isdir(data_directory):
-            make_directory(data_directory)
-            _take_owner(data_directory, os.stat(os.path.dirname(data_directory)))
-        make_directory(own)
-        _take_owner(own, os.stat(data_directory))
-        make_directory(path)
-        lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    except OSError as error:
-        raise StoreError(explain_error(error, path, "restore a snapshot in")) from None
-    try:
-        _lock(lock, path)
-        _empty(path)  # left by a restore that was interrupted
+    async def _empty(self) -> None:
+        await self._threads.all_ended()
         try:
-            yield path
+            await self._threads.run(self._work.empty)
         finally:
-            # Also after a failure: the snapshot in it is not sealed.
-            shutil.rmtree(path, ignore_errors=True)
-    finally:
-        os.close(lock)
+            await self._threads.all_ended()
+
+    async def _from_snapshot(
+        self, source: SnapshotSource, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        fetched = source.name != GIVEN_FILE
+        path = self._snapshot if fetched else self._work.given_snapshot
+        if fetched:
+            await self._fetch(source, progress)
+        elif not os.path.isfile(path):
+            raise JobFailed(f"{path} is missing: run e2d snapshot restore again")
+        if not await self._tools.has_alarms(path):
+            return await self._restore(path, request, progress, verified=fetched)
+        progress(JobProgress("clearing old alarms"))
+        await self._require_space_for(path)
+        old = await self._tools.restore(path, self._scratch, verified=fetched)
+        await self._threads.run(partial(remove_file, self._snapshot))
+        async with self._tools.boot(self._scratch) as client:
+            await self._save(client, progress)
+        data = await self._restore_saved(request, progress)
+        return evolve(data, old_members=old.old_members)
+
+    async def _from_survivor(
+        self, source: SurvivorSource, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        member = os.path.join(self._work.data_directory, "member")
+        await self._threads.run(lambda: self._work.require_space(_needed_for(member)))
+        copy = self._tools.boot_survivor(member, source, self._scratch, progress)
+        async with copy as client:
+            own = (await client.status()).member_id
+            if Alarm.CORRUPT in (await client.alarms()).get(own, ()):
+                raise JobFailed(
+                    f"{member}: etcd has found this member's data corrupt: recover"
+                    " without this node, or restore a snapshot"
+                )
+            await self._save(client, progress)
+        return evolve(await self._restore_saved(request, progress), old_members=())
+
+    async def _fetch(self, source: SnapshotSource, progress: ReportProgress) -> None:
+        if self._store is None:
+            raise JobFailed(
+                f"{source.version}: this node has no store to fetch it from: set"
+                " snapshot.file"
+            )
+        stage, keys = f"fetching {source.version}", SnapshotKeys()
+        progress(JobProgress(stage))
+        try:
+            keys = await self._threads.run(self._keys)
+            fetcher = SnapshotFetcher(self._store, keys)
+            backup = await fetcher.named(source.name)
+            total = None if backup.manifest is None else backup.manifest.snapshot_bytes
+            await self._threads.run(partial(self._work.require_space, 2 * (total or 0)))
+            await fetcher.fetch_unsynced(
+                backup,
+                self._snapshot,
+                lambda done: progress(JobProgress(stage, done, total)),
+            )
+        except ArchiveError as error:
+            raise JobFailed("; ".join([str(error), *keys.missing[:1]])) from None
+        except StoreError as error:
+            raise JobFailed(str(error)) from None
+
+    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
+        """Save the snapshot of a scratch etcd; see Note [Old alarms]."""
+        for member_id, alarms in (await client.alarms()).items():
+            for alarm in alarms:
+                await client.disarm(member_id, alarm)
+                self._log.warn(
+                    "The alarm {alarm} of the old member {member} is not restored",
+                    alarm=alarm,
+                    member=format_id(member_id),
+                )
+        # A snapshot is not linearizable by itself, but it is after this.
+        await client.members()
+        total, done = (await client.status()).db_size_bytes, 0
+        stream = await client.snapshot()
+        try:
+            with create_private_file(self._snapshot) as file:
+                while piece := await stream.read():
+                    done += await self._threads.run(partial(file.write, piece))
+                    progress(JobProgress("taking a snapshot", done, max(done, total)))
+        finally:
+            await stream.close()
+
+    async def _restore_saved(
+        self, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        await self._threads.run(partial(shutil.rmtree, self._scratch))
+        return await self._restore(self._snapshot, request, progress, verified=False)
+
+    async def _restore(
+        self,
+        path: str,
+        request: RestoreRequest,
+        progress: ReportProgress,
+        *,
+        verified: bool,
+    ) -> RestoredData:
+        progress(JobProgress("restoring"))
+        await self._require_space_for(path)
+        return await self._tools.restore(
+            path,
+            self._restored,
+            FirstMember(name=request.name, peer_url=request.peer_url),
+            above_revision=request.above_revision,
+            verified=verified,
+        )
+
+    async def _require_space_for(self, path: str) -> None:
+        await self._threads.run(lambda: self._work.require_space(os.path.getsize(path)))
 
 
-def _lock(descriptor: int, path: str) -> None:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        raise StoreError(f"{path}: another restore is under way here") from None
-
-
-def _take_owner(path: str, owner: os.stat_result) -> None:
-    """Let e2d use what a command made that runs as another user, usually root."""
-    if os.stat(path).st_uid != owner.st_uid:
-        os.chown(path, owner.st_uid, owner.st_gid)
-
-
-def _empty(directory: str) -> None:
-    for entry in os.scandir(directory):
-        if entry.is_dir(follow_symlinks=False):
-            shutil.rmtree(entry.path)
-        else:
-            os.unlink(entry.path)
-
-
-def _sync(restored: str, data_directory: str) -> None:
-    """
-    Sync the restored data, and give it the owner of its directory. Blocks.
-
-    :raises StoreError: the disk failed.
-    """
-    owner = os.stat(data_directory)
-    try:
-        for folder, _, files in os.walk(restored):
-            for name in files:
-                _sync_file(os.path.join(folder, name), owner)
-            _take_owner(folder, owner)
-            sync_directory(folder)
-    except OSError as error:
-        raise StoreError(explain_error(error, restored, "sync the data in")) from None
-
-
-def _put_in_place(restored: str, data_directory: str) -> None:
-    """
-    Rename the restored data to ``member/``.
-
-    :raises StoreError: there is data by now, or the disk failed.
-    """
-    place = os.path.join(data_directory, "member")
-    try:
-        os.rename(os.path.join(restored, "member"), place)
-        sync_directory(data_directory)
-    except OSError as error:
-        raise StoreError(explain_error(error, place, "put restored data in")) from None
-
-
-def _sync_file(path: str, owner: os.stat_result) -> None:
-    _take_owner(path, owner)
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+def _needed_for(member: str) -> int:
+    """The bytes of a copy of a member's data, and of its snapshot. Blocks."""
+    return sum(
+        os.path.getsize(os.path.join(folder, name)) * (2 if name == "db" else 1)
+        for folder, _, names in os.walk(member)
+        for name in names
+    )

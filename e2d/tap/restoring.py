@@ -8,20 +8,92 @@ from __future__ import annotations
 
 import os
 import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
+
+from attrs import define
+
+from zope.interface import implementer
 
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.access import etcd_login, own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.process.command_line import EtcdSettings, inherited_environment
-from e2d.interfaces import IDaemonReactor, IEtcdTools
+from e2d.files import RunInPool
+from e2d.interfaces import IDaemonReactor, IEtcdTools, IRestorer, ReportProgress
+from e2d.model import RestoredData, RestoreRequest
+from e2d.snapshots.work_directory import WorkDirectory
 
 if TYPE_CHECKING:
     from e2d.tap.backups import SnapshotThreads
 
-__all__ = ["make_tools"]
+__all__ = ["LazyRestorer", "make_restorer", "make_tools"]
+
+
+def make_restorer(
+    reactor: IDaemonReactor, configuration: Configuration
+) -> LazyRestorer:
+    """Make the part that restores. It needs neither to be started nor stopped."""
+    work = WorkDirectory(os.path.abspath(configuration.data_dir))
+    return LazyRestorer(reactor, configuration, work)
+
+
+@implementer(IRestorer)
+@define(eq=False)
+class LazyRestorer:
+    """
+    Makes a restorer and its threads for each call.
+
+    :param work: a command keeps it locked until the data is in its place.
+    """
+
+    _reactor: IDaemonReactor
+    _configuration: Configuration
+    work: WorkDirectory
+
+    def reconfigure(self, configuration: Configuration) -> None:
+        """Use another etcd and another login from the next call on."""
+        self._configuration = configuration
+
+    async def prepare(
+        self, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        """See `IRestorer.prepare`."""
+        with self._restorer() as restorer:
+            return await restorer.prepare(request, progress)
+
+    async def discard(self) -> None:
+        """See `IRestorer.discard`."""
+        with self._restorer() as restorer:
+            await restorer.discard()
+
+    @contextmanager
+    def _restorer(self) -> Iterator[IRestorer]:
+        from e2d.snapshots.keys import load_keys
+        from e2d.snapshots.restoring import Restorer
+        from e2d.snapshots.thread_calls import ThreadCalls
+        from e2d.tap.backups import SnapshotThreads, make_store
+
+        reactor, configuration = self._reactor, self._configuration
+        pool = SnapshotThreads(reactor)
+        threads = ThreadCalls(pool.run)
+        has_store = configuration.snapshot.file is not None
+        pool.threads.start()
+        try:
+            yield Restorer(
+                threads=threads,
+                tools=make_tools(reactor, configuration, pool, run_in_pool=threads.run),
+                work=self.work,
+                store=make_store(configuration, threads.run) if has_store else None,
+                keys=partial(
+                    load_keys, configuration, secrets.token_bytes, only_to_open=True
+                ),
+            )
+        finally:
+            pool.stop()
 
 
 def make_tools(
@@ -30,11 +102,13 @@ def make_tools(
     pool: SnapshotThreads,
     *,
     low_priority: bool = False,
+    run_in_pool: RunInPool | None = None,
 ) -> IEtcdTools:
     """
     Make the part that runs etcd's programs on scratch directories.
 
     :param low_priority: whether they come last for processor, disk and memory.
+    :param run_in_pool: for work on files, instead of the pool's own method.
     """
     from e2d.etcd.scratch.programs import ProgramRunner
     from e2d.etcd.scratch.server import ScratchServer
@@ -56,7 +130,7 @@ def make_tools(
         login=etcd_login(configuration),
     )
     return EtcdTools(
-        run_in_pool=pool.run,
+        run_in_pool=run_in_pool or pool.run,
         finder=BinaryFinder(reactor, settings.binary, os.environ),
         runner=runner,
         server=ScratchServer(

@@ -18,9 +18,16 @@ from e2d.config import HostFacts, load
 from e2d.config.configuration import Configuration
 from e2d.etcd.client.access import own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.interfaces import EtcdError, IDaemonReactor, IEtcdTools
+from e2d.interfaces import EtcdError, IDaemonReactor, IEtcdTools, ReportProgress
+from e2d.model import (
+    NodeName,
+    RestoredData,
+    RestoreRequest,
+    SnapshotSource,
+    SurvivorSource,
+)
 from e2d.tap.backups import SnapshotThreads
-from e2d.tap.restoring import make_tools
+from e2d.tap.restoring import make_restorer, make_tools
 from tests.integration.etcds import EtcdLine, Etcds, Node
 from tests.integration.watching import PATIENCE, arguments_of
 
@@ -101,6 +108,26 @@ class ScratchTestCase(TestCase):
         client = EtcdClient(REACTOR, self.pool.threads, node.client, tls=tls)
         self.addCleanup(lambda: Deferred.fromCoroutine(client.close()))
         return client
+
+    @property
+    def work(self) -> Path:
+        """Where the restorer works."""
+        return Path(self.settings["dataDir"], "e2d", "restoring")
+
+    async def prepare(
+        self,
+        source: SnapshotSource | SurvivorSource,
+        progress: ReportProgress = lambda _progress: None,
+    ) -> RestoredData:
+        """Restore as the member ``new``, with the settings as they are now."""
+        request = RestoreRequest(
+            source=source,
+            name=NodeName("new"),
+            peer_url="http://127.0.0.1:0",
+            generation=2,
+        )
+        restorer = make_restorer(REACTOR, self.configuration())
+        return await restorer.prepare(request, progress)
 
     def enable_auth(self) -> None:
         """The user ``root`` has the password ``secret``."""

@@ -39,6 +39,7 @@ from e2d.etcd.data.wal import (
     WalError,
     bytes_value,
     crc32c,
+    encode_varint,
     integer_field,
     log_files,
     open_log_file,
@@ -343,7 +344,7 @@ class _MembershipEntries:
 @lru_cache
 def _entry_pattern(term: int) -> re.Pattern[bytes]:
     """Matches records of entries that concern members, or that are of another term."""
-    same = re.escape(_encode_varint(term))
+    same = re.escape(encode_varint(term))
     another = rb"(?P<term>(?:\x08[\x00-\x7f])?\x10(?!" + same + rb"\x18))"
     return re.compile(
         _RECORD_HEAD
@@ -355,16 +356,6 @@ def _entry_pattern(term: int) -> re.Pattern[bytes]:
         + another
         + rb")"
     )
-
-
-def _encode_varint(value: int) -> bytes:
-    """Encode a number as protobuf does."""
-    encoded = bytearray()
-    while value >> 7:
-        encoded.append(value & 0x7F | 0x80)
-        value >>= 7
-    encoded.append(value)
-    return bytes(encoded)
 
 
 @frozen(kw_only=True)

@@ -28,10 +28,12 @@ from e2d.model import ClusterID, MemberID
 __all__ = [
     "BLOCK_BYTES",
     "CHECKSUM_RECORD",
+    "ENTRY_RECORD",
     "HEAD_BYTES",
     "MARGIN_BYTES",
     "MAXIMUM_RECORD_BYTES",
     "SNAPSHOT_RECORD",
+    "STATE_RECORD",
     "Block",
     "CachedLogReader",
     "Record",
@@ -39,6 +41,7 @@ __all__ = [
     "WalHead",
     "bytes_value",
     "crc32c",
+    "encode_varint",
     "integer_field",
     "is_log_file",
     "log_files",
@@ -70,6 +73,12 @@ The checksum of a larger one would take half a second. Etcd accepts requests of 
 """
 
 _METADATA_RECORD = 1
+ENTRY_RECORD = 2
+"""The type of the record of an entry of Raft."""
+
+STATE_RECORD = 3
+"""The type of the record of Raft's term, vote and commit index."""
+
 CHECKSUM_RECORD = 4
 """The type of the first record of a file."""
 
@@ -368,6 +377,16 @@ def bytes_value(value: int | bytes | None) -> bytes:
     if isinstance(value, int):
         raise WalError("a record has a number where its data should be")
     return value or b""
+
+
+def encode_varint(value: int) -> bytes:
+    """Encode a number as protobuf does."""
+    encoded = bytearray()
+    while value >> 7:
+        encoded.append(value & 0x7F | 0x80)
+        value >>= 7
+    encoded.append(value)
+    return bytes(encoded)
 
 
 def _decode_varint(message: bytes, at: int) -> tuple[int, int]:

@@ -21,6 +21,7 @@ from collections.abc import Iterator, Sequence
 
 from e2d.etcd.data.wal import (
     CHECKSUM_RECORD,
+    ENTRY_RECORD,
     SNAPSHOT_RECORD,
     Record,
     WalError,
@@ -34,7 +35,7 @@ from e2d.etcd.data.wal import (
 )
 from e2d.model import LogPosition
 
-__all__ = ["read_tail"]
+__all__ = ["read_tail", "records_backwards"]
 
 TAIL_RECORDS = 4096
 """
@@ -46,8 +47,6 @@ entry.
 
 TAIL_FILES = 3
 """How many of the newest files are searched: a new file has no entry yet."""
-
-_ENTRY = 2
 
 
 def read_tail(path: str) -> LogPosition | None:
@@ -69,28 +68,36 @@ def read_tail(path: str) -> LogPosition | None:
 def _read(path: str) -> LogPosition | None:
     """See Note [End of the log]."""
     snapshot = None
+    for record, _ in records_backwards(path):
+        values = dict(protobuf_fields(record.data))
+        if record.kind == ENTRY_RECORD:
+            entry = LogPosition(
+                term=integer_field(values, 2), index=integer_field(values, 3)
+            )
+            return _furthest(entry, snapshot)
+        if record.kind == SNAPSHOT_RECORD and snapshot is None:
+            snapshot = LogPosition(
+                term=integer_field(values, 2), index=integer_field(values, 1)
+            )
+    return _furthest(snapshot)
+
+
+def records_backwards(path: str) -> Iterator[tuple[Record, int]]:
+    """
+    The last valid records of a log, each with its offset in its file. Blocks.
+
+    :param path: the path of ``member/wal``.
+    :raises WalError: the next one is damaged, or beyond `TAIL_RECORDS`.
+    """
     for position, file in enumerate(log_files(path)[: -TAIL_FILES - 1 : -1]):
         descriptor = open_log_file(file)
         try:
             offsets = _last_record_offsets(descriptor)
-            for record in _verified_backwards(
-                descriptor, offsets, newest=position == 0
-            ):
-                values = dict(protobuf_fields(record.data))
-                if record.kind == _ENTRY:
-                    entry = LogPosition(
-                        term=integer_field(values, 2), index=integer_field(values, 3)
-                    )
-                    return _furthest(entry, snapshot)
-                if record.kind == SNAPSHOT_RECORD and snapshot is None:
-                    snapshot = LogPosition(
-                        term=integer_field(values, 2), index=integer_field(values, 1)
-                    )
+            yield from _verified_backwards(descriptor, offsets, newest=position == 0)
         finally:
             os.close(descriptor)
         if len(offsets) >= TAIL_RECORDS:
             raise WalError("there may be an entry before the last records")
-    return _furthest(snapshot)
 
 
 def _furthest(*ends: LogPosition | None) -> LogPosition | None:
@@ -101,7 +108,7 @@ def _furthest(*ends: LogPosition | None) -> LogPosition | None:
 
 def _verified_backwards(
     descriptor: int, offsets: Sequence[int], *, newest: bool
-) -> Iterator[Record]:
+) -> Iterator[tuple[Record, int]]:
     """
     Read the last records of a file, from the end, and verify their checksums.
 
@@ -117,7 +124,7 @@ def _verified_backwards(
             continue
         if later is not None:
             if _follows(later, record):
-                yield later
+                yield later, offsets[position + 1]
             elif not newest or position < len(offsets) - 2:
                 raise WalError("a checksum at the end of the log is wrong")
         later = record

@@ -17,6 +17,7 @@ from e2d.etcd.process.binary import Binary, BinaryFinder, BinaryUnusable
 from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
 from e2d.etcd.scratch.server import ScratchServer
+from e2d.etcd.scratch.survivor import copy_survivor
 from e2d.files import RunInPool, explain_error
 from e2d.interfaces import (
     SCRATCH_MEMBER,
@@ -24,8 +25,9 @@ from e2d.interfaces import (
     IEtcdClient,
     IEtcdTools,
     JobFailed,
+    ReportProgress,
 )
-from e2d.model import RestoredData
+from e2d.model import JobProgress, RestoredData, SurvivorSource
 
 __all__ = ["ADDED_REVISIONS", "EtcdTools"]
 
@@ -60,6 +62,10 @@ class EtcdTools:
         """See `IEtcdTools.check`."""
         self._found = None
         await self._find_tool()
+
+    async def has_alarms(self, snapshot: str) -> bool:
+        """See `IEtcdTools.has_alarms`."""
+        return (await self._summarize(snapshot)).has_alarms
 
     async def restore(
         self,
@@ -98,6 +104,34 @@ class EtcdTools:
     async def boot(self, directory: str) -> AsyncIterator[IEtcdClient]:
         """See `IEtcdTools.boot`."""
         async with self._server.serving(await self._find_etcd(), directory) as client:
+            yield client
+
+    @asynccontextmanager
+    async def boot_survivor(
+        self,
+        member: str,
+        source: SurvivorSource,
+        directory: str,
+        progress: ReportProgress,
+    ) -> AsyncIterator[IEtcdClient]:
+        """See `IEtcdTools.boot_survivor`."""
+        etcd, abandoned = await self._find_etcd(), False
+
+        def report(copied: JobProgress) -> None:
+            if abandoned:
+                raise JobFailed("copying was given up")
+            progress(copied)
+
+        try:
+            with _as_job_failure(member, "copy"):
+                await self._run_in_pool(
+                    lambda: copy_survivor(member, source, directory, report)
+                )
+        finally:
+            abandoned = True
+        progress(JobProgress("replaying the log"))
+        flags = ["--force-new-cluster"]
+        async with self._server.serving(etcd, directory, flags) as client:
             yield client
 
     async def _summarize(self, path: str) -> DatabaseSummary:

@@ -1,0 +1,156 @@
+"""
+Commits the whole write-ahead log of a copy of a member's data.
+
+``--force-new-cluster`` drops the entries above the commit index. A follower learns that
+index late, so they may be acknowledged writes.
+
+Note [A voter in any case]: ``--force-new-cluster`` only removes the other members. Etcd
+panics if that leaves no voter, and stops if the log removes the member itself. So a
+pending removal of the member becomes an empty entry, and two entries are appended that
+add and promote it. Etcd skips those that do not apply (``ValidateConfigurationChange``
+in ``server/etcdserver/api/membership/cluster.go``).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+
+from attrs import frozen
+
+from e2d.etcd.data.wal import (
+    ENTRY_RECORD,
+    STATE_RECORD,
+    WalError,
+    bytes_value,
+    crc32c,
+    encode_varint,
+    integer_field,
+    log_files,
+    protobuf_fields,
+    read_newest_head,
+)
+from e2d.etcd.data.wal_tail import read_tail, records_backwards
+from e2d.model import LogPosition, MemberID
+
+__all__ = ["commit_whole_log"]
+
+# EntryType and ConfChangeType of etcd-io/raft's raftpb/raft.proto.
+_NORMAL, _CONF_CHANGE = 0, 1
+_ADD_NODE, _REMOVE_NODE = 0, 1
+
+_ALIGNMENT = 8
+
+
+@frozen
+class _Entry:
+    """An entry of Raft."""
+
+    kind: int
+    term: int
+    index: int
+    data: bytes = b""
+
+    def encode(self) -> bytes:
+        """The data of its record."""
+        return _message(self.kind, self.term, self.index, self.data)
+
+    def removes(self, member_id: MemberID) -> bool:
+        """Whether it removes a member."""
+        if self.kind != _CONF_CHANGE:
+            return False
+        change = dict(protobuf_fields(self.data))
+        return (change.get(2), change.get(3)) == (_REMOVE_NODE, member_id)
+
+
+def commit_whole_log(path: str) -> None:
+    """
+    Append a state of Raft in which all entries are committed. Blocks; does not sync.
+
+    :param path: the path of a copy of ``member/wal``, which must never meet its peers.
+    :raises WalError: the end of the log is damaged.
+    """
+    last, member_id = read_tail(path), read_newest_head(path).member_id
+    if last is None:
+        raise WalError("the end of the log can't be read")
+    entries = [*_without_removal(path, member_id), *_make_voter(member_id, last)]
+    records = [(ENTRY_RECORD, each.encode()) for each in entries]
+    # HardState is {term, vote, commit}. Terms after the last entry's, and the vote,
+    # matter only to peers.
+    _append(path, [*records, (STATE_RECORD, _message(last.term, 0, entries[-1].index))])
+
+
+def _make_voter(member_id: MemberID, last: LogPosition) -> Iterator[_Entry]:
+    """See Note [A voter in any case]."""
+    for index, promote in enumerate((False, True), last.index + 1):
+        member = {
+            "id": member_id,
+            "peerURLs": ["http://127.0.0.1:0"],
+            "isPromote": promote,
+        }
+        change = _message(0, _ADD_NODE, member_id, json.dumps(member).encode())
+        yield _Entry(_CONF_CHANGE, last.term, index, change)
+
+
+def _without_removal(path: str, member_id: MemberID) -> list[_Entry]:
+    """The entries that replace the log from a pending removal of the member on."""
+    pending = _pending_entries(path)
+    first = next(
+        (at for at, each in enumerate(pending) if each.removes(member_id)), None
+    )
+    if first is None:
+        return []
+    return [
+        _Entry(_NORMAL, each.term, each.index) if each.removes(member_id) else each
+        for each in pending[first:]
+    ]
+
+
+def _pending_entries(path: str) -> list[_Entry]:
+    """The entries above the commit index among the last records, the oldest first."""
+    found: list[_Entry] = []
+    commit = 0
+    with suppress(WalError):  # Etcd checks what comes before the last records.
+        for record, _ in records_backwards(path):
+            values = dict(protobuf_fields(record.data))
+            if record.kind == STATE_RECORD:
+                commit = max(commit, integer_field(values, 3))
+            elif record.kind == ENTRY_RECORD:
+                kind, term, index = (integer_field(values, tag) for tag in (1, 2, 3))
+                if index <= commit:
+                    break
+                if not found or index < found[-1].index:  # else it was overwritten
+                    found.append(_Entry(kind, term, index, bytes_value(values.get(4))))
+    return found[::-1]
+
+
+def _append(path: str, records: Iterable[tuple[int, bytes]]) -> None:
+    """Write after the last valid record, in place of a torn one and of free space."""
+    last, offset = next(records_backwards(path))
+    checksum = last.checksum
+    with open(log_files(path)[-1], "r+b") as file:
+        file.seek(offset)
+        size = int.from_bytes(file.read(_ALIGNMENT)[:-1], "little")
+        file.seek(file.tell() + size + -size % _ALIGNMENT)
+        for kind, data in records:
+            checksum = crc32c(checksum, data)
+            file.write(_frame(_message(kind, checksum, data)))
+        file.truncate()
+
+
+def _frame(record: bytes) -> bytes:
+    """Add length and padding, as `e2d.etcd.data.wal` describes them."""
+    padding = -len(record) % _ALIGNMENT
+    length = len(record) | ((0x80 | padding) << 56 if padding else 0)
+    return length.to_bytes(_ALIGNMENT, "little") + record + bytes(padding)
+
+
+def _message(*values: int | bytes) -> bytes:
+    """Encode a protobuf message whose fields are numbered from 1."""
+    return b"".join(
+        bytes([tag << 3]) + encode_varint(value)
+        if isinstance(value, int)
+        else bytes([tag << 3 | 2]) + encode_varint(len(value)) + value
+        for tag, value in enumerate(values, 1)
+    )

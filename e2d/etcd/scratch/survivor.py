@@ -1,0 +1,84 @@
+"""Copies the data of a stopped member, and commits the whole log of the copy."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterator
+
+from e2d.etcd.data.wal import WalError, log_files, read_newest_head
+from e2d.etcd.data.wal_commit import commit_whole_log
+from e2d.etcd.data.wal_tail import read_tail
+from e2d.interfaces import JobFailed, ReportProgress
+from e2d.model import JobProgress, SurvivorSource, format_id
+
+__all__ = ["copy_survivor"]
+
+_PIECE_BYTES = 16 * 1024 * 1024
+
+
+def copy_survivor(
+    member: str, source: SurvivorSource, directory: str, progress: ReportProgress
+) -> None:
+    """
+    Make ``<directory>/member`` for ``--force-new-cluster``. Blocks; does not sync.
+
+    :param member: the path of the original, which is only read.
+    :param progress: may raise an error to end the copying.
+    :raises JobFailed: etcd runs on the original, or it is not what ``source`` says.
+    :raises WalError: its log is damaged.
+    :raises OSError: the disk failed.
+    """
+    copy = os.path.join(directory, "member")
+    with open(os.path.join(member, "snap", "db"), "rb") as database:
+        try:
+            # This also makes an etcd wait that is started meanwhile.
+            fcntl.flock(database, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise JobFailed(f"{member}: etcd still runs on it: stop it first") from None
+        _check(member, source)
+        for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
+            os.mkdir(path, 0o700)
+        files = _files_of(member)
+        total, done = sum(map(os.path.getsize, files)), 0
+        for path in files:
+            for size in _copy(path, os.path.join(copy, os.path.relpath(path, member))):
+                done += size
+                progress(JobProgress("copying the data", done, total))
+    commit_whole_log(os.path.join(copy, "wal"))
+
+
+def _check(member: str, source: SurvivorSource) -> None:
+    wal = os.path.join(member, "wal")
+    cluster_id = read_newest_head(wal).cluster_id
+    if cluster_id != source.cluster_id:
+        raise JobFailed(
+            f"{member} is of cluster {format_id(cluster_id)}, not of"
+            f" {format_id(source.cluster_id)}: see e2d status, and recover again"
+        )
+    last, expected = read_tail(wal), source.last_entry
+    if last is None:
+        raise WalError("the end of the log can't be read")
+    if last != expected:
+        raise JobFailed(
+            f"{member}: its log ends at entry {last.index} of term {last.term}, not at"
+            f" {expected.index} of term {expected.term}: see e2d status, and recover"
+            " again"
+        )
+
+
+def _files_of(member: str) -> list[str]:
+    """The log, the database, Raft's snapshots, and databases that a leader sent."""
+    snap = os.path.join(member, "snap")
+    names = [name for name in os.listdir(snap) if name.endswith((".snap", ".snap.db"))]
+    return [
+        *log_files(os.path.join(member, "wal")),
+        *(os.path.join(snap, name) for name in ("db", *names)),
+    ]
+
+
+def _copy(path: str, target: str) -> Iterator[int]:
+    """Copy a file, and yield the size of each piece."""
+    with open(path, "rb") as old, open(target, "xb") as new:
+        while size := os.sendfile(new.fileno(), old.fileno(), None, _PIECE_BYTES):
+            yield size

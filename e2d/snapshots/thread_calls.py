@@ -1,0 +1,53 @@
+"""Waits for calls in threads, which go on when their callers are cancelled."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from attrs import define, field
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.python.failure import Failure
+
+from e2d.files import RunInPool
+
+__all__ = ["ThreadCalls"]
+
+_T = TypeVar("_T")
+
+
+@define(eq=False)
+class ThreadCalls:
+    """Counts the calls that one job runs in a pool."""
+
+    _run_in_pool: RunInPool
+    _running: int = field(default=0, init=False)
+    _waiting: Deferred[None] | None = field(default=None, init=False)
+
+    async def run(self, function: Callable[[], _T]) -> _T:
+        """See `RunInPool`."""
+        outcome: Deferred[_T] = Deferred()
+
+        async def call() -> _T:
+            return await self._run_in_pool(function)
+
+        def ended(result: _T | Failure) -> None:
+            self._running -= 1
+            outcome.callback(result)  # ignored if it was cancelled
+            if not self._running and self._waiting is not None:
+                waiting, self._waiting = self._waiting, None
+                waiting.callback(None)
+
+        self._running += 1
+        Deferred.fromCoroutine(call()).addBoth(ended)  # type: ignore[unused-awaitable]
+        return await outcome
+
+    async def all_ended(self) -> None:
+        """Wait until no call runs. To cancel this has no effect."""
+        while self._running:
+            self._waiting = Deferred()
+            try:
+                await self._waiting
+            except CancelledError:
+                continue

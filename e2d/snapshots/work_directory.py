@@ -1,0 +1,142 @@
+"""The directory in which a restore builds its data, beside the final place."""
+
+from __future__ import annotations
+
+import fcntl
+import glob
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from attrs import define, field
+
+from e2d.files import explain_error, make_directory, sync_directory
+from e2d.interfaces import JobFailed
+
+__all__ = ["WorkDirectory"]
+
+_MEBIBYTE = 1024 * 1024
+
+LOG_BYTES = 128 * _MEBIBYTE
+"""Etcd allocates two files of its log in advance (``SegmentSizeBytes``, 64 MB)."""
+
+
+@define(eq=False)
+class WorkDirectory:
+    """
+    ``<dataDir>/e2d/restoring``. The methods block, and may raise ``OSError``.
+
+    :param data_directory: absolute.
+    """
+
+    data_directory: str
+    _is_locked: bool = field(default=False, init=False)
+
+    @property
+    def path(self) -> str:
+        """Where it is."""
+        return os.path.join(self.data_directory, "e2d", "restoring")
+
+    @property
+    def given_snapshot(self) -> str:
+        """Where a command puts the snapshot that `GIVEN_FILE` stands for."""
+        return os.path.join(self.data_directory, "e2d", "given-snapshot.db")
+
+    def given_files(self) -> list[str]:
+        """That snapshot if it exists, and the parts that a killed command has left."""
+        return glob.glob(
+            f"{glob.escape(self.data_directory)}/e2d/*given-snapshot.db*",
+            include_hidden=True,
+        )
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """
+        Make the directory, and keep other processes out for a ``with`` block.
+
+        Blocks may be nested. After the outermost, the directory is removed if empty.
+
+        :raises JobFailed: another restore uses it, or the disk failed, here or in the
+            block.
+        """
+        try:
+            if self._is_locked:
+                yield
+                return
+            descriptor, self._is_locked = self._lock(), True
+            try:
+                yield
+            finally:
+                with suppress(OSError):
+                    os.rmdir(self.path)
+                self._is_locked = False
+                os.close(descriptor)
+        except OSError as error:
+            raise JobFailed(explain_error(error, self.path, "restore")) from None
+
+    def _lock(self) -> int:
+        for path in (self.data_directory, os.path.dirname(self.path), self.path):
+            if not os.path.isdir(path):
+                make_directory(path)
+                _give(path, os.stat(os.path.dirname(path)))
+        flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC | os.O_NOFOLLOW
+        descriptor = os.open(self.path, flags)
+        try:
+            with suppress(BlockingIOError, FileNotFoundError):
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                # Who held the lock before may have removed the directory.
+                if os.path.samestat(os.fstat(descriptor), os.stat(self.path)):
+                    return os.dup(descriptor)
+        finally:
+            os.close(descriptor)
+        raise JobFailed(f"{self.path}: another restore is under way here")
+
+    def give_to_owner(self, path: str) -> None:
+        """Let e2d use what a command made that runs as root."""
+        _give(path, os.stat(self.data_directory))
+
+    def empty(self) -> None:
+        """Delete all that is in it."""
+        with suppress(FileNotFoundError):
+            # A kill must not leave half of the data under the name of the whole.
+            member = os.path.join(self.path, "member")
+            shutil.rmtree(f"{member}.deleted", ignore_errors=True)
+            os.rename(member, f"{member}.deleted")
+        for entry in list(os.scandir(self.path)):
+            if entry.is_dir(follow_symlinks=False):
+                shutil.rmtree(entry.path)
+            else:
+                os.unlink(entry.path)
+
+    def require_space(self, size_bytes: int) -> None:
+        """:raises JobFailed: the disk has no room for so much, and for etcd's log."""
+        needed, free = size_bytes + LOG_BYTES, shutil.disk_usage(self.path).free
+        if free < needed:
+            raise JobFailed(
+                f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB, and"
+                f" {free // _MEBIBYTE} MiB are free: make room on that disk"
+            )
+
+    def keep(self, restored: str) -> None:
+        """Sync ``<restored>/member``, and then make it ``member`` of this directory."""
+        for folder, _, files in os.walk(restored):
+            for path in (*(os.path.join(folder, name) for name in files), folder):
+                self.give_to_owner(path)
+                _sync(path)
+        os.rename(os.path.join(restored, "member"), os.path.join(self.path, "member"))
+        shutil.rmtree(restored)
+        sync_directory(self.path)
+
+
+def _give(path: str, owner: os.stat_result) -> None:
+    if os.geteuid() == 0 and os.lstat(path).st_uid != owner.st_uid:
+        os.lchown(path, owner.st_uid, owner.st_gid)
+
+
+def _sync(path: str) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
