@@ -140,7 +140,27 @@ def _snapshots(report: Report) -> Document | None:
     if last is not None:
         age = (report.at - last.taken_at).total_seconds()
         newest = {**snapshot_document(last), "age_seconds": age}
-    return {**asdict(report.snapshots), "newest": newest}
+    return {**asdict(report.snapshots), "newest": newest, "drill": _drill(report)}
+
+
+def _drill(report: Report) -> Document | None:
+    drill = None if report.snapshots is None else report.snapshots.drill
+    if drill is None:
+        return None
+    record, verified = drill.record, None
+    if record is not None and record.verified_at is not None:
+        verified = {
+            "version": record.verified,
+            "at": format_time(record.verified_at),
+            "age_seconds": (report.at - record.verified_at).total_seconds(),
+        }
+    return {
+        "verified": verified,
+        "problem": None if record is None else record.problem,
+        "skipped": None if record is None else record.skipped,
+        "passed": drill.passed,
+        "failures": drill.failures,
+    }
 
 
 def snapshot_document(snapshot: LastSnapshot) -> Document:

@@ -64,6 +64,7 @@ class ReportCollector(Collector):
         yield from _cluster(report)
         yield from _plan(report)
         yield from _snapshots(report)
+        yield from _drills(report)
         if report.ring is not None:
             yield from ring_metrics(report.ring)
 
@@ -177,6 +178,37 @@ def _snapshots(report: Report) -> Iterator[Metric]:
             "e2d_snapshot_revision", "The revision that it holds.", last.revision
         )
         yield _gauge("e2d_snapshot_bytes", "Its size in the store.", last.stored_bytes)
+
+
+def _drills(report: Report) -> Iterator[Metric]:
+    drill = None if report.snapshots is None else report.snapshots.drill
+    if drill is None:
+        return
+    record = drill.record
+    verified_at = None if record is None else record.verified_at
+    yield CounterMetricFamily(
+        "e2d_drills_total", "Drills that passed on this node.", value=drill.passed
+    )
+    yield CounterMetricFamily(
+        "e2d_drill_failures_total",
+        "Drills that failed on this node.",
+        value=drill.failures,
+    )
+    yield _gauge(
+        "e2d_drill_last_success_timestamp_seconds",
+        "When a backup of the cluster last passed a drill; 0 if none has.",
+        0 if verified_at is None else verified_at.timestamp(),
+    )
+    yield _gauge(
+        "e2d_drill_failed",
+        "Whether a drill of the cluster failed, and none has passed since.",
+        record is not None and record.problem is not None,
+    )
+    yield _gauge(
+        "e2d_drill_skipped",
+        "Whether the last drill of the cluster was skipped.",
+        record is not None and record.skipped is not None,
+    )
 
 
 def _cluster(report: Report) -> Iterator[Metric]:

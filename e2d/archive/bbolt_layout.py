@@ -13,24 +13,31 @@ from __future__ import annotations
 
 import struct
 
+from attrs import frozen
+
 __all__ = [
     "BRANCH_ELEMENT",
     "BRANCH_PAGE",
     "BUCKET",
     "BUCKET_VALUE",
+    "FREELIST_PAGE",
     "LEAF_ELEMENT",
     "LEAF_PAGE",
     "MAGIC",
     "META",
+    "META_BYTES",
     "META_PAGE",
+    "NO_FREELIST",
     "PAGE",
     "PAGE_SIZES",
+    "Meta",
+    "parse_meta",
 ]
 
 PAGE = struct.Struct("<QHHI")
 """A page's header: its number, flags, count of elements, and overflow pages."""
 
-BRANCH_PAGE, LEAF_PAGE, META_PAGE = 0x01, 0x02, 0x04
+BRANCH_PAGE, LEAF_PAGE, META_PAGE, FREELIST_PAGE = 0x01, 0x02, 0x04, 0x10
 
 META = struct.Struct("<IIIIQQQQQ")
 """
@@ -56,3 +63,52 @@ BUCKET_VALUE = 0x01
 
 BUCKET = struct.Struct("<QQ")
 """A bucket's header: its root page, 0 if it is inline, and its sequence."""
+
+NO_FREELIST = (1 << 64) - 1
+"""The freelist page of a file that stores no freelist, as is usual for etcd."""
+
+_VERSION = 2
+_CHECKSUM = struct.Struct("<Q")
+
+META_BYTES = PAGE.size + META.size + _CHECKSUM.size
+
+
+@frozen(kw_only=True)
+class Meta:
+    """One of the two meta pages. The valid one with the newest transaction counts."""
+
+    page_size: int
+    root: int
+    freelist: int
+    page_count: int
+    transaction: int
+
+
+def parse_meta(page: bytes) -> Meta | None:
+    """Parse a meta page; None if it is not valid."""
+    if len(page) < META_BYTES:
+        return None
+    _, flags, _, _ = PAGE.unpack_from(page)
+    fields = META.unpack_from(page, PAGE.size)
+    magic, version, page_size, _, root, _, freelist, page_count, transaction = fields
+    (checksum,) = _CHECKSUM.unpack_from(page, PAGE.size + META.size)
+    if not flags & META_PAGE or magic != MAGIC or version != _VERSION:
+        return None
+    if checksum != _fnv1a(page[PAGE.size : PAGE.size + META.size]):
+        return None
+    if page_size not in PAGE_SIZES:
+        return None
+    return Meta(
+        page_size=page_size,
+        root=root,
+        freelist=freelist,
+        page_count=page_count,
+        transaction=transaction,
+    )
+
+
+def _fnv1a(content: bytes) -> int:
+    checksum = 0xCBF29CE484222325
+    for byte in content:
+        checksum = (checksum ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF
+    return checksum

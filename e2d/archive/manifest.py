@@ -24,7 +24,7 @@ from datetime import UTC, datetime
 from hmac import compare_digest
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import asdict, frozen
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
@@ -35,6 +35,7 @@ __all__ = [
     "HEARTBEAT_NAME",
     "MAX_MANIFEST_BYTES",
     "ClusterHeartbeat",
+    "KeyHash",
     "Manifest",
     "check_signature",
     "decode_heartbeat",
@@ -43,6 +44,7 @@ __all__ = [
     "encode_manifest",
     "encode_signed",
     "heartbeat_path",
+    "mark_drilled",
 ]
 
 _SIGNATURE = "signature"
@@ -96,9 +98,25 @@ MAX_MANIFEST_BYTES = 64 * 1024
 _MAX_NUMBER = (1 << 63) - 1
 """The largest number in a manifest: etcd's revisions are signed 64-bit integers."""
 
+_DRILLED = "drilled"
+
 _SHA256 = re.compile("[0-9a-f]{64}")
 
 _V = TypeVar("_V")
+
+
+@frozen(kw_only=True)
+class KeyHash:
+    """
+    A member's answer to ``HashKV``. Hashes are comparable if both revisions are equal.
+
+    :param revision: where the hashed history ends.
+    :param compact_revision: where it begins.
+    """
+
+    value: int
+    revision: Revision
+    compact_revision: Revision
 
 
 @frozen(kw_only=True)
@@ -119,6 +137,9 @@ class Manifest:
     :param previous: the version of the backup before this one; None if it is the first.
     :param keys: the data key, wrapped once for each recipient; empty if the snapshot is
         not sealed.
+    :param key_hash: of the member that sent the snapshot; None unless the snapshot was
+        taken for a drill.
+    :param verified_at: when the backup last passed a drill; None if it never did.
     """
 
     name: str
@@ -133,6 +154,13 @@ class Manifest:
     stored_sha256: str
     previous: str | None = None
     keys: tuple[WrappedKey, ...] = ()
+    key_hash: KeyHash | None = None
+    verified_at: datetime | None = None
+
+    @property
+    def verified(self) -> str:
+        """How far the backup is proved: ``uploaded`` or ``drilled``."""
+        return "uploaded" if self.verified_at is None else _DRILLED
 
 
 def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
@@ -141,7 +169,7 @@ def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
 
     :param signing_key: None leaves edits unnoticed.
     """
-    document = {
+    document: dict[str, object] = {
         "format": FORMAT,
         "name": manifest.name,
         "cluster_name": manifest.cluster_name,
@@ -156,7 +184,33 @@ def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
         "previous": manifest.previous,
         "keys": [dict(each) for each in manifest.keys],
     }
+    if manifest.key_hash is not None:
+        document["key_hash"] = asdict(manifest.key_hash)
+    if manifest.verified_at is not None:
+        document |= _drilled(manifest.verified_at)
     return encode_signed(document, signing_key)
+
+
+def mark_drilled(content: bytes, at: datetime, signing_keys: Sequence[bytes]) -> bytes:
+    """
+    Add to an encoded manifest that its backup passed a drill, and keep all the rest.
+
+    The key that signed it signs it again, and an unsigned one stays so. So a drill does
+    not change who trusts a manifest.
+
+    :raises ArchiveError: it is no manifest, or is signed by none of the keys.
+    """
+    document = _parse_document(content)
+    if _SIGNATURE not in document:
+        return encode_signed(document | _drilled(at), None)
+    check_signature(document, signing_keys)
+    signature = document.pop(_SIGNATURE)
+    key = next(each for each in signing_keys if _signature(document, each) == signature)
+    return encode_signed(document | _drilled(at), key)
+
+
+def _drilled(at: datetime) -> dict[str, object]:
+    return {"verified": _DRILLED, "verified_at": at.astimezone(UTC).isoformat()}
 
 
 def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
@@ -178,6 +232,7 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
     keys = document.get("keys", [])
     if not isinstance(keys, list) or not all(isinstance(each, dict) for each in keys):
         raise _invalid_field("keys")
+    drilled = document.get("verified") == _DRILLED
     return Manifest(
         name=_field(document, "name", str),
         cluster_name=_field(document, "cluster_name", str),
@@ -191,6 +246,18 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
         stored_sha256=sha256,
         previous=_optional(document, "previous", str),
         keys=tuple(keys),
+        key_hash=_decode_key_hash(_optional(document, "key_hash", dict)),
+        verified_at=_time(document, "verified_at") if drilled else None,
+    )
+
+
+def _decode_key_hash(record: Mapping[str, object] | None) -> KeyHash | None:
+    if record is None:
+        return None
+    return KeyHash(
+        value=_field(record, "value", int),
+        revision=Revision(_field(record, "revision", int)),
+        compact_revision=Revision(_field(record, "compact_revision", int)),
     )
 
 

@@ -314,7 +314,17 @@ def _snapshots(snapshots: Document | None) -> list[str]:
         )
     if snapshots["taking"]:
         words += "; another is being taken here"
-    return [words, f"in {snapshots['store']}"]
+    return [words, f"in {snapshots['store']}", *_drill(snapshots.get("drill"))]
+
+
+def _drill(drill: Document | None) -> list[str]:
+    if drill is None:
+        return []
+    verified = drill["verified"]
+    if verified is None:
+        return ["none verified by a drill yet"]
+    age = duration_text(verified["age_seconds"])
+    return [f"{verified['version']} verified by a drill {age} ago"]
 
 
 def _gossip(ring: Document | None) -> list[str]:

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import click
+from attrs import asdict
 from click._termui_impl import ProgressBar
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
@@ -92,6 +93,9 @@ def manifest_document(backup: Backup) -> Document:
         "stored_sha256": manifest.stored_sha256,
         "previous": manifest.previous,
         "sealed_for": [str(each.get("for")) for each in manifest.keys],
+        "key_hash": manifest.key_hash and asdict(manifest.key_hash),
+        "verified": manifest.verified,
+        "verified_at": manifest.verified_at and manifest.verified_at.isoformat(),
     }
 
 
@@ -99,6 +103,10 @@ def manifest_lines(backup: Backup) -> list[Line]:
     """The content of a manifest for people."""
     document = manifest_document(backup)
     document["sealed_for"] = ", ".join(document["sealed_for"]) or "nobody: not sealed"
+    if key_hash := document.pop("key_hash"):
+        document["key_hash"] = f"{key_hash['value']} at revision {key_hash['revision']}"
+    if verified_at := document.pop("verified_at"):
+        document["verified"] += f" at {verified_at}"
     document["snapshot_bytes"] = format_size(document["snapshot_bytes"])
     document["stored_bytes"] = format_size(document["stored_bytes"])
     return [

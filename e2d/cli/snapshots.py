@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Awaitable, Callable
-from functools import wraps
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -163,10 +163,16 @@ def show(
 @snapshot.command()
 @_version
 @_config
+@click.option("--drill", is_flag=True, help="Also restore it on trial, and run etcd.")
 @_json
 @_key_options
 def verify(
-    version: str | None, config: str | None, *, as_json: bool, opening: _KeyOptions
+    version: str | None,
+    config: str | None,
+    *,
+    drill: bool,
+    as_json: bool,
+    opening: _KeyOptions,
 ) -> None:
     """
     Read a whole snapshot, and check everything that can be checked.
@@ -180,12 +186,25 @@ def verify(
         with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
             return await fetcher.verify(backup, progress)
 
-    backup, revision = _with_backup(version, config, opening, check)
+    drilled: dict[str, object] = {}
+    if drill:
+        from e2d.cli.drilling import drill_by_hand
+
+        work = partial(drill_by_hand, _configuration(config), opening[0])
+        backup, result = _with_backup(version, config, opening, work)
+        revision = result.revision
+        drilled = {"drilled": True, "not_compared": result.not_compared}
+    else:
+        backup, revision = _with_backup(version, config, opening, check)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
-        print_json({"version": backup.title, **found})
+        print_json({"version": backup.title, **found, **drilled})
         return
     text = f"{printable(backup.title)}: whole, revision {revision}"
+    if drill:
+        why = drilled["not_compared"]
+        text += "; restored on trial, "
+        text += f"keys not compared: {why}" if why else "with the same keys"
     if not backup.signed:
         text += "; no key at hand signed it: it may be edited"
     if opening[0] and backup.manifest is not None and not backup.manifest.keys:

@@ -16,12 +16,13 @@ from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from typing import TypeVar
 
-from attrs import field, frozen
+from attrs import asdict, field, frozen
 
 from e2d.model import MemberID, NodeID, format_id, is_lineage
 
 __all__ = [
     "CHANGE",
+    "DRILL",
     "JOINING",
     "LINEAGE",
     "MAX_SIZE",
@@ -30,12 +31,14 @@ __all__ = [
     "SIZE",
     "SNAPSHOT",
     "ClusterKeys",
+    "DrillRecord",
     "JoiningRecord",
     "LastSnapshot",
     "RemovalRequest",
     "SizeInForce",
     "departed_key",
     "encode_change",
+    "encode_drill",
     "encode_joining",
     "encode_lineage",
     "encode_removal_request",
@@ -56,6 +59,7 @@ SIZE = b"/.e2d/size"
 CHANGE = b"/.e2d/change"
 JOINING = b"/.e2d/joining"
 SNAPSHOT = b"/.e2d/snapshot"
+DRILL = b"/.e2d/drill"
 _LEAVING = b"/.e2d/leaving/"
 _ASKED = b"/.e2d/asked/"
 _DEPARTED = b"/.e2d/departed/"
@@ -137,6 +141,7 @@ class LastSnapshot:
     :param taken_at: in UTC.
     :param state: a short digest of users and members, which change without a revision.
     :param seconds: how long it took: the next one waits at least as long.
+    :param number: counts the snapshots; 0 if an e2d took it that does not count.
     """
 
     name: str
@@ -145,11 +150,36 @@ class LastSnapshot:
     stored_bytes: int
     state: str
     seconds: int = 0
+    number: int = 0
 
     @property
     def version(self) -> str:
         """The part of its name that a person gives in commands."""
         return self.name.rpartition("-")[2]
+
+
+@frozen(kw_only=True)
+class DrillRecord:
+    """
+    What the drills of a cluster have found.
+
+    :param generation: of the cluster. A restored one inherits the key, and ignores it.
+    :param ended_at: when the last drill ended, or was skipped.
+    :param after: the version of its snapshot or, if it took none, of the newest.
+    :param number: the number of that snapshot.
+    :param verified: the version of the last backup that passed.
+    :param problem: why a drill failed; None once another has passed.
+    :param skipped: why the last drill was skipped; None if it was not.
+    """
+
+    generation: int
+    ended_at: datetime | None = None
+    after: str | None = None
+    number: int = 0
+    verified: str | None = None
+    verified_at: datetime | None = None
+    problem: str | None = None
+    skipped: str | None = None
 
 
 @frozen(kw_only=True)
@@ -164,6 +194,7 @@ class ClusterKeys:
     :param leaving: the members that were stopped cleanly and are to come back.
     :param departed: the nodes that are not to be invited again.
     :param snapshot: the newest backup; None if there is none, or it cannot be decoded.
+    :param drill: None if this generation has had none.
     :param undecodable: `SIZE` and `LINEAGE` if their values cannot be decoded; `PREFIX`
         if there were too many keys to read.
     """
@@ -177,7 +208,16 @@ class ClusterKeys:
     removal_requests: Mapping[MemberID, RemovalRequest] = field(factory=dict)
     departed: frozenset[NodeID] = frozenset()
     snapshot: LastSnapshot | None = None
+    drill: DrillRecord | None = None
     undecodable: frozenset[bytes] = frozenset()
+
+    @property
+    def drill_writes(self) -> int:
+        """1 if a drill was recorded after the last snapshot, which needs no new one."""
+        drill, last = self.drill, self.snapshot
+        return int(
+            drill is not None and last is not None and drill.after == last.version
+        )
 
 
 def leaving_key(member_id: MemberID) -> bytes:
@@ -240,6 +280,17 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
             "stored_bytes": snapshot.stored_bytes,
             "state": snapshot.state,
             "seconds": snapshot.seconds,
+            **({"number": snapshot.number} if snapshot.number else {}),
+        }
+    )
+
+
+def encode_drill(drill: DrillRecord) -> bytes:
+    """The value of `DRILL`."""
+    return _encode(
+        {
+            key: value.isoformat() if isinstance(value, datetime) else value
+            for key, value in asdict(drill).items()
         }
     )
 
@@ -285,6 +336,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
             if key.startswith(_DEPARTED)
         ),
         snapshot=_snapshot(found.get(SNAPSHOT)),
+        drill=_drill(found.get(DRILL), _generation(found.get(LINEAGE))),
         undecodable=frozenset(
             key for key in read if key in found and read[key] is None
         ),
@@ -364,13 +416,10 @@ def _snapshot(value: bytes | None) -> LastSnapshot | None:
     name, state = _value(record, "name", str), _value(record, "state", str)
     revision = _value(record, "revision", int)
     stored_bytes = _value(record, "stored_bytes", int)
-    try:
-        taken_at = datetime.fromisoformat(_value(record, "taken_at", str) or "")
-    except ValueError:
-        return None
+    taken_at = _time(record, "taken_at")
     if name is None or state is None or revision is None or stored_bytes is None:
         return None
-    if taken_at.tzinfo is None:
+    if taken_at is None:
         return None
     return LastSnapshot(
         name=name,
@@ -379,7 +428,32 @@ def _snapshot(value: bytes | None) -> LastSnapshot | None:
         stored_bytes=stored_bytes,
         state=state,
         seconds=max(0, _value(record, "seconds", int) or 0),
+        number=max(0, _value(record, "number", int) or 0),
     )
+
+
+def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
+    record = _json_object(value)
+    if _value(record, "generation", int) != generation:
+        return None
+    return DrillRecord(
+        generation=generation,
+        ended_at=_time(record, "ended_at"),
+        after=_value(record, "after", str),
+        number=_value(record, "number", int) or 0,
+        verified=_value(record, "verified", str),
+        verified_at=_time(record, "verified_at"),
+        problem=_value(record, "problem", str),
+        skipped=_value(record, "skipped", str),
+    )
+
+
+def _time(record: Mapping[str, object], key: str) -> datetime | None:
+    try:
+        time = datetime.fromisoformat(_value(record, key, str) or "")
+        return None if time.tzinfo is None else time.astimezone(UTC)
+    except (ValueError, OverflowError):
+        return None
 
 
 def _removal_request(value: bytes) -> RemovalRequest:

@@ -141,7 +141,7 @@ def _unsaved_for(observation: Observation) -> float:
         return 0.0
     if last is None:
         return observation.now - child.since if isinstance(child, Serving) else 0.0
-    if status.revision <= last.revision + 1:
+    if status.revision <= last.revision + 1 + observation.keys.drill_writes:
         return 0.0  # the record of the snapshot is a write itself
     return (observation.now_at - last.taken_at).total_seconds()
 

@@ -213,6 +213,7 @@ SECTIONS = {
     "membership": "How members come and go.",
     "snapshot": "Backups.",
     "snapshot.retention": "Which snapshots are kept.",
+    "snapshot.drill": "When a backup is restored on trial.",
     "snapshot.s3": "How a bucket is reached. Credentials are found as `aws` finds "
     "them: in `AWS_...`, in `~/.aws`, or from the host's role.",
     "recovery": "What happens when the cluster is lost.",

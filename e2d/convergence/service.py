@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from e2d.cluster.announcement import announcement, farewell, own_state
 from e2d.cluster.diagnosis.tls import certificate_warnings
+from e2d.cluster.drills import DrillView, drill_view
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.joining import invitation, spares_warning
 from e2d.cluster.membership.size import size_warning
@@ -326,6 +327,10 @@ class ConvergenceService(Service):
         """What the heartbeat in the store has to say, as of the last turn."""
         observation = self._observation
         return None if observation is None else heartbeat_content(observation)
+
+    def drill_view(self) -> DrillView | None:
+        """What drills need to know, as of the last turn."""
+        return None if self._observation is None else drill_view(self._observation)
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed, as of the last turn."""

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from attrs import evolve, frozen
+from attrs import define, evolve, field, frozen
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import decode_heartbeat, encode_manifest, heartbeat_path
+from e2d.archive.manifest import (
+    Manifest,
+    decode_heartbeat,
+    decode_manifest,
+    encode_manifest,
+    heartbeat_path,
+)
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.recipients import unwrap_key
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
@@ -22,14 +28,18 @@ _MAX_REMOVED = 500
 """How many backups are removed at once; the rest is removed next time."""
 
 
-@frozen
+@define(eq=False)
 class Pruner:
     """
     Removes backups that the retention policy does not keep.
+
+    Three of those stay all the same: the one that the heartbeat names, the newest that
+    passed a drill, and the newest that was taken for a drill, which may still run.
     """
 
     _store: ISnapshotStore
     _policy: RetentionPolicy
+    _unwanted: frozenset[SnapshotName] = field(factory=frozenset, init=False)
 
     async def expired(
         self, catalogue: Catalogue, folder: ClusterFolder
@@ -42,8 +52,30 @@ class Pruner:
         old = [each.name for each in expired_snapshots(catalogue, folder, self._policy)]
         if old:
             named = await self._named_by_heartbeat(folder)
-            old = [each for each in old if str(each) != named]
+            old = [each for each in old if str(each) != named][:_MAX_REMOVED]
+            kept = await self._kept_for_drills(old)
+            old = [each for each in old if each not in kept]
+            self._unwanted = frozenset(old)
         return [*abandoned_uploads(catalogue, folder), *old][:_MAX_REMOVED]
+
+    async def _kept_for_drills(self, old: Sequence[SnapshotName]) -> set[SnapshotName]:
+        kept: set[SnapshotName] = set()
+        # A store may forbid removals. The same manifests are then not read each time.
+        for name in sorted(set(old) - self._unwanted, reverse=True):
+            manifest = await self._manifest(name)
+            if manifest is None:
+                continue
+            if manifest.verified_at is not None:
+                return kept | {name}
+            if manifest.key_hash is not None and not kept:
+                kept.add(name)
+        return kept
+
+    async def _manifest(self, name: SnapshotName) -> Manifest | None:
+        try:
+            return decode_manifest(await read_document(self._store, name.manifest), ())
+        except (ObjectMissing, ArchiveError):
+            return None
 
     async def _named_by_heartbeat(self, folder: ClusterFolder) -> str | None:
         """A restore does not trust a listing that lacks this backup."""

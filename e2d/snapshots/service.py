@@ -148,6 +148,31 @@ class SnapshotService(Service):
             return (await self._take(state)).record, True
         return last, False
 
+    async def save(self) -> TakenSnapshot:
+        """
+        Take a snapshot, even if nothing changed.
+
+        :raises SnapshotFailed: none was taken.
+        """
+
+        async def save() -> TakenSnapshot:
+            return await self._take(await self._taker.read_state())
+
+        return await self._run_exclusively(save)
+
+    async def save_with_hash(self) -> TakenSnapshot:
+        """Like `save`, with a hash of the keys in the manifest. Removes old ones."""
+
+        async def save() -> TakenSnapshot:
+            state = await self._taker.with_hash(await self._taker.read_state())
+            taken = await self._take(state)
+            # An idle cluster may take no other snapshots than those for drills.
+            if self._may_prune():
+                await self._prune(taken.name)
+            return taken
+
+        return await self._run_exclusively(save)
+
     async def _run_exclusively(self, work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
         """Run one piece of work at a time, and none after the service has stopped."""
         async with self._lock:
@@ -160,6 +185,8 @@ class SnapshotService(Service):
             try:
                 return await working
             except CancelledError:
+                if self.running:
+                    raise
                 raise SnapshotFailed(_STOPPED) from None
             finally:
                 self._work = None
@@ -214,7 +241,7 @@ class SnapshotService(Service):
         if self._may_prune() and state.catalogue is None:
             await self._prune(taken.name)
         # Rest as long as the snapshot took, even if the interval is shorter.
-        return max(self._interval - lasted, lasted)
+        return max(min(self._interval, MAX_AGE_SECONDS) - lasted, lasted)
 
     async def _seconds_until_due(self, state: ClusterState) -> float:
         """How long it is until a snapshot may be due; 0 if one is due now."""
@@ -225,7 +252,7 @@ class SnapshotService(Service):
         if not 0 <= age < MAX_AGE_SECONDS:
             return 0.0
         if age < self._interval:
-            return self._interval - age
+            return min(self._interval, MAX_AGE_SECONDS) - age
         if state.changed or not await self._taker.is_stored(last, state):
             return 0.0
         return min(self._interval, MAX_AGE_SECONDS - age)

@@ -15,6 +15,13 @@ cluster may even have the old cluster ID, but a lower revision. Its new snapshot
 then look like the oldest ones of the old cluster, and be removed. So before its first
 snapshot, a node lists the store. If the listing shows that the cluster was restored, it
 increases the generation.
+
+Note [Hash for a drill]
+-----------------------
+The revision of a snapshot is known at its end, so the member hashes its keys then. But
+a compaction during the upload makes that hash useless, and a slow upload always meets
+one. So the member also hashes them right before the snapshot, at the revision that the
+snapshot holds at least. That hash is stored if the compact revision has moved since.
 """
 
 from __future__ import annotations
@@ -32,6 +39,7 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
+    KeyHash,
     Manifest,
     encode_manifest,
 )
@@ -67,6 +75,7 @@ from e2d.interfaces import (
 )
 from e2d.model import EtcdMember, EtcdStatus, Revision, format_id
 from e2d.snapshots.fetching import catalogue_in
+from e2d.snapshots.key_hash import hash_keys
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.store_wrappers import RateLimitedUpload
 
@@ -123,6 +132,7 @@ class ClusterState:
         the revision.
     :param catalogue: the content of the store, if it had to be listed. Listing is
         expensive, so it is kept.
+    :param key_hash: at ``revision``, if the snapshot is for a drill.
     """
 
     folder: ClusterFolder
@@ -133,6 +143,7 @@ class ClusterState:
     recorded_at: int
     members_digest: str
     catalogue: Catalogue | None = None
+    key_hash: KeyHash | None = None
 
     @property
     def last_snapshot(self) -> LastSnapshot | None:
@@ -149,7 +160,7 @@ class ClusterState:
         if last is None or last.state != self.members_digest:
             return True
         # Recording the last snapshot in etcd was a write, too.
-        own_writes = 1 if self.revision == self.recorded_at else 0
+        own_writes = int(self.recorded_at > last.revision) + self.keys.drill_writes
         return last.revision < self.revision - own_writes
 
 
@@ -256,6 +267,28 @@ class SnapshotTaker:
             members_digest=_members_digest(members, users),
         )
 
+    async def with_hash(self, state: ClusterState) -> ClusterState:
+        """
+        Have the member hash its keys, so that `take` stores a hash.
+
+        :raises SnapshotFailed: etcd did not.
+        """
+        try:
+            return evolve(state, key_hash=await hash_keys(self._client, state.revision))
+        except EtcdError as error:
+            raise SnapshotFailed(str(error)) from None
+
+    async def _final_hash(
+        self, first: KeyHash | None, revision: Revision
+    ) -> KeyHash | None:
+        """See Note [Hash for a drill]."""
+        if first is not None and first.revision != revision:
+            with suppress(EtcdError):
+                last = await hash_keys(self._client, revision)
+                if last is not None and last.compact_revision == first.compact_revision:
+                    return last
+        return first
+
     async def is_stored(self, last: LastSnapshot, state: ClusterState) -> bool:
         """
         Whether the store still lists a snapshot, with the right size.
@@ -331,6 +364,7 @@ class SnapshotTaker:
             stored_sha256=packing.stored_sha256,
             previous=None if before is None else before.version,
             keys=wrapped,
+            key_hash=await self._final_hash(state.key_hash, packing.revision),
         )
         written = encode_manifest(manifest, keys.signing_key)
         # The manifest comes last, since it makes the backup complete.
@@ -342,6 +376,7 @@ class SnapshotTaker:
             stored_bytes=manifest.stored_bytes,
             state=state.members_digest,
             seconds=int((self._wall_clock() - name.taken_at).total_seconds()),
+            number=1 if before is None else before.number + 1,
         )
         return TakenSnapshot(name=name, manifest=manifest, record=record)
 

@@ -17,7 +17,7 @@ from datetime import datetime
 
 from attrs import field, frozen
 
-from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Pause
 from e2d.status.ring_report import RingReport
@@ -26,6 +26,7 @@ __all__ = [
     "ChildReport",
     "ClusterReport",
     "Decision",
+    "DrillReport",
     "LoopReport",
     "NodeReport",
     "PlanReport",
@@ -162,6 +163,21 @@ class LoopReport:
 
 
 @frozen(kw_only=True)
+class DrillReport:
+    """
+    The drills, which restore backups on trial.
+
+    :param record: what those of the cluster have found; None: there was none.
+    :param passed: how many have passed on this node since e2d was started.
+    :param failures: how many have failed.
+    """
+
+    record: DrillRecord | None = None
+    passed: int = 0
+    failures: int = 0
+
+
+@frozen(kw_only=True)
 class SnapshotReport:
     """
     What this node does about the cluster's snapshots.
@@ -175,6 +191,7 @@ class SnapshotReport:
         them.
     :param last_seconds: how long the last one took.
     :param blind: whether they are encrypted with a key that this node doesn't have.
+    :param drill: None: drills are switched off.
     """
 
     store: str
@@ -185,6 +202,7 @@ class SnapshotReport:
     problem: str | None = None
     last_seconds: float | None = None
     blind: bool = False
+    drill: DrillReport | None = None
 
 
 @frozen(kw_only=True)

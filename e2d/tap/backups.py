@@ -10,7 +10,7 @@ from functools import partial
 from threading import Thread
 from typing import Any, TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
@@ -18,14 +18,18 @@ from twisted.python.threadpool import ThreadPool
 
 from e2d import __version__
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.drills import DrillView, drill_warnings
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import other_scheme
 from e2d.etcd.client.access import etcd_login, own_etcd_address, own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdClient, ISnapshotStore
+from e2d.jobs import JobRunner
 from e2d.services import ResourceService
 from e2d.snapshots.directory import DirectoryStore
+from e2d.snapshots.drill.service import DrillService
+from e2d.snapshots.drill.workspace import remove_leftovers
 from e2d.snapshots.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,
@@ -38,6 +42,8 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.store_wrappers import LazyStore
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.status.report import SnapshotReport
+from e2d.tap.drills import drill_directory, drill_schedule, make_drill
 
 __all__ = [
     "BackupParts",
@@ -53,8 +59,8 @@ __all__ = [
 
 _T = TypeVar("_T")
 
-MAX_THREADS = 5
-"""One compresses, one writes, one is for heartbeats, and two are for queries."""
+MAX_THREADS = 7
+"""Two each for a snapshot, a drill and queries, and one for heartbeats."""
 
 
 def wall_clock() -> datetime:
@@ -106,6 +112,20 @@ class BackupParts:
     services: tuple[IService, ...]
     store_check: StoreCheck
     snapshots: SnapshotService
+    _heartbeats: HeartbeatService
+    _drills: DrillService
+
+    def report(self) -> SnapshotReport:
+        """The status of snapshots and drills."""
+        return evolve(self.snapshots.report(), drill=self._drills.report())
+
+    def warnings(self) -> list[str]:
+        """Warnings about drills and heartbeats, a line each."""
+        report, problem = self.report(), self._heartbeats.problem
+        lines = [] if report.drill is None else drill_warnings(report.drill.record)
+        if problem is not None and report.problem is None:
+            lines.append(f"no heartbeat was written: {problem}")
+        return lines
 
 
 @frozen(kw_only=True)
@@ -115,35 +135,45 @@ class LoopCallbacks:
 
     :param takes_snapshots: whether this node takes the cluster's snapshots.
     :param heartbeat_content: changes when a heartbeat is due before its time.
+    :param drill_view: what drills need to know of the cluster.
     :param may_prune: whether old snapshots may be removed.
     :param wake: starts a turn of the loop.
     """
 
     takes_snapshots: Callable[[], bool]
     heartbeat_content: Callable[[], object]
+    drill_view: Callable[[], DrillView | None]
     may_prune: Callable[[], bool]
     wake: Callable[[], None]
 
 
 def backup_parts(
     reactor: IDaemonReactor,
-    configuration: Configuration,
+    current: Callable[[], Configuration],
     client: IEtcdClient,
+    jobs: JobRunner,
     loop: LoopCallbacks,
 ) -> BackupParts | None:
-    """Make the parts that take snapshots; None: no store is configured."""
+    """
+    Make the parts that take snapshots; None: no store is configured.
+
+    :param current: returns the configuration. A restart of etcd may change its binary
+        and login, which drills then use.
+    """
+    configuration = current()
     url = configuration.snapshot.file
     if url is None:
         return None
     pool = SnapshotThreads(reactor)
     store = make_store(configuration, pool.run)
     taker = make_taker(configuration, client, store, pool)
+    keys = partial(load_keys, configuration, secrets.token_bytes)
     heartbeats = HeartbeatService(
         clock=reactor,
         writer=HeartbeatWriter(
             observe=taker.observe,
             store=store,
-            keys=lambda: load_keys(configuration, secrets.token_bytes),
+            keys=keys,
             run_in_pool=pool.run,
             wall_clock=wall_clock,
             nonce=secrets.token_bytes,
@@ -165,9 +195,27 @@ def backup_parts(
         url=url,
         interval=configuration.snapshot.interval,
     )
+    directory = drill_directory(configuration)
+    drills = DrillService(
+        clock=reactor,
+        wall_clock=wall_clock,
+        jobs=jobs,
+        client=client,
+        snapshots=snapshots,
+        schedule=drill_schedule(configuration),
+        make_drill=lambda: make_drill(current(), store, pool, keys, directory),
+        clean_up=lambda: pool.run(partial(remove_leftovers, directory)),
+        view=loop.drill_view,
+        is_responsible=loop.takes_snapshots,
+    )
     store_check = StoreCheck(clock=reactor, store=store, on_change=loop.wake)
-    services = (ResourceService(pool.threads.start, pool.stop), heartbeats, snapshots)
-    return BackupParts(services, store_check, snapshots)
+    services = (
+        ResourceService(pool.threads.start, pool.stop),
+        heartbeats,
+        snapshots,
+        drills,
+    )
+    return BackupParts(services, store_check, snapshots, heartbeats, drills)
 
 
 def make_store(configuration: Configuration, run_in_pool: RunInPool) -> ISnapshotStore:

@@ -245,11 +245,13 @@ class Composition:
 
         return backup_parts(
             self._reactor,
-            self._loaded.configuration,
+            lambda: self._loaded.configuration,
             client,
+            self._jobs,
             LoopCallbacks(
                 takes_snapshots=lambda: loop().takes_snapshots(),
                 heartbeat_content=lambda: loop().heartbeat_content(),
+                drill_view=lambda: loop().drill_view(),
                 may_prune=lambda: loop().may_prune(),
                 wake=lambda: loop().wake(),
             ),
@@ -324,11 +326,12 @@ class Composition:
             extra_warnings=lambda: (
                 *self.warnings(),
                 *directory.warnings,
+                *(() if backups is None else backups.warnings()),
                 *self._api_warnings(),
             ),
             reload_configuration=self._reload_configuration,
             ring=ring,
-            snapshots=_no_snapshots if backups is None else backups.snapshots.report,
+            snapshots=_no_snapshots if backups is None else backups.report,
         )
 
     def _node_settings(self) -> NodeSettings:

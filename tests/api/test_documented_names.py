@@ -17,7 +17,13 @@ from e2d.api.resources import ReadHandlers
 from e2d.api.service import command_pages, key_pages, member_pages, snapshot_pages
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.model import Pause
-from e2d.status.report import Decision, MemberReport, Report, SnapshotReport
+from e2d.status.report import (
+    Decision,
+    DrillReport,
+    MemberReport,
+    Report,
+    SnapshotReport,
+)
 from e2d.status.ring_report import RingClash
 from simulation.fake_daemon import FakeDaemon, gossiping_report
 
@@ -51,7 +57,9 @@ def complete_report() -> Report:
             changes={"add": 1},
         ),
         ring=evolve(report.ring, clashes=(clash,), traffic=traffic),
-        snapshots=SnapshotReport(store="file:///b/", interval=60.0, last_seconds=1.0),
+        snapshots=SnapshotReport(
+            drill=DrillReport(), store="file:///b/", interval=60.0, last_seconds=1.0
+        ),
         last_snapshot=LastSnapshot(
             name="a/b/c-0badf00d",
             revision=7,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from datetime import UTC, datetime
+from pathlib import Path
 
 from attrs import evolve
 
@@ -12,11 +13,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
     ClusterHeartbeat,
+    KeyHash,
     Manifest,
     decode_heartbeat,
     decode_manifest,
     encode_heartbeat,
     encode_manifest,
+    encode_signed,
+    mark_drilled,
 )
 from e2d.archive.names import ClusterFolder
 from e2d.model import ClusterID, EtcdMember, EtcdRole, MemberID, Revision
@@ -160,3 +164,35 @@ class HeartbeatTests(SynchronousTestCase):
                 decode_heartbeat(json.dumps(each).encode(), FOLDER, ())
             except ArchiveError as error:
                 self.assertNotIn("\n", str(error))
+
+
+AT = datetime(2026, 2, 1, tzinfo=UTC)
+DRILLED = evolve(
+    MANIFEST,
+    key_hash=KeyHash(value=7, revision=47, compact_revision=40),
+    verified_at=AT,
+)
+
+
+class DrilledTests(SynchronousTestCase):
+    """`mark_drilled`, and the fields of drills."""
+
+    def test_released(self) -> None:
+        """The stored form stays the same."""
+        path = Path(__file__).parents[1] / "fixtures/released/drilled-manifest-1.json"
+        self.assertEqual(decode_manifest(path.read_bytes(), [b"key"]), DRILLED)
+        self.assertEqual(encode_manifest(DRILLED, b"key"), path.read_bytes())
+
+    def test_same_signer(self) -> None:
+        """The key that signed a manifest signs it again, with its unknown fields."""
+        document = json.loads(encode_manifest(MANIFEST, None)) | {"later": 1}
+        marked = mark_drilled(encode_signed(document, b"old"), AT, [b"new", b"old"])
+        self.assertEqual(decode_manifest(marked, [b"old"]).verified_at, AT)
+        self.assertEqual(json.loads(marked)["later"], 1)
+
+    def test_no_new_trust(self) -> None:
+        """An unsigned manifest is not signed, and one of another key not changed."""
+        marked = mark_drilled(encode_manifest(MANIFEST, None), AT, [b"key"])
+        self.assertNotIn("signature", json.loads(marked))
+        with self.assertRaises(ArchiveError):
+            mark_drilled(encode_manifest(MANIFEST, b"other"), AT, [b"key"])

@@ -28,6 +28,7 @@ from e2d.config.secret import Secret
 __all__ = [
     "ROLE_SESSION_NAME",
     "Compression",
+    "Drills",
     "Retention",
     "S3Options",
     "Snapshots",
@@ -187,6 +188,44 @@ class Retention:
 
 
 @frozen(kw_only=True)
+class Drills:
+    """When a backup is restored on trial."""
+
+    enabled: bool = key(
+        "snapshot.drill.enabled",
+        Boolean(),
+        default=True,
+        old=False,
+        about="A follower proves backups by restoring them into a scratch directory.",
+    )
+    interval: float = key(
+        "snapshot.drill.interval",
+        Duration(minimum=1.0),
+        default=24 * 3600.0,
+        about="The time from one drill to the next.",
+    )
+    every: int | None = key(
+        "snapshot.drill.every",
+        Integer(minimum=1, maximum=1_000_000, counted="snapshots"),
+        default=500,
+        none_word="none",
+        about="A drill is also due after so many snapshots.",
+    )
+    delay: float = key(
+        "snapshot.drill.delay",
+        Duration(minimum=1.0),
+        default=600.0,
+        about="How long a node waits with drills after its start, or after a restore.",
+    )
+    timeout: float = key(
+        "snapshot.drill.timeout",
+        Duration(minimum=1.0),
+        default=3600.0,
+        about="A drill fails if fetching, checking and restoring take longer.",
+    )
+
+
+@frozen(kw_only=True)
 class S3Options:
     """How a bucket is reached; None is what ``boto3`` finds by itself."""
 
@@ -268,6 +307,7 @@ class Snapshots:
         "`snapshot.keyFiles` and `snapshot.passphraseFile`. Needs one of them.",
     )
     retention: Retention
+    drill: Drills
     s3: S3Options
     key_files: tuple[str, ...] = key(
         "snapshot.keyFiles",

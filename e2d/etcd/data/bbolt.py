@@ -11,7 +11,6 @@ the limits below bound the work: depth of the tree, number of pages, and size of
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Iterator
 
 from attrs import define, field, frozen
@@ -23,17 +22,15 @@ from e2d.archive.bbolt_layout import (
     BUCKET_VALUE,
     LEAF_ELEMENT,
     LEAF_PAGE,
-    MAGIC,
-    META,
-    META_PAGE,
+    META_BYTES,
     PAGE,
     PAGE_SIZES,
+    Meta,
+    parse_meta,
 )
 
 __all__ = ["BboltError", "Database", "open_database"]
 
-_VERSION = 2
-_CHECKSUM = struct.Struct("<Q")
 
 _FIRST_PAGE = 2  # after the two meta pages
 
@@ -54,16 +51,6 @@ class BboltError(Exception):
     """The file is damaged, or is not a bbolt file; the message is one line."""
 
 
-@frozen(kw_only=True)
-class _Meta:
-    """One of the two meta pages. The valid one with the newest transaction counts."""
-
-    page_size: int
-    root: int
-    page_count: int
-    transaction: int
-
-
 @frozen
 class _Pair:
     """A key and its value. The value of a bucket is the root of its own tree."""
@@ -78,7 +65,7 @@ class Database:
     """The content of a bbolt file as of one transaction. Made by `open_database`."""
 
     _read: Read
-    _meta: _Meta
+    _meta: Meta
     _pages_left: int = field(default=_MAXIMUM_PAGES, init=False)
 
     def pairs(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -188,43 +175,17 @@ def open_database(read: Read) -> Database:
 
     :raises BboltError: neither of the two meta pages is valid.
     """
-    metas = [_meta(read(0, PAGE.size + META.size + _CHECKSUM.size))]
+    metas = [parse_meta(read(0, META_BYTES))]
     first = metas[0]
     sizes = PAGE_SIZES if first is None else (first.page_size,)
     for size in sizes:
-        second = _meta(read(size, PAGE.size + META.size + _CHECKSUM.size))
+        second = parse_meta(read(size, META_BYTES))
         if second is not None and second.page_size == size:
             metas.append(second)
     valid = [meta for meta in metas if meta is not None]
     if not valid:
         raise BboltError("no valid meta page: not a bbolt file, or a torn one")
     return Database(read, max(valid, key=lambda meta: meta.transaction))
-
-
-def _meta(page: bytes) -> _Meta | None:
-    """Parse a meta page; None if it is not valid."""
-    if len(page) < PAGE.size + META.size + _CHECKSUM.size:
-        return None
-    _, flags, _, _ = PAGE.unpack_from(page)
-    fields = META.unpack_from(page, PAGE.size)
-    magic, version, page_size, _, root, _, _, page_count, transaction = fields
-    (checksum,) = _CHECKSUM.unpack_from(page, PAGE.size + META.size)
-    if not flags & META_PAGE or magic != MAGIC or version != _VERSION:
-        return None
-    if checksum != _fnv1a(page[PAGE.size : PAGE.size + META.size]):
-        return None
-    if page_size not in PAGE_SIZES:
-        return None
-    return _Meta(
-        page_size=page_size, root=root, page_count=page_count, transaction=transaction
-    )
-
-
-def _fnv1a(content: bytes) -> int:
-    checksum = 0xCBF29CE484222325
-    for byte in content:
-        checksum = (checksum ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF
-    return checksum
 
 
 def _slice(page: bytes, start: int, size: int) -> bytes:

@@ -1,0 +1,83 @@
+"""``e2d snapshot verify --drill``: runs a drill by hand, without the daemon."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from tempfile import TemporaryDirectory
+
+import click
+
+from e2d.cli.text import printable
+from e2d.config.configuration import Configuration
+from e2d.interfaces import JobFailed, ReportProgress
+from e2d.model import JobProgress
+from e2d.snapshots.drill.room import DrillSkipped
+from e2d.snapshots.drill.trial import DrillResult
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.keys import load_keys
+from e2d.tap.backups import SnapshotThreads, make_store, store_of_file, wall_clock
+from e2d.tap.drills import drill_directory, make_drill
+
+__all__ = ["drill_by_hand"]
+
+
+async def drill_by_hand(
+    configuration: Configuration,
+    key_files: Sequence[str],
+    pool: SnapshotThreads,
+    fetcher: SnapshotFetcher,
+    backup: Backup,
+) -> DrillResult:
+    """
+    Run a drill, and note it in the manifest if the backup is in the store.
+
+    :param key_files: those of ``--key``.
+    :raises click.ClickException: the drill failed, or can't run here.
+    """
+    keys = partial(
+        load_keys, configuration, secrets.token_bytes, key_files, only_to_open=True
+    )
+    store = (
+        store_of_file(backup.object_name, pool.run)
+        if backup.copied
+        else make_store(configuration, pool.run)
+    )
+    with _directory(configuration) as directory:
+        drill = make_drill(configuration, store, pool, keys, directory)
+        try:
+            result = await drill.run(fetcher, backup, _stage_printer())
+        except (DrillSkipped, JobFailed) as error:
+            raise click.ClickException(printable(str(error))) from None
+    stored = backup.manifest is not None and not backup.copied
+    if stored and (problem := await drill.mark(backup, wall_clock())):
+        click.echo(
+            f"warning: the manifest is unchanged: {printable(problem)}", err=True
+        )
+    return result
+
+
+@contextmanager
+def _directory(configuration: Configuration) -> Iterator[str]:
+    """The daemon's, if that runs as this user and so can delete what a kill leaves."""
+    directory = drill_directory(configuration)
+    parent = os.path.dirname(directory)
+    if os.path.isdir(parent) and os.stat(parent).st_uid == os.geteuid():
+        yield directory
+        return
+    with TemporaryDirectory(prefix="e2d-") as temporary:
+        yield os.path.join(temporary, "drill")
+
+
+def _stage_printer() -> ReportProgress:
+    shown = set()
+
+    def show(progress: JobProgress) -> None:
+        if progress.stage not in shown:
+            shown.add(progress.stage)
+            click.echo(printable(progress.stage), err=True)
+
+    return show

@@ -1,0 +1,86 @@
+"""When a drill is due, and what the status warns of. Pure."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from attrs import frozen
+
+from e2d.cluster.etcd_keys import ClusterKeys, DrillRecord, LastSnapshot
+from e2d.cluster.observation import Observation
+from e2d.model import EtcdRole
+
+__all__ = ["DrillSchedule", "DrillView", "drill_view", "drill_warnings"]
+
+_RETRY_SECONDS = 3600.0
+"""After a drill that failed or was skipped, unless the interval is shorter."""
+
+
+@frozen(kw_only=True)
+class DrillView:
+    """
+    What drills need to know of a cluster with quorum.
+
+    :param leads_others: whether this member is the leader, and not the only voter.
+    :param member: the name of this member.
+    """
+
+    keys: ClusterKeys
+    leads_others: bool
+    member: str
+    database_bytes: int
+
+
+def drill_view(observation: Observation) -> DrillView | None:
+    """None unless etcd serves here with quorum."""
+    keys, status, members = observation.keys, observation.status, observation.members
+    if keys is None or status is None or members is None:
+        return None
+    voters = [each for each in members if each.role is EtcdRole.VOTER]
+    return DrillView(
+        keys=keys,
+        leads_others=status.leader == status.member_id and len(voters) > 1,
+        member=str(observation.local_name),
+        database_bytes=status.db_size_bytes,
+    )
+
+
+@frozen(kw_only=True)
+class DrillSchedule:
+    """
+    When drills run.
+
+    :param interval: seconds from one to the next.
+    :param every: after how many snapshots one is due sooner; None for never.
+    :param delay: seconds for which a node must have known its cluster.
+    """
+
+    interval: float
+    every: int | None
+    delay: float
+
+    @property
+    def retry_seconds(self) -> float:
+        """The time after a drill that failed or was skipped."""
+        return min(self.interval, _RETRY_SECONDS)
+
+    def is_due(
+        self, record: DrillRecord | None, last: LastSnapshot, now_at: datetime
+    ) -> bool:
+        """Whether the cluster needs a drill now."""
+        if record is None or record.ended_at is None:
+            return True
+        # A time far in the future is of a wrong clock, and must not put drills off.
+        age = abs((now_at - record.ended_at).total_seconds())
+        if record.problem is not None or record.skipped is not None:
+            return age >= self.retry_seconds
+        taken = last.number - record.number
+        return age >= self.interval or (self.every is not None and taken >= self.every)
+
+
+def drill_warnings(record: DrillRecord | None) -> list[str]:
+    """What an operator should know of drills, a line each."""
+    if record is None:
+        return []
+    found = {"a drill failed": record.problem, "drills are skipped": record.skipped}
+    return [f"{what}: {why}" for what, why in found.items() if why is not None]

@@ -1,0 +1,122 @@
+"""How much disk and memory a drill needs, and how much there is."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from attrs import frozen
+
+__all__ = [
+    "RESERVE",
+    "DrillSkipped",
+    "Room",
+    "free_room",
+    "room_to_boot",
+    "room_to_restore",
+]
+
+_MIB = 1024 * 1024
+
+_WAL_BYTES = 128 * _MIB
+"""Etcd allocates a segment of 64 MB, and the next one ahead."""
+
+_ETCD_BYTES = 128 * _MIB
+_BYTES_PER_KEY = 400
+"""The memory of a scratch etcd, and of each key in its index: see docs/drill.rst."""
+
+_CGROUP_FILES = (
+    ("0:", "", "memory.max", "anon"),
+    (r"\d+:memory", "memory", "memory.limit_in_bytes", "total_rss"),
+)
+"""
+For cgroups 2 and 1: the line in ``/proc/self/cgroup``, the mount point, the file with
+the limit, and the line of ``memory.stat`` that counts memory without the page cache.
+"""
+
+
+class DrillSkipped(Exception):
+    """A drill can't run here and now. That says nothing about the backup."""
+
+
+@frozen(kw_only=True)
+class Room:
+    """
+    Free disk and memory.
+
+    :param memory_bytes: None if the system does not say.
+    """
+
+    disk_bytes: int
+    memory_bytes: int | None
+
+    def require(self, needed: Room) -> None:
+        """:raises DrillSkipped: there is less."""
+        for what, free, need in [
+            ("disk", self.disk_bytes, needed.disk_bytes),
+            ("memory", self.memory_bytes, needed.memory_bytes),
+        ]:
+            if free is not None and need is not None and free < need:
+                raise DrillSkipped(
+                    f"a drill needs {need // _MIB} MiB of free {what}, and there are"
+                    f" {max(0, free) // _MIB}: add {what}, or run e2d snapshot verify"
+                    " --drill on another machine"
+                )
+
+
+_RESERVED_MEMORY_BYTES = 64 * _MIB
+
+RESERVE = Room(disk_bytes=256 * _MIB, memory_bytes=_RESERVED_MEMORY_BYTES)
+"""What is always left to the node's own etcd."""
+
+
+def room_to_restore(database_bytes: int) -> Room:
+    """For the snapshot, its restored copy, and a defragmentation of the node's etcd."""
+    return Room(
+        disk_bytes=3 * database_bytes + _WAL_BYTES + RESERVE.disk_bytes,
+        memory_bytes=room_to_boot(0).memory_bytes,
+    )
+
+
+def room_to_boot(keys: int) -> Room:
+    """For an etcd with so many keys and revisions of keys."""
+    return Room(
+        disk_bytes=_WAL_BYTES + RESERVE.disk_bytes,
+        memory_bytes=_ETCD_BYTES + keys * _BYTES_PER_KEY + _RESERVED_MEMORY_BYTES,
+    )
+
+
+def free_room(directory: str, root: Path = Path("/")) -> Room:
+    """
+    Measure a file system, and the memory of the host and of e2d's cgroups. Blocks.
+
+    :param root: where ``proc`` and ``sys`` are.
+    :raises OSError: the directory can't be used.
+    """
+    return Room(
+        disk_bytes=shutil.disk_usage(directory).free,
+        memory_bytes=min(_free_memory(root), default=None),
+    )
+
+
+def _free_memory(root: Path) -> Iterator[int]:
+    if available := _find(root / "proc/meminfo", r"MemAvailable: +(\d+) kB"):
+        yield int(available) * 1024
+    for line, mount, limit_file, used_line in _CGROUP_FILES:
+        own = Path(_find(root / "proc/self/cgroup", f"{line}:/(.*)") or "")
+        for group in (own, *own.parents):
+            directory = root / "sys/fs/cgroup" / mount / group
+            limit = _find(directory / limit_file, r"(\d+)")
+            used = _find(directory / "memory.stat", rf"{used_line} (\d+)")
+            if limit and used:
+                yield int(limit) - int(used)
+
+
+def _find(path: Path, line: str) -> str | None:
+    try:
+        found = re.search(f"^{line}$", path.read_text(errors="replace"), re.MULTILINE)
+    except OSError:
+        return None
+    return None if found is None else found[1]

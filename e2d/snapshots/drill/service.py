@@ -1,0 +1,256 @@
+"""
+Starts drills when they are due, and records in etcd what they found.
+
+A drill begins with a snapshot of its own. So it proves the newest backup, and the
+member need not hash its keys for all the other snapshots.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import define, evolve, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import TimeoutError as DeferredTimeout
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.cluster.drills import DrillSchedule, DrillView
+from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
+from e2d.interfaces import (
+    EtcdError,
+    IEtcdClient,
+    JobFailed,
+    ReportProgress,
+    SnapshotFailed,
+)
+from e2d.jobs import STOP_SECONDS, JobRunner
+from e2d.model import JobKind, JobProgress
+from e2d.services import Repeater
+from e2d.snapshots.drill.room import DrillSkipped
+from e2d.snapshots.fetching import Backup
+from e2d.snapshots.service import SnapshotService
+from e2d.status.report import DrillReport
+
+if TYPE_CHECKING:
+    from e2d.snapshots.drill.trial import Drill
+
+__all__ = ["DrillService"]
+
+POLL_SECONDS = 1.0
+"""How often to check what the loop has seen. That asks neither etcd nor the store."""
+
+RECORD_RETRY_SECONDS = 30.0
+"""How long to wait if etcd did not take the result of a drill."""
+
+_MAX_SNAPSHOTS = 3
+"""How many snapshots a drill takes, to get one whose keys can be compared."""
+
+_MAX_REASON_CHARACTERS = 600
+"""Two reasons must fit into a value of `e2d.cluster.etcd_keys`."""
+
+
+@define(eq=False, kw_only=True)
+class DrillService(Service):
+    """
+    Drills on the node that takes the snapshots, unless that leads other members.
+
+    :param schedule: None if drills are switched off.
+    :param make_drill: makes a drill with the current configuration.
+    :param clean_up: deletes what a killed drill has left.
+    :param view: what the loop has last seen; None without quorum.
+    :param is_responsible: whether this node takes the snapshots.
+    """
+
+    _clock: IReactorTime
+    _wall_clock: Callable[[], datetime]
+    _jobs: JobRunner
+    _client: IEtcdClient
+    _snapshots: SnapshotService
+    _schedule: DrillSchedule | None
+    _make_drill: Callable[[], Drill]
+    _clean_up: Callable[[], Awaitable[None]]
+    _view: Callable[[], DrillView | None]
+    _is_responsible: Callable[[], bool]
+    _log: Logger = field(factory=Logger)
+    _repeater: Repeater = field(init=False)
+    _drilling: DeferredLock = field(factory=DeferredLock, init=False)
+    _cleaned: bool = field(default=False, init=False)
+    _cluster: tuple[str | None, int] | None = field(default=None, init=False)
+    _not_before: float = field(default=0.0, init=False)
+    _newest: LastSnapshot | None = field(default=None, init=False)
+    _in_etcd: DrillRecord | None = field(default=None, init=False)
+    _record: DrillRecord | None = field(default=None, init=False)
+    _unrecorded: bool = field(default=False, init=False)
+    _passed: int = field(default=0, init=False)
+    _failures: int = field(default=0, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(clock=self._clock, turn=self._turn)
+
+    def startService(self) -> None:
+        """Delete what a killed drill has left, and wait until one is due."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Cancel a drill; fires when its files are gone, or after some seconds."""
+        super().stopService()
+        self._repeater.stop()  # type: ignore[unused-awaitable]
+        self._jobs.cancel(JobKind.DRILL)
+        return Deferred.fromCoroutine(self._drill_ended())
+
+    async def _drill_ended(self) -> None:
+        with suppress(DeferredTimeout):
+            await self._drilling.run(lambda: None).addTimeout(STOP_SECONDS, self._clock)
+
+    def report(self) -> DrillReport | None:
+        """The status of drills; None if they are switched off."""
+        if self._schedule is None:
+            return None
+        return DrillReport(
+            record=self._record, passed=self._passed, failures=self._failures
+        )
+
+    async def _turn(self) -> float:
+        if not self._cleaned:
+            await self._clean_up()
+            self._cleaned = True
+            return POLL_SECONDS
+        schedule, view = self._schedule, self._view()
+        if schedule is None or view is None:
+            return POLL_SECONDS
+        self._follow(view, schedule)
+        if self._drilling.locked:
+            if view.leads_others:
+                self._jobs.cancel(JobKind.DRILL)
+        elif self._is_due(view, schedule):
+            self._jobs.start(JobKind.DRILL, None, partial(self._job, view, schedule))
+        elif self._unrecorded:
+            await self._write_record()
+            return RECORD_RETRY_SECONDS
+        return POLL_SECONDS
+
+    def _follow(self, view: DrillView, schedule: DrillSchedule) -> None:
+        keys = view.keys
+        if self._cluster != (keys.lineage, keys.generation):
+            self._jobs.cancel(JobKind.DRILL)
+            self._cluster = (keys.lineage, keys.generation)
+            self._not_before = self._clock.seconds() + schedule.delay
+            self._record = self._in_etcd = None
+        # The loop sees a result some seconds late, and the empty record that the first
+        # drill begins with even later. Neither replaces what this node knows.
+        if keys.drill != self._in_etcd and keys.drill and keys.drill.ended_at:
+            self._record = self._in_etcd = keys.drill
+            self._unrecorded = False
+
+    def _is_due(self, view: DrillView, schedule: DrillSchedule) -> bool:
+        last = view.keys.snapshot
+        return (
+            last is not None
+            and not view.leads_others
+            and self._clock.seconds() >= self._not_before
+            and schedule.is_due(self._record, last, self._wall_clock())
+            and self._is_responsible()
+        )
+
+    async def _job(
+        self, view: DrillView, schedule: DrillSchedule, report: ReportProgress
+    ) -> None:
+        async with self._drilling:
+            began = self._clock.seconds()
+            before = self._record or DrillRecord(generation=view.keys.generation)
+            self._newest = view.keys.snapshot
+            # This holds for every end but a success, also for a defect.
+            self._not_before = began + schedule.retry_seconds
+            try:
+                await self._conclude(await self._drill(view, before, report))
+            except (DrillSkipped, SnapshotFailed) as error:
+                await self._skipped(before, _reason(view, error), schedule)
+            except JobFailed as error:
+                await self._failed(before, _reason(view, error))
+                raise
+            else:
+                ended = self._clock.seconds()
+                self._not_before = ended + (ended - began)  # rest as long as it took
+
+    async def _drill(
+        self, view: DrillView, before: DrillRecord, report: ReportProgress
+    ) -> DrillRecord:
+        drill = self._make_drill()
+        await drill.check_possible(view.database_bytes)
+        # An idle cluster is compacted up to its last revision, and has no hash there.
+        with suppress(EtcdError):
+            await self._client.put(DRILL, encode_drill(before), None)
+        backup = await self._prove_a_snapshot(drill, report)
+        version, at = backup.title, self._wall_clock()
+        self._log.info("Snapshot {version} has passed a drill", version=version)
+        if problem := await drill.mark(backup, at):
+            self._log.warn("Its manifest does not say so: {problem}", problem=problem)
+        self._passed += 1
+        return DrillRecord(
+            generation=before.generation, verified=version, verified_at=at
+        )
+
+    async def _prove_a_snapshot(self, drill: Drill, report: ReportProgress) -> Backup:
+        why = None
+        for _ in range(_MAX_SNAPSHOTS):
+            report(JobProgress("taking a snapshot"))
+            taken = await self._snapshots.save_with_hash()
+            self._newest = taken.record
+            result = await drill.run_stored(taken.name, report)
+            if (why := result.not_compared) is None:
+                return result.backup
+        raise DrillSkipped(
+            f"{_MAX_SNAPSHOTS} snapshots were restored, but their keys could not be"
+            f" compared: {why}"
+        )
+
+    async def _skipped(
+        self, before: DrillRecord, reason: str, schedule: DrillSchedule
+    ) -> None:
+        if before.skipped is not None and before.ended_at is not None:
+            age = (self._wall_clock() - before.ended_at).total_seconds()
+            if abs(age) < schedule.interval:
+                return  # a write at each attempt would make an idle cluster change
+        self._log.warn("A drill was skipped: {reason}", reason=reason)
+        await self._conclude(evolve(before, skipped=reason))
+
+    async def _failed(self, before: DrillRecord, problem: str) -> None:
+        self._failures += 1
+        self._log.error("A drill failed: {problem}", problem=problem)
+        await self._conclude(evolve(before, problem=problem, skipped=None))
+        try:
+            await self._snapshots.save()  # a restore takes the newest backup
+        except SnapshotFailed as error:
+            self._log.error("No snapshot was taken: {problem}", problem=str(error))
+
+    async def _conclude(self, record: DrillRecord) -> None:
+        newest = self._newest
+        assert newest is not None
+        self._record = evolve(
+            record,
+            ended_at=self._wall_clock(),
+            after=newest.version,
+            number=newest.number,
+        )
+        await self._write_record()
+
+    async def _write_record(self) -> None:
+        self._unrecorded = self._record is not None
+        if self._record is not None:
+            with suppress(EtcdError):
+                await self._client.put(DRILL, encode_drill(self._record), None)
+                self._unrecorded = False
+
+
+def _reason(view: DrillView, error: Exception) -> str:
+    """One printable line for the record, which names the node."""
+    line = f"on {view.member}: {error}".encode("unicode_escape").decode()
+    return line[:_MAX_REASON_CHARACTERS]

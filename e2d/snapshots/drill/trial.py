@@ -1,0 +1,250 @@
+"""Runs one drill: fetches a backup, checks it, restores it, and compares its keys."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Coroutine
+from datetime import datetime
+from itertools import islice
+from typing import Any, TypeVar
+
+from attrs import frozen
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import decode_manifest, mark_drilled
+from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
+from e2d.archive.page_check import PageCheck
+from e2d.cluster.wording import duration_text
+from e2d.files import RunInPool, explain_error
+from e2d.interfaces import (
+    IEtcdTools,
+    ISnapshotStore,
+    JobFailed,
+    ReportProgress,
+    StoreError,
+)
+from e2d.model import JobProgress, Revision
+from e2d.services import Repeater
+from e2d.snapshots.drill.room import (
+    RESERVE,
+    DrillSkipped,
+    Room,
+    room_to_boot,
+    room_to_restore,
+)
+from e2d.snapshots.drill.workspace import Workspace
+from e2d.snapshots.fetching import Backup, SnapshotFetcher, read_document
+from e2d.snapshots.key_hash import compare_keys
+from e2d.snapshots.keys import SnapshotKeys
+
+__all__ = ["Drill", "DrillResult"]
+
+_T = TypeVar("_T")
+
+_PAGES_AT_ONCE = 2000
+"""Some hundredths of a second of work. A rest of the same length follows."""
+
+_WATCH_SECONDS = 1.0
+"""How often the limits are checked while a drill runs."""
+
+
+@frozen
+class DrillResult:
+    """
+    A backup from which etcd has served.
+
+    :param not_compared: why its keys were not compared; None if they are equal.
+    """
+
+    backup: Backup
+    revision: Revision
+    not_compared: str | None
+
+
+@frozen(kw_only=True)
+class Drill:
+    """
+    Restores backups on trial.
+
+    :param keys: loads the keys; called in a thread.
+    :param free_room: measures disk and memory; called in a thread.
+    :param directory: is made for a drill, and deleted after it.
+    :param timeout: seconds that a drill may take.
+    """
+
+    _clock: IReactorTime
+    _store: ISnapshotStore
+    _tools: IEtcdTools
+    _run_in_pool: RunInPool
+    _keys: Callable[[], SnapshotKeys]
+    _free_room: Callable[[], Room]
+    _directory: str
+    _timeout: float
+
+    async def check_possible(self, database_bytes: int) -> None:
+        """:raises DrillSkipped: this node lacks the keys, the room or the tools."""
+        try:
+            if (await self._run_in_pool(self._keys)).only_seals:
+                raise DrillSkipped(
+                    "this node has no key that opens snapshots: run e2d snapshot verify"
+                    " --drill where one is, and switch snapshot.drill.enabled off"
+                )
+            await self._require(room_to_restore(database_bytes))
+            await self._tools.check()
+        except (JobFailed, StoreError) as error:
+            raise DrillSkipped(str(error)) from None
+
+    async def run_stored(
+        self, name: SnapshotName, report: ReportProgress
+    ) -> DrillResult:
+        """Find a backup in the store as a restore would, and `run` a drill on it."""
+
+        async def find_and_try() -> DrillResult:
+            fetcher = SnapshotFetcher(self._store, await self._run_in_pool(self._keys))
+            return await self._try(fetcher, await fetcher.choose(str(name)), report)
+
+        return await self._within_limits(name.version, find_and_try())
+
+    async def run(
+        self, fetcher: SnapshotFetcher, backup: Backup, report: ReportProgress
+    ) -> DrillResult:
+        """
+        Run a drill, and delete its files.
+
+        :raises JobFailed: the backup could not be restored in time, or has other keys.
+        :raises DrillSkipped: there is no room.
+        """
+        await self._tools.check()
+        return await self._within_limits(
+            backup.title, self._try(fetcher, backup, report)
+        )
+
+    async def mark(self, backup: Backup, at: datetime) -> str | None:
+        """
+        Write into the manifest of a stored backup that it has passed.
+
+        :return: why that failed; None if it did not.
+        """
+        assert backup.manifest is not None
+        name = f"{backup.manifest.name}{MANIFEST_SUFFIX}"
+        try:
+            keys = await self._run_in_pool(self._keys)
+            # Read it again: it may have been removed or rekeyed during the drill.
+            content = await read_document(self._store, name)
+            if (
+                decode_manifest(content, ()).stored_sha256
+                != backup.manifest.stored_sha256
+            ):
+                return "it was replaced during the drill"
+            await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
+        except (ArchiveError, StoreError) as error:
+            return str(error)
+        return None
+
+    async def _within_limits(self, title: str, work: Coroutine[Any, Any, _T]) -> _T:
+        try:
+            return await self._watched(Deferred.fromCoroutine(work))
+        except OSError as error:
+            raise DrillSkipped(
+                explain_error(error, self._directory, "use it")
+            ) from None
+        except (ArchiveError, StoreError, JobFailed) as error:
+            problem = str(error).removeprefix(f"{title}: ")
+            raise JobFailed(f"{title}: {problem}") from None
+
+    async def _watched(self, working: Deferred[_T]) -> _T:
+        """Cancel the work when the time is up, or the room runs out."""
+        reasons: list[Exception] = []
+
+        def give_up(reason: Exception) -> None:
+            reasons.append(reason)
+            if len(reasons) == 1:  # a second cancellation would hit the cleanup
+                working.cancel()
+
+        async def watch() -> float:
+            try:
+                await self._require(RESERVE)
+            except DrillSkipped as error:
+                give_up(error)
+            return _WATCH_SECONDS
+
+        late = JobFailed(
+            f"the drill did not end within {duration_text(self._timeout)}: check the"
+            " store and the load of this node, or raise snapshot.drill.timeout"
+        )
+        timer = self._clock.callLater(self._timeout, give_up, late)
+        watcher = Repeater(clock=self._clock, turn=watch)
+        watcher.start()
+        try:
+            return await working
+        except CancelledError:
+            if reasons:
+                raise reasons[0] from None
+            raise
+        finally:
+            if timer.active():
+                timer.cancel()
+            await watcher.stop()
+
+    async def _require(self, needed: Room) -> None:
+        try:
+            (await self._run_in_pool(self._free_room)).require(needed)
+        except OSError as error:
+            raise DrillSkipped(
+                explain_error(error, self._directory, "use it")
+            ) from None
+
+    async def _try(
+        self, fetcher: SnapshotFetcher, backup: Backup, report: ReportProgress
+    ) -> DrillResult:
+        total = None if backup.manifest is None else backup.manifest.snapshot_bytes
+
+        def counted(stage: str) -> Callable[[int], None]:
+            return lambda done: report(
+                JobProgress(f"{stage} {backup.title}", done, total)
+            )
+
+        workspace = Workspace(self._directory)
+        try:
+            work = await self._run_in_pool(workspace.open)
+            await self._require(room_to_restore(total or 0))
+            snapshot, data = os.path.join(work, "snapshot"), os.path.join(work, "data")
+            revision = await fetcher.fetch_unsynced(
+                backup, snapshot, counted("fetching")
+            )
+            keys = await self._check_pages(snapshot, counted("checking"))
+            await self._require(room_to_boot(keys))
+            report(JobProgress(f"restoring {backup.title}"))
+            await self._tools.restore(snapshot, data, verified=True)
+            await self._run_in_pool(lambda: os.unlink(snapshot))
+            report(JobProgress(f"starting etcd on {backup.title}"))
+            async with self._tools.boot(data) as client:
+                report(JobProgress(f"comparing the keys of {backup.title}"))
+                not_compared = await compare_keys(client, backup.manifest)
+            return DrillResult(backup, revision, not_compared)
+        finally:
+            await self._run_in_pool(workspace.close)
+
+    async def _check_pages(self, path: str, progress: Callable[[int], None]) -> int:
+        """:return: the number of keys."""
+        with await self._run_in_pool(lambda: open(path, "rb", buffering=0)) as file:
+
+            def read(offset: int, size: int) -> bytes:
+                return os.pread(file.fileno(), size, offset)
+
+            check = await self._run_in_pool(lambda: PageCheck.of(read))
+            pages = check.pages()
+            while True:
+                began = self._clock.seconds()
+                done = await self._run_in_pool(
+                    lambda: list(islice(pages, _PAGES_AT_ONCE))
+                )
+                progress(check.checked_bytes)
+                if len(done) < _PAGES_AT_ONCE:
+                    return check.keys
+                # A thread of low priority would hold up the reactor by Python's lock.
+                await deferLater(self._clock, self._clock.seconds() - began)

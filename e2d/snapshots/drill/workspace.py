@@ -1,0 +1,82 @@
+"""
+The directory of a drill, which exists only while the drill runs.
+
+It is locked, since the daemon and a person may drill at the same time. What is in an
+unlocked directory was left by a process that was killed.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+from contextlib import ExitStack, suppress
+from threading import Lock
+
+from attrs import define, field
+
+from e2d.files import explain_error, make_directory
+from e2d.snapshots.drill.room import DrillSkipped
+
+__all__ = ["Workspace", "remove_leftovers"]
+
+
+@define(eq=False)
+class Workspace:
+    """
+    One use of the directory.
+
+    The methods block. After a cancellation their threads may run in either order.
+    """
+
+    _path: str
+    _held: ExitStack = field(factory=ExitStack, init=False)
+    _mutex: Lock = field(factory=Lock, init=False)
+    _closed: bool = field(default=False, init=False)
+
+    def open(self) -> str:
+        """
+        Make and lock the directory. Call `close` even if this fails.
+
+        :return: an empty directory within it.
+        :raises DrillSkipped: another drill uses it, or it can't be made.
+        """
+        work = os.path.join(self._path, "work")
+        try:
+            with self._mutex:
+                if not self._closed:
+                    self._lock()
+                    self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
+                    with suppress(FileNotFoundError):
+                        shutil.rmtree(work)
+                    os.mkdir(work, 0o700)
+        except BlockingIOError:
+            raise DrillSkipped(
+                f"{self._path}: another drill runs there: wait for its end"
+            ) from None
+        except OSError as error:
+            raise DrillSkipped(explain_error(error, self._path, "use it")) from None
+        return work
+
+    def _lock(self) -> None:
+        make_directory(self._path)
+        descriptor = os.open(self._path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        self._held.callback(os.close, descriptor)
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not os.path.samestat(os.fstat(descriptor), os.stat(self._path)):
+            raise BlockingIOError  # one drill has deleted it, and another made it again
+
+    def close(self) -> None:
+        """Delete the directory, if this use has locked it."""
+        with self._mutex:
+            self._closed = True
+            self._held.close()
+
+
+def remove_leftovers(path: str) -> None:
+    """Delete what a killed drill has left. Blocks."""
+    if os.path.lexists(path):
+        workspace = Workspace(path)
+        with suppress(DrillSkipped):  # the next drill reports it
+            workspace.open()
+        workspace.close()

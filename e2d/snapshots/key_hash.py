@@ -1,0 +1,55 @@
+"""Hashes a member's keys, and compares restored keys with the hash in a manifest."""
+
+from __future__ import annotations
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import KeyHash, Manifest
+from e2d.interfaces import EtcdRefused, IEtcdClient
+from e2d.model import Revision
+
+__all__ = ["compare_keys", "hash_keys"]
+
+_COMPACTED = "required revision has been compacted"
+"""The end of the message of etcd's ``ErrCompacted``."""
+
+
+async def hash_keys(client: IEtcdClient, revision: Revision) -> KeyHash | None:
+    """
+    Hash the history up to a revision; None if that is compacted.
+
+    Later writes don't count, such as the deletions of a lease that expires.
+
+    :raises EtcdError: etcd failed.
+    """
+    try:
+        value, compacted = await client.hash_kv(revision)
+    except EtcdRefused as error:
+        if _COMPACTED in error.message:
+            return None
+        raise
+    return KeyHash(value=value, revision=revision, compact_revision=compacted)
+
+
+async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str | None:
+    """
+    Compare the keys of a restored etcd with those of the member that was saved.
+
+    :return: why they can't be compared; None if they are equal.
+    :raises ArchiveError: they differ.
+    :raises EtcdError: etcd failed.
+    """
+    if manifest is None or manifest.key_hash is None:
+        await restored.hash_kv(None)  # shows that etcd can read all keys
+        return "no hash was stored with the snapshot"
+    expected = manifest.key_hash
+    found = await hash_keys(restored, expected.revision)
+    if found is None or found.compact_revision != expected.compact_revision:
+        return "etcd compacted between the hash and the snapshot"
+    if found == expected:
+        return None
+    if (await restored.status()).version != manifest.etcd_version:
+        return "the hash is of another version of etcd"
+    raise ArchiveError(
+        f"its keys have the hash {found.value} at revision {found.revision}, but the"
+        f" member's had {expected.value}"
+    )

@@ -1,0 +1,40 @@
+"""Tests of `e2d.cluster.drills`, and of the record of drills in etcd."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.drills import drill_view
+from e2d.cluster.etcd_keys import DRILL, encode_drill, read_keys
+from tests.cluster.builders import WELL, cluster
+
+STORED = (
+    b'{"after": "0badf00d", "ended_at": "2026-02-01T00:00:00+00:00", "generation": 1,'
+    b' "number": 7, "problem": "on n1: why", "skipped": null, "verified": "00c0ffee",'
+    b' "verified_at": "2026-01-31T00:00:00+00:00"}'
+)
+
+
+class DrillTests(SynchronousTestCase):
+    """`drill_view`, `encode_drill`."""
+
+    def test_leader(self) -> None:
+        """A leader may drill only if it is the only voter."""
+        self.assertTrue(drill_view(cluster(leader=1)).leads_others)
+        self.assertFalse(drill_view(cluster(leader=2)).leads_others)
+        self.assertFalse(drill_view(WELL).leads_others)
+
+    def test_released(self) -> None:
+        """The stored form stays the same."""
+        record = read_keys([(DRILL, STORED)]).drill
+        self.assertEqual(record.verified_at, datetime(2026, 1, 31, tzinfo=UTC))
+        self.assertEqual(encode_drill(record), STORED)
+
+    def test_strange_time(self) -> None:
+        """A time that makes no sense is not known."""
+        for time in [1, "x", "2026-01-01", "0001-01-01T00:00:00+10:00"]:
+            value = json.dumps(json.loads(STORED) | {"ended_at": time}).encode()
+            self.assertIsNone(read_keys([(DRILL, value)]).drill.ended_at)

@@ -1,0 +1,308 @@
+"""Tests of `e2d.snapshots.drill.service` with whole drills, on an injected clock."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from attrs import define
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.logger import LogLevel
+
+from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.recipients import PublicKey
+from e2d.cluster.drills import DrillSchedule, DrillView
+from e2d.cluster.etcd_keys import LINEAGE, DrillRecord, encode_lineage
+from e2d.interfaces import JobFailed, StoreError
+from e2d.jobs import JobRunner
+from e2d.model import EtcdStatus, JobKind
+from e2d.snapshots.drill.room import Room
+from e2d.snapshots.drill.service import DrillService
+from e2d.snapshots.drill.trial import Drill
+from e2d.snapshots.drill.workspace import Workspace, remove_leftovers
+from e2d.snapshots.keys import SnapshotKeys
+from tests.archive.samples import REVISION
+from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
+from tests.snapshots.test_service import SavingCase
+
+DELAY, PERIOD = 10, 400
+PLENTY = Room(disk_bytes=1 << 40, memory_bytes=1 << 40)
+
+
+@define(eq=False)
+class Tools:
+    """
+    Tools whose scratch etcd answers as the saved member does.
+
+    :ivar lasts: seconds that a restore takes.
+    :ivar hash_error: is added to each hash.
+    :ivar compactions: so many of the next hashes have another compact revision.
+    """
+
+    saving: Saving
+    installed: bool = True
+    lasts: float = 0.0
+    hash_error: int = 0
+    compactions: int = 0
+
+    async def check(self) -> None:
+        """Fail unless they are installed."""
+        if not self.installed:
+            raise JobFailed("there is no etcdutl")
+
+    async def restore(self, *_paths: str, **_options: bool) -> None:
+        """Take time."""
+        await deferLater(self.saving.clock, self.lasts)
+
+    @asynccontextmanager
+    async def boot(self, _directory: str) -> AsyncIterator[Tools]:
+        """This object is the client, too."""
+        yield self
+
+    async def status(self) -> EtcdStatus:
+        """The member's."""
+        return await self.saving.etcd.status()
+
+    async def hash_kv(self, revision: int) -> tuple[int, int]:
+        """The member's, changed as the test says."""
+        value, compacted = await self.saving.etcd.hash_kv(revision)
+        if self.compactions:
+            self.compactions -= 1
+            return value + 1, compacted + 1
+        return value + self.hash_error, compacted
+
+
+class DrillCase(SavingCase):
+    """A node that takes snapshots, and drills."""
+
+    def setUp(self) -> None:
+        """The services are not started yet."""
+        super().setUp()
+        for _ in range(REVISION):  # keeps the keys of the sample database in order
+            self.saving.put()
+        self.tools, self.jobs = Tools(self.saving), JobRunner(self.saving.clock)
+        self.room, self.keys, self.leads = PLENTY, SnapshotKeys(), False
+        self.directory = Path(self.mktemp()).absolute()
+
+    def run_for(self, seconds: float, every: int | None = None) -> None:
+        """Start the services, and let time pass."""
+        saving, directory = self.saving, str(self.directory)
+        drill = Drill(
+            clock=saving.clock,
+            store=self.store,
+            tools=self.tools,
+            run_in_pool=at_once,
+            keys=lambda: self.keys,
+            free_room=lambda: self.room,
+            directory=directory,
+            timeout=300,
+        )
+        self.drills = DrillService(
+            clock=saving.clock,
+            wall_clock=saving.wall_clock,
+            jobs=self.jobs,
+            client=saving.etcd,
+            snapshots=self.service,
+            schedule=DrillSchedule(interval=PERIOD, every=every, delay=DELAY),
+            make_drill=lambda: drill,
+            clean_up=lambda: at_once(lambda: remove_leftovers(directory)),
+            view=self.view,
+            is_responsible=lambda: saving.appointed,
+        )
+        self.start()
+        self.drills.startService()
+        self.addCleanup(lambda: self.successResultOf(self.drills.stopService()))
+        saving.pass_seconds(seconds)
+
+    def view(self) -> DrillView:
+        """What the loop would see."""
+        state = self.successResultOf(
+            Deferred.fromCoroutine(self.saving.taker.observe())
+        )
+        return DrillView(
+            keys=state.keys, leads_others=self.leads, member="n1", database_bytes=1
+        )
+
+    def record(self) -> DrillRecord:
+        """What etcd has."""
+        return self.view().keys.drill
+
+    def manifests(self) -> list[Manifest]:
+        """All in the store, oldest first."""
+        names = self.saving.names()
+        return [decode_manifest(self.store.content[n.manifest], ()) for n in names]
+
+    def write_for(self, intervals: int) -> None:
+        """Cause a snapshot in each interval."""
+        for _ in range(intervals):
+            self.saving.put()
+            self.saving.pass_seconds(INTERVAL)
+
+
+class ScheduleTests(DrillCase):
+    """When drills run."""
+
+    def test_first(self) -> None:
+        """After the delay a snapshot gets a hash, and is recorded as verified."""
+        self.run_for(20)
+        plain, drilled = self.manifests()
+        self.assertEqual(self.saving.ages(), [0, DELAY + 1])
+        self.assertEqual((plain.key_hash, plain.verified), (None, "uploaded"))
+        self.assertEqual(drilled.key_hash.revision, drilled.revision)
+        self.assertEqual(self.record().verified_at, drilled.verified_at)
+        self.assertFalse(self.directory.exists())
+
+    def test_idle(self) -> None:
+        """The record of a drill causes no snapshot, and so no other drill."""
+        self.run_for(PERIOD + 100, every=1)
+        self.assertEqual((self.drills.report().passed, self.saving.etcd.sent), (2, 3))
+
+    def test_written_meanwhile(self) -> None:
+        """A single write during a drill is not mistaken for the drill's record."""
+        self.tools.lasts = 20
+        self.run_for(20)
+        self.write_for(1)
+        self.assertEqual(self.saving.etcd.sent, 3)
+
+    def test_every(self) -> None:
+        """A drill is due after so many snapshots."""
+        self.run_for(20, every=3)
+        self.write_for(2)
+        self.assertEqual(self.drills.report().passed, 1)
+        self.write_for(1)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_leader(self) -> None:
+        """A member that becomes the leader ends its drill, and starts none."""
+        self.tools.lasts = 100
+        self.run_for(20)
+        self.assertIn("restoring", self.jobs.jobs()[JobKind.DRILL].progress.stage)
+        self.leads = True
+        self.saving.pass_seconds(PERIOD + 20)
+        self.assertEqual((self.jobs.jobs(), self.record().ended_at), ({}, None))
+        self.assertFalse(self.directory.exists())
+
+    def test_restored(self) -> None:
+        """A restored cluster forgets the old one's drills, and waits for the delay."""
+        self.run_for(20)
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.saving.pass_seconds(DELAY)
+        self.assertIsNone(self.drills.report().record)
+        self.saving.pass_seconds(2)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_retention(self) -> None:
+        """A backup is kept during its drill, and until a newer one has passed."""
+        self.tools.lasts = 200
+        self.run_for(20)
+        self.write_for(6)
+        self.assertEqual([m.verified for m in self.manifests()][:-2], ["drilled"])
+        self.write_for(9)
+        (kept,) = self.saving.names()[:-2]
+        self.assertEqual(kept.version, self.record().verified)
+        self.assertEqual(self.drills.report().passed, 2)
+
+    def test_stopped(self) -> None:
+        """A stop during the drill's snapshot is neither a failure nor a skip."""
+        self.run_for(5)
+        self.saving.etcd.lasts = 100
+        self.saving.pass_seconds(20)
+        self.successResultOf(self.drills.stopService())
+        self.assertIsNone(self.record().ended_at)
+
+
+class FailureTests(DrillCase):
+    """Drills that fail, and some that must not."""
+
+    def test_wrong_hash(self) -> None:
+        """A failure is logged and recorded, a snapshot follows, and a pass ends it."""
+        self.tools.hash_error = 1
+        self.run_for(100, every=1)
+        (line,) = self.said(LogLevel.error)
+        self.assertEqual(line, f"A drill failed: {self.record().problem}")
+        self.assertRegex(line, "on n1: [0-9a-f]{8}: its keys have the hash")
+        self.assertEqual([m.verified for m in self.manifests()], ["uploaded"] * 3)
+        self.tools.hash_error = 0
+        self.saving.pass_seconds(PERIOD)
+        self.assertIsNone(self.record().problem)
+
+    def test_skip_hides_no_failure(self) -> None:
+        """A failure stays on record when the next drill is skipped."""
+        self.store.refused = {"read": StoreError("access\ndenied")}
+        self.run_for(20)
+        self.tools.installed = False
+        self.saving.pass_seconds(PERIOD)
+        self.assertIn("denied", self.record().problem)
+        self.assertEqual(self.record().skipped, "on n1: there is no etcdutl")
+
+    def test_timeout(self) -> None:
+        """A drill that takes too long fails."""
+        self.tools.lasts = 1000
+        self.run_for(320)
+        self.assertIn("snapshot.drill.timeout", self.record().problem)
+        self.assertFalse(self.directory.exists())
+
+    def test_compacted(self) -> None:
+        """Another compact revision is no failure: another snapshot is taken."""
+        self.tools.compactions = 1
+        self.run_for(20)
+        self.assertEqual((self.drills.report().passed, self.saving.etcd.sent), (1, 3))
+
+    def test_no_space_in_etcd(self) -> None:
+        """A result that etcd refuses is written later, without another drill."""
+        member = self.saving.raise_alarm("NOSPACE")
+        self.run_for(100)
+        Deferred.fromCoroutine(self.saving.etcd.disarm(member, "NOSPACE"))
+        self.saving.pass_seconds(40)
+        self.assertIsNotNone(self.record().verified)
+        self.assertEqual(self.drills.report().passed, 1)
+
+
+class SkipTests(DrillCase):
+    """Drills that can't run."""
+
+    def skipped(self, words: str) -> None:
+        """The drill was skipped visibly, and did not fail."""
+        self.assertIn(words, self.record().skipped)
+        self.assertEqual((self.record().problem, self.record().verified), (None, None))
+        self.assertEqual(len(self.said(LogLevel.warn)), 1)
+
+    def test_disk(self) -> None:
+        """Without room on the disk, not even a snapshot is taken."""
+        self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
+        self.run_for(200)
+        self.skipped("needs 384 MiB of free disk, and there are 1")
+        self.assertEqual(self.saving.etcd.sent, 1)
+
+    def test_memory_runs_out(self) -> None:
+        """A drill ends when the node's own etcd is about to lack memory."""
+        self.tools.lasts = 100
+        self.run_for(20)
+        self.room = Room(disk_bytes=1 << 40, memory_bytes=0)
+        self.saving.pass_seconds(2)
+        self.skipped("free memory")
+        self.assertFalse(self.directory.exists())
+
+    def test_public_keys_only(self) -> None:
+        """A node that can't open backups does not try."""
+        self.keys = SnapshotKeys(recipients=(PublicKey(None),))
+        self.run_for(20)
+        self.skipped("no key that opens")
+
+    def test_never_comparable(self) -> None:
+        """Snapshots are not taken again for ever."""
+        self.tools.compactions = 3
+        self.run_for(20)
+        self.skipped("could not be compared")
+
+    def test_another_drill(self) -> None:
+        """The files of a person's drill are left alone."""
+        other = Workspace(str(self.directory))
+        self.addCleanup(other.close)
+        work = Path(other.open())
+        self.run_for(20)
+        self.skipped("another drill runs")
+        self.assertTrue(work.exists())
