@@ -1,5 +1,5 @@
 """
-Commands of the control socket about gossip keys, etcd members and snapshots.
+Commands of the control socket about gossip keys, etcd members, snapshots and recovery.
 
 Each method takes the body of a request and the peer that sent it, and returns the
 answer. `e2d.api.service` says at which paths they are.
@@ -10,25 +10,27 @@ from __future__ import annotations
 from attrs import frozen
 
 from e2d.api.answers import Answer, json_answer
-from e2d.api.documents import Document, snapshot_document
+from e2d.api.documents import Document, preview_document, snapshot_document
 from e2d.api.http_server import Peer
 from e2d.api.request_parsing import (
     parse_empty,
     parse_key,
     parse_key_name,
     parse_member,
+    parse_recovery,
     parse_size,
 )
 from e2d.interfaces import (
     ClusterChangeRefused,
     IClusterControl,
+    IRecoveryControl,
     IRingKeys,
     ISnapshotControl,
     KeyChangeRefused,
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
 
-__all__ = ["KeyCommands", "MemberCommands", "SnapshotCommands"]
+__all__ = ["KeyCommands", "MemberCommands", "RecoveryCommands", "SnapshotCommands"]
 
 
 @frozen
@@ -161,3 +163,20 @@ class SnapshotCommands:
             return json_answer({"taken": False, "newest": None})
         newest, taken = await self._snapshots.save_changes()
         return json_answer({"taken": taken, "newest": snapshot_document(newest)})
+
+
+@frozen
+class RecoveryCommands:
+    """Restores the cluster, or stops that."""
+
+    _recovery: IRecoveryControl
+
+    async def preview(self, body: bytes, peer: Peer) -> Answer:
+        """Answer what a command would do, and change nothing."""
+        command, _ = parse_recovery(body, str(peer))
+        return json_answer(preview_document(await self._recovery.preview(command)))
+
+    async def order(self, body: bytes, peer: Peer) -> Answer:
+        """Take a command; answer once it is on disk."""
+        taken = await self._recovery.order(*parse_recovery(body, str(peer)))
+        return json_answer(preview_document(taken))

@@ -16,6 +16,7 @@ from attrs import asdict
 
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
+from e2d.cluster.recovery.commands import RecoveryPreview
 from e2d.model import EtcdMember, EtcdStatus, MemberID, Pause, format_id
 from e2d.status.report import ClusterReport, Decision, PlanReport, Report
 from e2d.status.ring_report import RingMemberReport, RingReport
@@ -26,6 +27,7 @@ __all__ = [
     "format_time",
     "pause_document",
     "pause_in_force",
+    "preview_document",
     "readiness_document",
     "ring_document",
     "status_document",
@@ -109,7 +111,22 @@ def status_document(report: Report) -> Document:
         },
         "pause": pause_document(pause_in_force(report)),
         "snapshots": _snapshots(report),
+        "recovery": asdict(report.recovery),
+        "jobs": [asdict(each) for each in report.jobs],
         "warnings": list(report.warnings),
+    }
+
+
+def preview_document(preview: RecoveryPreview) -> Document:
+    """``/recover`` and ``/recover/preview``: what a command does."""
+    order = preview.record.order
+    return {
+        "action": preview.action,
+        "preview": list(preview.lines),
+        "refusal": preview.refusal,
+        "premise": preview.premise,
+        "order_id": None if order is None else order.order_id,
+        "after_generation": None if order is None else order.generation,
     }
 
 

@@ -26,7 +26,14 @@ from e2d.api.documents import pause_in_force
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
-from e2d.model import EtcdMember, EtcdRole, EtcdStatus, GossipState, RingTraffic
+from e2d.model import (
+    EtcdMember,
+    EtcdRole,
+    EtcdStatus,
+    GossipState,
+    JobKind,
+    RingTraffic,
+)
 from e2d.status.report import Report
 from e2d.status.ring_report import RingReport
 
@@ -65,6 +72,7 @@ class ReportCollector(Collector):
         yield from _plan(report)
         yield from _snapshots(report)
         yield from _drills(report)
+        yield from _recovery(report)
         if report.ring is not None:
             yield from ring_metrics(report.ring)
 
@@ -209,6 +217,28 @@ def _drills(report: Report) -> Iterator[Metric]:
         "Whether the last drill of the cluster was skipped.",
         record is not None and record.skipped is not None,
     )
+
+
+def _recovery(report: Report) -> Iterator[Metric]:
+    recovery, running = report.recovery, {each.kind for each in report.jobs}
+    yield CounterMetricFamily(
+        "e2d_restores_total", "Restores that this node made.", value=recovery.restores
+    )
+    yield _gauge(
+        "e2d_two_clusters", "Whether two clusters have one name.", recovery.two_clusters
+    )
+    yield _labelled(
+        "e2d_job_running",
+        "1 while a job of this kind runs.",
+        "kind",
+        [(each.value, each.value in running) for each in JobKind],
+    )
+    if recovery.generation is not None:
+        yield _gauge(
+            "e2d_cluster_generation",
+            "1, and higher after each restore.",
+            recovery.generation,
+        )
 
 
 def _cluster(report: Report) -> Iterator[Metric]:

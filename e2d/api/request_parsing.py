@@ -14,10 +14,14 @@ from typing import Any, NoReturn
 
 from attrs import frozen
 
+from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.cluster.membership.requests import size_problem
+from e2d.cluster.recovery.commands import RecoveryCommand
+from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.config.sections.gossip import parse_ring_key
-from e2d.model import KeyName, Pause
+from e2d.interfaces import ORIGINAL
+from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
 
 __all__ = [
     "DEFAULT_PAUSE_SECONDS",
@@ -30,6 +34,7 @@ __all__ = [
     "parse_key_name",
     "parse_member",
     "parse_pause",
+    "parse_recovery",
     "parse_size",
     "parse_time",
 ]
@@ -157,6 +162,40 @@ def parse_size(body: bytes) -> tuple[int, tuple[str, ...]]:
     if not isinstance(remove, list) or len(remove) > MAX_SIZE:
         raise BadRequest(f"remove must be a list of at most {MAX_SIZE} members")
     return size, tuple(_parse_member_name(each, "each of remove") for each in remove)
+
+
+def parse_recovery(body: bytes, by: str) -> tuple[RecoveryCommand, str | None]:
+    """
+    Parse a command about a recovery: the fields of `RecoveryCommand`, all optional.
+
+    :return: the command, and the ``premise`` of the preview that was confirmed.
+    :raises BadRequest: the body is not valid.
+    """
+    kinds = {"stop": bool, "now": bool, "gone": list}
+    request = _parse_object(body, {*kinds, "snapshot", "lineage", "keep", "premise"})
+    for key, value in request.items():
+        if not isinstance(value, kind := kinds.get(key, str)):
+            raise BadRequest(f"{key} must be a {kind.__name__}")
+    snapshot, lineage, keep = map(request.get, ("snapshot", "lineage", "keep"))
+    gone, stop = request.get("gone", []), request.get("stop", False)
+    if (snapshot is not None) + (keep is not None) + stop > 1:
+        raise BadRequest("give one of snapshot, keep and stop at most")
+    if snapshot not in (None, ORIGINAL, GIVEN_FILE) and not SnapshotName.parse(
+        str(snapshot)
+    ):
+        raise BadRequest("snapshot must be the whole name of a backup, without suffix")
+    if len(gone) > MAX_ITEMS or not (lineage is None or is_lineage(lineage)):
+        raise BadRequest(f"gone takes {MAX_ITEMS} names at most, lineage 16 hex digits")
+    command = RecoveryCommand(
+        by=by,
+        snapshot=None if snapshot is None else SnapshotSource(snapshot),
+        lineage=lineage,
+        keep=None if keep is None else _parse_member_name(keep, "keep"),
+        stop=stop,
+        gone=tuple(_parse_member_name(each, "each of gone") for each in gone),
+        now=request.get("now", False),
+    )
+    return command, request.get("premise")
 
 
 def _parse_member_name(member: object, what: str) -> str:

@@ -22,7 +22,12 @@ from twisted.internet.protocol import ServerFactory
 from twisted.logger import Logger
 
 from e2d.api.answers import Answer, json_answer
-from e2d.api.control_commands import KeyCommands, MemberCommands, SnapshotCommands
+from e2d.api.control_commands import (
+    KeyCommands,
+    MemberCommands,
+    RecoveryCommands,
+    SnapshotCommands,
+)
 from e2d.api.control_socket import ControlSocket, SocketLink
 from e2d.api.documents import pause_document
 from e2d.api.http_server import ApiSite, BoundedConnections, Peer, peer_of
@@ -35,6 +40,7 @@ from e2d.interfaces import (
     IDaemonControl,
     IDaemonReactor,
     IDaemonView,
+    IRecoveryControl,
     IRingKeys,
     ISnapshotControl,
 )
@@ -102,6 +108,7 @@ class ApiService(Service):
     :param keys: changes gossip keys; None if this node takes part in no ring.
     :param cluster: changes the cluster's members; None if this node manages no cluster.
     :param snapshots: takes snapshots; None if no store is configured.
+    :param recovery: restores the cluster; None if this node manages no cluster.
     """
 
     _log = Logger()
@@ -116,6 +123,7 @@ class ApiService(Service):
         keys: IRingKeys | None = None,
         cluster: IClusterControl | None = None,
         snapshots: ISnapshotControl | None = None,
+        recovery: IRecoveryControl | None = None,
     ) -> None:
         self._reactor = reactor
         self._settings = settings
@@ -128,6 +136,7 @@ class ApiService(Service):
                 **key_pages(keys),
                 **member_pages(cluster),
                 **snapshot_pages(snapshots),
+                **({} if recovery is None else recovery_pages(recovery)),
             }
         )
         control_socket = ControlSocket(
@@ -248,6 +257,17 @@ def snapshot_pages(snapshots: ISnapshotControl | None) -> dict[str, Page]:
     """The commands about snapshots, by path."""
     commands = SnapshotCommands(snapshots)
     return {"/snapshot": CommandPage("take a snapshot", commands.save, peer_of)}
+
+
+def recovery_pages(recovery: IRecoveryControl) -> dict[str, Page]:
+    """The commands about a recovery, by path."""
+    commands = RecoveryCommands(recovery)
+    return {
+        "/recover": CommandPage("recover the cluster", commands.order, peer_of),
+        "/recover/preview": CommandPage(
+            "preview a recovery", commands.preview, peer_of
+        ),
+    }
 
 
 def _as_server_factory(factory: BoundedConnections) -> ServerFactory:

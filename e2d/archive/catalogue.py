@@ -9,7 +9,9 @@ from attrs import frozen
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import (
+    FOUNDING_CLAIM,
     MANIFEST_SUFFIX,
+    RESTORE_CLAIM,
     SNAPSHOT_SUFFIX,
     ClusterFolder,
     SnapshotName,
@@ -39,11 +41,13 @@ class Catalogue:
     :param snapshots: the complete backups, grouped by cluster, oldest first.
     :param unfinished: snapshots without a manifest: their upload runs or was abandoned.
     :param unknown: the names of objects that e2d did not write.
+    :param claimed: the generations that e2d has restored, each behind a fence.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
     unfinished: tuple[SnapshotName, ...]
     unknown: tuple[str, ...]
+    claimed: frozenset[int] = frozenset()
 
     @property
     def folders(self) -> tuple[ClusterFolder, ...]:
@@ -74,7 +78,8 @@ class Catalogue:
                 " the same one: name one (e2d snapshot list)"
             )
         names = [each.name for each in self.snapshots]
-        began = min(each.taken_at for each in names if each.folder == newest[0])
+        times = [each.taken_at for each in names if each.folder == newest[0]]
+        began = max(times) if generation in self.claimed else min(times)
         # Clocks never decide which backup is the newest. Here they only show that a
         # person has to decide.
         if any(each.taken_at > began for each in names if each.folder != newest[0]):
@@ -151,11 +156,14 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         snapshots=tuple(sorted(snapshots)),
         unfinished=tuple(unfinished),
         unknown=tuple(unknown),
+        claimed=frozenset(int(m[2]) for m in map(RESTORE_CLAIM.fullmatch, sizes) if m),
     )
 
 
 def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
-    """Whether an object is a heartbeat, or the manifest of a listed snapshot."""
+    """Whether an object is a claim, a heartbeat or a listed snapshot's manifest."""
+    if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
+        return True
     folder, _, name = text.rpartition("/")
     if name == HEARTBEAT_NAME:
         return ClusterFolder.parse(folder) is not None

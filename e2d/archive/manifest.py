@@ -45,6 +45,7 @@ __all__ = [
     "encode_signed",
     "heartbeat_path",
     "mark_drilled",
+    "parse_document",
 ]
 
 _SIGNATURE = "signature"
@@ -200,7 +201,7 @@ def mark_drilled(content: bytes, at: datetime, signing_keys: Sequence[bytes]) ->
 
     :raises ArchiveError: it is no manifest, or is signed by none of the keys.
     """
-    document = _parse_document(content)
+    document = parse_document(content)
     if _SIGNATURE not in document:
         return encode_signed(document | _drilled(at), None)
     check_signature(document, signing_keys)
@@ -221,7 +222,7 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
         is not checked.
     :raises ArchiveError: it is no manifest, has a later format, or was edited.
     """
-    document = _parse_document(content)
+    document = parse_document(content)
     if _field(document, "format", int) > FORMAT:
         raise ArchiveError("its manifest is of a later version of e2d: use that one")
     if signing_keys:
@@ -261,7 +262,12 @@ def _decode_key_hash(record: Mapping[str, object] | None) -> KeyHash | None:
     )
 
 
-def _parse_document(content: bytes) -> dict[str, object]:
+def parse_document(content: bytes) -> dict[str, object]:
+    """
+    Parse a small JSON object from a store.
+
+    :raises ArchiveError: it is something else.
+    """
     if len(content) > MAX_MANIFEST_BYTES:
         raise ArchiveError(f"its manifest is longer than {MAX_MANIFEST_BYTES} bytes")
     try:
@@ -374,7 +380,7 @@ def decode_heartbeat(
     :param signing_keys: see `decode_manifest`.
     :raises ArchiveError: it is no heartbeat of that cluster, or was edited.
     """
-    document = _parse_document(content)
+    document = parse_document(content)
     if _field(document, "format", int) > HEARTBEAT_FORMAT:
         raise ArchiveError("its heartbeat is of a later version of e2d: use that one")
     if signing_keys:

@@ -20,7 +20,9 @@ from attrs import frozen
 from e2d.model import ClusterID, Revision
 
 __all__ = [
+    "FOUNDING_CLAIM",
     "MANIFEST_SUFFIX",
+    "RESTORE_CLAIM",
     "SNAPSHOT_SUFFIX",
     "ClusterFolder",
     "SnapshotName",
@@ -29,6 +31,10 @@ __all__ = [
 
 SNAPSHOT_SUFFIX = ".snap"
 MANIFEST_SUFFIX = ".json"
+
+FOUNDING_CLAIM = re.compile(r"founding-([0-9]{6})\.json")
+RESTORE_CLAIM = re.compile(r"([0-9a-f]{16})/([0-9]{6})\.json")
+"""The names of claims: see `e2d.snapshots.claims`."""
 
 _TIME = "%Y%m%dT%H%M%SZ"
 _FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")

@@ -18,6 +18,7 @@ from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.endpoints import UNIXClientEndpoint
 from twisted.internet.error import ConnectError, ConnectionClosed
 from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.internet.task import deferLater
 from twisted.web.client import (
     URI,
     Agent,
@@ -113,6 +114,11 @@ class DaemonClient:
         """Read ``/status``."""
         return await self._ask(lambda: self._http.get("http://e2d/status"))
 
+    async def status_after(self, seconds: float) -> Document:
+        """Wait, and read ``/status``."""
+        await deferLater(self._reactor, seconds)
+        return await self.status()
+
     async def decisions(self) -> list[Document]:
         """Read ``/decisions``, oldest first."""
         document = await self._ask(lambda: self._http.get("http://e2d/decisions"))
@@ -183,6 +189,17 @@ class DaemonClient:
         if not isinstance(members, list):
             raise NotUnderstood
         return members
+
+    async def recover(self, command: str, body: Document) -> Document:
+        """
+        Preview or order a recovery. The daemon may be stopping etcd meanwhile.
+
+        :param command: ``recover/preview`` or ``recover``.
+        """
+        answer = await self._post(command, body, STOP_TIMEOUT_SECONDS)
+        if not answer.keys() >= {"action", "preview", "refusal", "premise"}:
+            raise NotUnderstood
+        return answer
 
     async def _post(self, command: str, body: Document, timeout: float) -> Document:
         url = f"http://e2d/{command}"

@@ -54,7 +54,12 @@ COMMANDS: Mapping[str, Command] = {
         "e2d.cli.members", "scale", "Change how many members the cluster has."
     ),
     "snapshot": Command(
-        "e2d.cli.snapshots", "snapshot", "Take and fetch snapshots of etcd."
+        "e2d.cli.snapshots", "snapshot", "Take and restore snapshots of etcd."
+    ),
+    "recover": Command(
+        "e2d.cli.recover",
+        "recover",
+        "Bring a cluster back that has lost its quorum for good.",
     ),
     "gossip": Command("e2d.cli.gossip", "gossip", "Show the gossip ring."),
     "restart": Command(

@@ -16,6 +16,7 @@ from typing import Any
 from attrs import frozen
 
 from e2d.cli.member_table import member_rows
+from e2d.cli.recovery_rows import job_rows, recovery_rows
 from e2d.cli.ring_summary import ring_lines
 from e2d.cli.text import format_count, format_size, paragraph, printable
 from e2d.cluster.wording import duration_text
@@ -98,6 +99,8 @@ def status_lines(status: Document) -> list[Line]:
         *_section("database", _database(status["cluster"])),
         *_section("alarms", _alarms(status["cluster"])),
         *_section("snapshots", _snapshots(status.get("snapshots"))),
+        *_section("recovery", recovery_rows(status)),
+        *_section("jobs", job_rows(status)),
         *_section("gossip", _gossip(status["gossip"])),
         *_section("loop", _loop(status)),
         *_section("stop", [_stop(status)]),

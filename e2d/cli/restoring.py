@@ -1,286 +1,186 @@
-"""The new cluster that ``e2d snapshot restore`` makes on this node."""
+"""
+What ``e2d snapshot restore`` does with a backup: through the daemon, or without one.
+"""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import click
 from attrs import frozen
 
-from e2d.archive.errors import ArchiveError
-from e2d.cli.daemon_access import DaemonLocation, socket_candidates
-from e2d.cli.rendering import Line, Tone
+from e2d.api.documents import Document, preview_document
+from e2d.cli.daemon_access import DaemonLocation, save_snapshot_first, socket_candidates
+from e2d.cli.daemon_client import DaemonClient, find_daemon
+from e2d.cli.recover import Progress, RecoveryOptions, follow
+from e2d.cli.snapshot_output import progress_bar
 from e2d.cli.terminal import Unreachable, WrongUsage
 from e2d.cli.text import format_time, printable
+from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.etcd.data.examination import DirectoryExaminer
-from e2d.etcd.scratch.restore_tool import restore_tool_candidates
-from e2d.files import sync_directory
-from e2d.interfaces import FirstMember, JobFailed, StoreError
-from e2d.model import (
-    GIVEN_FILE,
-    DataState,
-    Empty,
-    GossipState,
-    HoldsMember,
-    Lost,
-    Missing,
-    NodeName,
-    RestoreRequest,
-    Revision,
-    SnapshotSource,
-    Unreadable,
-    format_id,
-)
+from e2d.files import explain_error, remove_file
+from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
+from e2d.model import GIVEN_FILE, Empty, Lost, Missing, SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.old_cluster import OldCluster, watch_seconds
-from e2d.tap.configuration import default_name, etcd_url
-from e2d.tap.restoring import make_restorer
+from e2d.snapshots.work_directory import WorkDirectory
+from e2d.status.node_status import describe_data
+from e2d.tap.offline import OfflineNode, offline_node
 
 if TYPE_CHECKING:
-    from e2d.config.configuration import Configuration
+    from e2d.config.loading import Loaded
     from e2d.interfaces import IDaemonReactor
-    from e2d.tap.backups import SnapshotThreads
 
-__all__ = ["NewCluster"]
+__all__ = ["RestoreByHand"]
 
 PACKAGED_STATE_DIRECTORY = "/var/lib/e2d"
 """``$STATE_DIRECTORY`` of the packaged systemd unit, which a shell does not have."""
 
 
 @frozen(kw_only=True)
-class NewCluster:
-    """What is made of a snapshot, and where."""
+class RestoreByHand:
+    """
+    One run of the command.
 
-    configuration: Configuration
-    data_directory: str
-    member: FirstMember
+    :param fetches_itself: whether it needs a file or keys that the daemon doesn't have.
+    """
 
-    @classmethod
-    def of(cls, configuration: Configuration) -> NewCluster:
+    _reactor: IDaemonReactor
+    _loaded: Loaded
+    _fetcher: SnapshotFetcher
+    _backup: Backup
+    _fetches_itself: bool
+    _options: RecoveryOptions
+
+    async def run(self, config: str | None) -> Document:
         """
-        Make sure that a snapshot can be restored on this node.
-
-        :raises click.ClickException: it can't, with what to do.
-        """
-        directory = os.path.abspath(configuration.data_dir)
-        peer_url = etcd_url(configuration, configuration.peer.advertise)
-        examiner = DirectoryExaminer(
-            path=directory,
-            state_directory=os.environ.get("STATE_DIRECTORY", PACKAGED_STATE_DIRECTORY),
-            peer_url=peer_url,
-        )
-        refused = _why_not(examiner.examine(0.0), directory)
-        if refused is not None:
-            raise click.ClickException(refused)
-        etcd = configuration.etcd.binary or "etcd"
-        if not restore_tool_candidates(etcd, os.environ.get("PATH", os.defpath)):
-            raise click.ClickException(
-                "there is no etcdutl, which restores snapshots, beside etcd or on PATH:"
-                " install it (Debian: apt install etcd-client)"
-            )
-        name = configuration.override_name or default_name(configuration)
-        return cls(
-            configuration=configuration,
-            data_directory=directory,
-            member=FirstMember(name=NodeName(name), peer_url=peer_url),
-        )
-
-    async def unused_peer_urls(
-        self, reactor: IDaemonReactor, config: str | None
-    ) -> frozenset[str]:
-        """
-        List the peer URLs at which no etcd runs, as the daemon of this node knows.
+        Restore, and return the outcome.
 
         :param config: the configuration file, by which the daemon is found.
-        :return: only this node's own if no daemon runs here.
-        :raises click.ClickException: another node has data.
         """
-        from e2d.cli.daemon_client import find_daemon
-
-        own = frozenset((self.member.peer_url,))
+        daemon = await self._find_daemon(config)
+        click.echo(printable(_describe(self._backup)), err=True)
         try:
-            _, status = await find_daemon(
-                reactor, socket_candidates(DaemonLocation(config, None))
-            )
+            outcome = await (self._through(daemon) if daemon else self._offline())
+        except (ClusterChangeRefused, DataDirectoryError, JobFailed) as error:
+            raise click.ClickException(printable(str(error))) from None
+        except OSError as error:
+            why = explain_error(error, self._work.data_directory, "restore into it")
+            raise click.ClickException(printable(why)) from None
+        return {"version": self._backup.title, **outcome}
+
+    @property
+    def _work(self) -> WorkDirectory:
+        return WorkDirectory(os.path.abspath(self._loaded.configuration.data_dir))
+
+    @property
+    def _source(self) -> SnapshotSource:
+        manifest = self._backup.manifest
+        stored = self._backup.object_name if manifest is None else manifest.name
+        return SnapshotSource(GIVEN_FILE if self._fetches_itself else stored)
+
+    @property
+    def _lineage(self) -> str | None:
+        return None if self._backup.folder is None else self._backup.folder.lineage
+
+    async def _find_daemon(self, config: str | None) -> DaemonClient | None:
+        try:
+            candidates = socket_candidates(DaemonLocation(config, None))
+            daemon, status = await find_daemon(self._reactor, candidates)
         except (Unreachable, WrongUsage):  # none, or several of other directories
-            return own
-        if status["node"]["data_dir"] != self.data_directory:
-            return own
-        return own.union(_peer_urls_without_data(status))
-
-    async def watch_old_cluster(
-        self, pool: SnapshotThreads, backup: Backup
-    ) -> OldCluster | None:
-        """
-        Begin to watch the cluster of a backup, if the store has its heartbeat.
-
-        :raises StoreError: the heartbeats could not be read.
-        """
-        from e2d.tap.backups import make_store
-
-        if backup.folder is None or self.configuration.snapshot.file is None:
             return None
-        store = make_store(self.configuration, pool.run)
-        try:
-            return await OldCluster.watch(store, pool.reactor, backup.folder.lineage)
-        except StoreError as error:
-            if not backup.copied:
-                raise
-            # The file is perhaps all that is left.
-            why = printable(str(error))
-            click.echo(
-                f"warning: it is not known whether the old cluster serves: {why}",
-                err=True,
-            )
-            return None
-
-    def preview(self, backup: Backup, old: OldCluster | None) -> list[Line]:
-        """Describe the snapshot, and which members must never run again."""
-        title, manifest = printable(backup.title), backup.manifest
-        if manifest is None:
-            return [Line(f"snapshot {title}, written by another program"), _WARNING]
-        taken = format_time(manifest.taken_at)
-        lines = [
-            Line(
-                f"snapshot {title} of cluster {printable(manifest.cluster_name)},"
-                f" revision {manifest.revision}, taken at {taken}"
-            )
-        ]
-        return [*lines, *([] if old is None else _member_lines(old)), _WARNING]
-
-    async def restore(
-        self,
-        pool: SnapshotThreads,
-        fetcher: SnapshotFetcher,
-        backup: Backup,
-        progress: Callable[[int], None],
-        confirm_lost: Callable[[], Awaitable[None]],
-    ) -> Revision:
-        """Restore the snapshot, and put it in its place if the old cluster is lost."""
-        restorer = make_restorer(pool.reactor, self.configuration)
-        work = restorer.work
-        request = RestoreRequest(
-            source=SnapshotSource(GIVEN_FILE),
-            name=self.member.name,
-            peer_url=self.member.peer_url,
-            generation=0,
+        return (
+            daemon if status["node"]["data_dir"] == self._work.data_directory else None
         )
+
+    async def _fetch(self) -> None:
+        if not self._fetches_itself:
+            return
+        path, manifest = self._work.given_snapshot, self._backup.manifest
+        remove_file(path)
+        with progress_bar(
+            "fetching", manifest.snapshot_bytes if manifest else 0
+        ) as bar:
+            await self._fetcher.fetch(self._backup, path, bar)
+        self._work.give_to_owner(path)
+
+    async def _through(self, daemon: DaemonClient) -> Document:
+        body = {**self._options.body, "snapshot": self._source.name}
+        body |= {} if self._lineage is None else {"lineage": self._lineage}
+        preview = await daemon.recover("recover/preview", body)
+        if not self._options.confirm(preview):
+            return preview
+        await self._fetch()
         try:
-            with work.locked():
-                try:
-                    await restorer.discard()
-                    await fetcher.fetch_unsynced(backup, work.given_snapshot, progress)
-                    data = await restorer.prepare(request, lambda _progress: None)
-                    await confirm_lost()
-                    os.rename(f"{work.path}/member", f"{self.data_directory}/member")
-                    sync_directory(self.data_directory)
-                finally:
-                    await restorer.discard()
-        except JobFailed as error:
-            raise StoreError(str(error)) from None
-        return Revision(data.revision)
-
-    def lost_check(
-        self, old: OldCluster | None, unused: frozenset[str]
-    ) -> Callable[[], Awaitable[None]]:
-        """Make the check that the old cluster is lost, and say how long it takes."""
-        if old is None:
-            return _nothing_to_check
-        seconds = 0.0
-        if _may_serve(old, unused):
-            seconds = watch_seconds(self.configuration.snapshot.interval)
-            click.echo(
-                f"watching for {seconds:.0f} s whether the old cluster still serves",
-                err=True,
+            if (await daemon.status())["ready"]:
+                await save_snapshot_first(daemon)
+            taken = await daemon.recover(
+                "recover", {**body, "premise": preview["premise"]}
             )
-        return partial(old.confirm_lost, seconds)
+        except click.ClickException:
+            remove_file(self._work.given_snapshot)
+            raise
+        return await follow(daemon, taken)
+
+    async def _offline(self) -> Document:
+        work = self._work
+        _require_no_data(work.data_directory)
+        with work.locked():
+            pass  # it makes the directories, for their owner
+        try:
+            async with offline_node(self._reactor, self._loaded) as node:
+                return await self._on(node)
+        finally:
+            with suppress(OSError):
+                for each in os.scandir(os.path.dirname(work.path)):
+                    work.give_to_owner(each.path)
+
+    async def _on(self, node: OfflineNode) -> Document:
+        command = RecoveryCommand(
+            by=f"uid {os.geteuid()}",
+            snapshot=self._source,
+            lineage=self._lineage,
+            gone=self._options.gone,
+            now=self._options.now,
+        )
+        preview = await node.orders.preview(command)
+        if not self._options.confirm(preview_document(preview)):
+            return preview_document(preview)
+        await self._fetch()
+        taken = await node.orders.order(command, preview.premise)
+        generation = await node.carry_out(Progress().tell)
+        return {
+            **preview_document(taken),
+            "generation": generation,
+            "ready": False,
+            "message": f"restored as generation {generation} in"
+            f" {self._work.data_directory}: start e2d here, and on empty nodes",
+        }
 
 
-async def _nothing_to_check() -> None:
-    """There is no heartbeat to watch."""
-
-
-def _may_serve(old: OldCluster, unused: frozenset[str]) -> bool:
-    try:
-        return old.may_serve(unused)
-    except ArchiveError:
-        return True
-
-
-def _peer_urls_without_data(status: Mapping[str, Any]) -> Iterable[str]:
-    """
-    The peer URLs of the nodes that are heard, if none but this one has data.
-
-    :param status: the daemon's.
-    :raises click.ClickException: another node has data.
-    """
-    heard = [
-        each
-        for each in (status["gossip"] or {}).get("members") or ()
-        if not each["local"]
-        and each["own_cluster"] is not False
-        and each["rank"] in (GossipState.ALIVE.value, GossipState.SUSPECT.value)
-    ]
-    for each in heard:
-        if each["cluster_id"] is not None:
-            raise click.ClickException(
-                f"node {printable(each['name'])} has data of cluster"
-                f" {printable(each['cluster_id'])}: nothing is restored, as this node"
-                " joins that cluster. To replace the cluster, stop e2d there first"
-            )
-    return [each["peer_url"] for each in heard if each["peer_url"] is not None]
-
-
-def _member_lines(old: OldCluster) -> list[Line]:
-    try:
-        last = old.last_heartbeat()
-    except ArchiveError as error:
-        return [
-            Line(f"its members are not known: {printable(str(error))}", Tone.CAUTION)
-        ]
-    if last is None:
-        return []
-    members = ", ".join(
-        f"{printable(each.name)} ({printable(', '.join(each.peer_urls))})"
-        for each in last.members
+def _describe(backup: Backup) -> str:
+    manifest = backup.manifest
+    if manifest is None:
+        return f"Snapshot {backup.title} was written by another program."
+    return (
+        f"Snapshot {backup.title} is of cluster {manifest.cluster_name}, has revision"
+        f" {manifest.revision}, and was taken at {format_time(manifest.taken_at)}."
     )
-    seen = format_time(last.written_at)
-    return [Line(f"its members: {members}; last seen with quorum at {seen}")]
 
 
-_WARNING = Line(
-    "Writes after the snapshot are lost. If an old member still runs, or is started"
-    " again, there are two clusters.",
-    Tone.CAUTION,
-)
-
-
-def _why_not(data: DataState, directory: str) -> str | None:
-    """Why nothing can be restored into a data directory; None: it can."""
-    match data:
-        case Empty() | Lost():
-            member = os.path.join(directory, "member")
-            if os.path.isdir(member) and os.listdir(member):
-                return f"{member} is not empty: stop e2d and move it away"
-            return None
-        case HoldsMember():
-            return (
-                f"{directory} holds data of member {format_id(data.member_id)}: e2d"
-                " starts etcd on it. To restore an older state, stop e2d and move the"
-                " data directory away"
-            )
-        case Missing():
-            return (
-                f"{directory} is empty, and this host held a member: mount its disk; if"
-                f" the data is gone for good, remove {data.breadcrumb}"
-            )
-        case Unreadable():
-            return data.reason
-        case _:
-            return (
-                f"{directory}: e2d is about to start etcd here, see e2d status; nothing"
-                " is restored"
-            )
+def _require_no_data(directory: str) -> None:
+    """:raises ClusterChangeRefused: there is data, or may be."""
+    data = DirectoryExaminer(
+        path=directory,
+        state_directory=os.environ.get("STATE_DIRECTORY", PACKAGED_STATE_DIRECTORY),
+        peer_url=None,
+    ).examine(0.0)
+    if isinstance(data, Empty | Lost):
+        return
+    remedy = (
+        "start e2d, which stops the other members first, and give the command again"
+    )
+    if isinstance(data, Missing):
+        remedy = "mount its disk; if the data is gone for good, remove that file"
+    raise ClusterChangeRefused(f"{directory}: {describe_data(data)}; {remedy}")

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from e2d.archive.errors import ArchiveError
+from e2d.cli.recover import RecoveryOptions, recovery_options
 from e2d.cli.snapshot_output import (
     catalogue_lines,
     manifest_document,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from e2d.archive.catalogue import Catalogue
     from e2d.archive.names import SnapshotName
     from e2d.config.configuration import Configuration
+    from e2d.config.loading import Loaded
     from e2d.interfaces import IDaemonReactor, ISnapshotStore
     from e2d.model import Revision
     from e2d.snapshots.taking import TakenSnapshot
@@ -84,7 +86,7 @@ def _key_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.group()
 def snapshot() -> None:
     """
-    Take and fetch snapshots of etcd.
+    Take and restore snapshots of etcd.
 
     VERSION is a version as e2d snapshot list shows it, or the path of a file that was
     copied from a store or written by etcdctl or the original e2d. Without VERSION, the
@@ -248,49 +250,45 @@ def fetch(
 @snapshot.command()
 @_version
 @_config
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@_json
+@recovery_options
 @_key_options
 def restore(
     version: str | None,
     config: str | None,
     *,
-    yes: bool,
-    as_json: bool,
+    options: RecoveryOptions,
     opening: _KeyOptions,
 ) -> None:
     """
-    Make a new cluster from a snapshot, on a node without data.
+    Make a new cluster from a snapshot, on this node.
 
-    Use it when all members are lost. e2d starts etcd on the restored data, and the
-    other nodes join with empty disks. None of the old members may ever run again.
+    The other nodes join it. A cluster that still runs is stopped once the snapshot is
+    ready, and its data is set aside. Without a daemon, the data directory must be
+    empty. The command shows what would be lost, and asks.
     """
-    from e2d.cli.restoring import NewCluster
+    from e2d.cli.restoring import RestoreByHand
 
-    new = NewCluster.of(_configuration(config))
+    loaded = _load(config)
 
     async def make(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
-    ) -> Revision:
-        unused = await new.unused_peer_urls(pool.reactor, config)
-        old = await new.watch_old_cluster(pool, backup)
-        if not yes:
-            print_lines(new.preview(backup, old), err=True)
-            require_terminal("the snapshot would replace the cluster")
-            confirm_with_reactor(f"Restore it into {printable(new.data_directory)}?")
-        confirm_lost = new.lost_check(old, unused)
-        with progress_bar("fetching", _snapshot_bytes(backup)) as progress:
-            return await new.restore(pool, fetcher, backup, progress, confirm_lost)
+    ) -> dict[str, Any]:
+        name = None if backup.manifest is None else backup.manifest.cluster_name
+        if version is None and name not in (None, loaded.configuration.cluster_name):
+            raise click.ClickException(
+                f"the newest snapshot is of the cluster {name!a}: to restore it all the"
+                f" same, name it ({backup.title})"
+            )
+        return await RestoreByHand(
+            reactor=pool.reactor,
+            loaded=loaded,
+            fetcher=fetcher,
+            backup=backup,
+            fetches_itself=backup.copied or any(opening),
+            options=options,
+        ).run(config)
 
-    backup, revision = _with_backup(version, config, opening, make)
-    if as_json:
-        where = {"data_dir": new.data_directory, "member": new.member.name}
-        print_json({"version": backup.title, "revision": revision, **where})
-        return
-    click.echo(
-        f"restored {printable(backup.title)}, revision {revision}, as member"
-        f" {new.member.name} in {printable(new.data_directory)}: e2d starts etcd on it"
-    )
+    options.show(_with_backup(version, config, opening, make)[1])
 
 
 @snapshot.command()
@@ -464,10 +462,14 @@ def _with_store(
 
 
 def _configuration(path: str | None) -> Configuration:
+    return _load(path).configuration
+
+
+def _load(path: str | None) -> Loaded:
     from e2d.cli.config import load
     from e2d.config import ConfigurationError
 
     try:
-        return load(path).configuration
+        return load(path)
     except ConfigurationError as error:
         raise WrongUsage(str(error)) from None

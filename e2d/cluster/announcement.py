@@ -10,32 +10,24 @@ from attrs import evolve
 from e2d.cluster.conditions import Condition, EtcdNotAnswering
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.observation import Observation
-from e2d.cluster.policy import Policy
+from e2d.cluster.peers import own_data
 from e2d.cluster.situation import Situation
 from e2d.model import (
     Absent,
     Announcement,
     ChildFailed,
     DataKind,
-    DataState,
-    Empty,
     EtcdRole,
     EtcdVersion,
     HoldsMember,
     Invitation,
-    Joining,
-    Lost,
     MemberRef,
-    Missing,
-    NeverWritten,
     NodeStatus,
     PeerState,
     ProblemKind,
     Serving,
     Starting,
     Stopping,
-    Swapping,
-    Unreadable,
     VoterList,
 )
 
@@ -172,7 +164,7 @@ def own_state(
     :param invitation: the seat that this node offers; None if it offers none.
     """
     observation = situation.observation
-    data, member = _data_kind(situation)
+    data, member = own_data(observation, situation.policy)
     running = data is DataKind.HOLDS and member is None
     if running and before is not None and before.data is DataKind.HOLDS:
         # etcd runs on the data and did not answer: nothing has changed.
@@ -193,7 +185,8 @@ def own_state(
         ),
         invitation=invitation,
         seen_positions=observation.seen_positions,
-        voter_list=_voter_list_to_report(observation, data, before),
+        voter_list=_voter_list_to_report(situation, data, before),
+        recovery=situation.recovery.report,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()
@@ -203,64 +196,19 @@ def own_state(
 
 
 def _voter_list_to_report(
-    observation: Observation, data: DataKind | None, before: PeerState | None
+    situation: Situation, data: DataKind | None, before: PeerState | None
 ) -> VoterList | None:
     """
     The voters as this node knows them, if there is no quorum: at once if etcd has
-    ended, else after a while.
+    ended, else after a while. A recovery needs them in any case.
     """
+    observation, view = situation.observation, situation.recovery
     known = observation.voter_list
     if known is None or known.last is None or data is not DataKind.HOLDS:
         return None
+    if not view.is_idle and (view.has_work or view.successor(known.cluster_id)):
+        return known
     reported = before is not None and before.voter_list is not None
     lasted = seconds_without_quorum(observation)
     due = isinstance(observation.child, ChildFailed) or lasted >= REPORTED_AFTER
     return known if not observation.quorum and (reported or due) else None
-
-
-def _data_kind(situation: Situation) -> tuple[DataKind | None, MemberRef | None]:
-    observation = situation.observation
-    status, data = observation.status, observation.data
-    if status is not None:
-        member = MemberRef(cluster_id=status.cluster_id, member_id=status.member_id)
-        return DataKind.HOLDS, member
-    if data is None:
-        running = observation.data_at_start
-        return DataKind.HOLDS, None if running is None else _member(running)
-    return _kind(data, observation.now, situation.policy), _member(data)
-
-
-def _kind(data: DataState, now: float, policy: Policy) -> DataKind:
-    match data:
-        case Empty():
-            kind = DataKind.EMPTY
-        case NeverWritten():
-            kind = DataKind.NEVER_WRITTEN
-        case HoldsMember():
-            kind = DataKind.HOLDS
-        case Lost():
-            kind = DataKind.LOST
-        case Missing():
-            missed = now - data.since >= policy.missing_patience
-            kind = DataKind.LONG_MISSING if missed else DataKind.MISSING
-        case Unreadable():
-            kind = DataKind.UNREADABLE
-        case Swapping():
-            kind = DataKind.SWAPPING
-        case _:
-            assert_never(data)
-    return kind
-
-
-def _member(data: DataState) -> MemberRef | None:
-    match data:
-        case NeverWritten(start=Joining() as joining):
-            return MemberRef(cluster_id=joining.cluster_id, member_id=joining.member_id)
-        case HoldsMember():
-            return MemberRef(cluster_id=data.cluster_id, member_id=data.member_id)
-        case Lost() | Missing():
-            if data.member_id is None or data.cluster_id is None:
-                return None
-            return MemberRef(cluster_id=data.cluster_id, member_id=data.member_id)
-        case _:
-            return None

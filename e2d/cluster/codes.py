@@ -83,6 +83,15 @@ class Code(Enum):
     LEADER_UNREACHED = "E2D-W22"
     """The leader cannot be asked which members it hears, so none counts as dead."""
 
+    RESTORE_DUE = "E2D-W23"
+    """The cluster is lost, and will be restored unless it shows a sign of life."""
+
+    RESTORING = "E2D-W24"
+    """A restore is under way."""
+
+    QUARANTINED = "E2D-W25"
+    """etcd runs, and keeps clients out for now."""
+
     CERTIFICATE = "E2D-W30"
     """A certificate is refused on a connection that the cluster needs."""
 
@@ -154,6 +163,12 @@ class Code(Enum):
 
     STORE_HOLDS = "E2D-H23"
     """The store of snapshots is not empty, and this node has no data."""
+
+    RESTORE_FAILED = "E2D-H24"
+    """A restore has failed, or cannot go on."""
+
+    REPLACED = "E2D-H25"
+    """This node has data of a cluster that a restore has replaced."""
 
     APART = "E2D-H21"
     """Enough members with data, and for ten minutes their etcds reach no quorum."""

@@ -32,6 +32,9 @@ __all__ = [
     "RemovalEvidence",
     "SameCandidates",
     "SeedUnreached",
+    "StoreUnanswered",
+    "SuccessorRuns",
+    "VoterUnheard",
 ]
 
 
@@ -153,6 +156,23 @@ class LogOlder:
     """The log of this node's member is older than others saw it."""
 
 
+@frozen
+class VoterUnheard:
+    """No live node stands for a voter of a cluster that may have to be restored."""
+
+    name: str
+
+
+@frozen
+class SuccessorRuns:
+    """The cluster that has replaced this node's is heard to run."""
+
+
+@frozen
+class StoreUnanswered:
+    """The store has not said whether this node's cluster was replaced."""
+
+
 Condition = (
     RemovalEvidence
     | CaughtUp
@@ -172,4 +192,7 @@ Condition = (
     | NoQuorum
     | EtcdNotAnswering
     | LogOlder
+    | VoterUnheard
+    | SuccessorRuns
+    | StoreUnanswered
 )

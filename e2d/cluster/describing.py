@@ -4,6 +4,14 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    InstallRestored,
+    RecordRecovery,
+    StartJob,
+    StopEtcd,
+    describe_recovery,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -48,6 +56,19 @@ def describe(step: Step) -> str:
             return describe_change(step)
         case RecordBootstrap() | StartCluster() | JoinCluster() | AbandonBootstrap():
             return _describe_bootstrap(step)
+        case (
+            StartJob()
+            | RecordRecovery()
+            | StopEtcd()
+            | InstallRestored()
+            | ClearVolatile()
+        ):
+            return describe_recovery(step)
+        case SetAside(replaced=True):
+            return (
+                f"set the data of member {format_id(step.member_id)} aside:"
+                f" {step.because}"
+            )
         case Wait() | Halt():
             word = "wait" if isinstance(step, Wait) else "halt"
             return f"{word} ({step.code.value}): {step.reason}"
@@ -80,6 +101,7 @@ def _describe_other(
             line = f"end: {step.reason}"
         case RestartMember():
             line = f"start {step.name} on its data (member {format_id(step.member_id)})"
+            line += ", closed to clients" if step.quarantined else ""
         case FinishSwap():
             line = "finish a swap of directories that was cut short"
         case RecordMember():

@@ -18,7 +18,15 @@ from typing import TypeVar
 
 from attrs import asdict, field, frozen
 
-from e2d.model import MemberID, NodeID, format_id, is_lineage
+from e2d.model import (
+    ClusterID,
+    MemberID,
+    NodeID,
+    RestoreProposal,
+    SnapshotSource,
+    format_id,
+    is_lineage,
+)
 
 __all__ = [
     "CHANGE",
@@ -28,8 +36,12 @@ __all__ = [
     "MAX_SIZE",
     "PREFIX",
     "RANGE_END",
+    "RESTORED",
     "SIZE",
     "SNAPSHOT",
+    "VOLATILE",
+    "VOLATILE_END",
+    "VOLATILE_MARKER",
     "ClusterKeys",
     "DrillRecord",
     "JoiningRecord",
@@ -42,6 +54,7 @@ __all__ = [
     "encode_joining",
     "encode_lineage",
     "encode_removal_request",
+    "encode_restored",
     "encode_size",
     "encode_snapshot",
     "leaving_key",
@@ -60,9 +73,17 @@ CHANGE = b"/.e2d/change"
 JOINING = b"/.e2d/joining"
 SNAPSHOT = b"/.e2d/snapshot"
 DRILL = b"/.e2d/drill"
+RESTORED = b"/.e2d/restored"
 _LEAVING = b"/.e2d/leaving/"
 _ASKED = b"/.e2d/asked/"
 _DEPARTED = b"/.e2d/departed/"
+
+VOLATILE = b"/_e2d/"
+VOLATILE_END = b"/_e2d0"
+"""The range of users' keys that a restore clears, as the original e2d does."""
+
+VOLATILE_MARKER = b"/_e2d/snapshot"
+"""Has the time of the last restore, in RFC 3339."""
 
 MAX_VALUE_BYTES = 4096
 """Of one value, which holds a few names and numbers."""
@@ -188,6 +209,7 @@ class ClusterKeys:
     All keys of e2d in etcd, at one moment.
 
     :param generation: how many clusters this lineage has had, this one included.
+    :param restored: the cluster whose volatile keys were last cleared; None if none.
     :param size: None if nobody has written it yet.
     :param change: the change under way and the node that makes it, in a line; None if
         there is none.
@@ -201,6 +223,7 @@ class ClusterKeys:
 
     lineage: str | None = None
     generation: int = 1
+    restored: ClusterID | None = None
     size: SizeInForce | None = None
     change: str | None = None
     joining: JoiningRecord | None = None
@@ -243,6 +266,13 @@ def encode_lineage(lineage: str, generation: int = 1) -> bytes:
     if generation > 1:
         record["generation"] = generation
     return _encode(record)
+
+
+def encode_restored(proposal: RestoreProposal) -> bytes:
+    """The value of `RESTORED`: the new cluster, and what it was made from."""
+    source = proposal.source
+    origin = source.name if isinstance(source, SnapshotSource) else "survivors"
+    return _encode({"cluster": format_id(proposal.cluster_id), "from": origin})
 
 
 def encode_size(size: SizeInForce) -> bytes:
@@ -325,6 +355,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
     return ClusterKeys(
         lineage=lineage,
         generation=_generation(found.get(LINEAGE)),
+        restored=_restored(found.get(RESTORED)),
         size=size,
         change=_change(found.get(CHANGE)),
         joining=_joining(found.get(JOINING)),
@@ -370,6 +401,11 @@ def _generation(value: bytes | None) -> int:
     """See `encode_lineage`."""
     generation = _value(_json_object(value), "generation", int) or 1
     return min(max(1, generation), MAX_GENERATION)
+
+
+def _restored(value: bytes | None) -> ClusterID | None:
+    number = _member_id((_value(_json_object(value), "cluster", str) or "").encode())
+    return None if number is None else ClusterID(number)
 
 
 def read_size(value: bytes | None) -> SizeInForce | None:

@@ -46,6 +46,14 @@ from e2d.cluster.etcd_keys import LINEAGE, PREFIX, SIZE
 from e2d.cluster.membership.members import Membership, title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import is_local, undecodable_members
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    InstallRestored,
+    RecordRecovery,
+    StartJob,
+    StopEtcd,
+)
+from e2d.cluster.recovery.view import RecoveryNode
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import (
     AbandonBootstrap,
@@ -70,18 +78,29 @@ from e2d.cluster.steps import (
     Wait,
 )
 from e2d.cluster.wording import list_names, list_with_states
-from e2d.model import ClusterID, GossipMember, HoldsMember, NeverWritten, NodeMeta
+from e2d.model import (
+    ClusterID,
+    GossipMember,
+    HoldsMember,
+    NeverWritten,
+    NodeMeta,
+    RestoreProposal,
+    RestoreRequest,
+    format_id,
+)
 
 __all__ = [
     "forbidden",
     "hearing_conditions",
+    "must_not_run",
     "paused_anywhere",
+    "recovery_forbidden",
     "two_clusters",
     "undecodable_keys",
 ]
 
 
-def forbidden(  # noqa: C901, PLR0911 - one case for each kind of step
+def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
     step: Step, situation: Situation
 ) -> Wait | Halt | None:
     """Why a step is not carried out now; None if it is allowed."""
@@ -91,14 +110,32 @@ def forbidden(  # noqa: C901, PLR0911 - one case for each kind of step
         case AbandonBootstrap():
             return _paused_bootstrap(situation) or _originals(situation)
         case JoinCluster():
-            return None if _is_taken(step, situation) else two_clusters(situation)
+            return must_not_run(situation, step.joining.cluster_id) or (
+                None if _is_taken(step, situation) else two_clusters(situation)
+            )
+        case SetAside(replaced=True):
+            return _paused_data(step, situation)
         case SetAside():
             return _paused_data(step, situation) or two_clusters(situation)
         case AddMember() | PromoteLearner() | RemoveMember() | MoveLeader():
             return _membership_forbidden(situation) or _originals(situation)
         case UpdatePeerURL() | RecordCluster() | ForgetMembers():
             return _membership_forbidden(situation)
-        case RestartMember() | FinishSwap() | RecordMember() | ClearLeaving():
+        case RecordRecovery(stops_etcd=True) | StartJob(RestoreRequest()):
+            return recovery_forbidden(situation)
+        case (
+            StartJob()
+            | RecordRecovery()
+            | StopEtcd()
+            | InstallRestored()
+            | ClearVolatile()
+        ):
+            return None  # they finish or undo what was allowed, or end a second cluster
+        case RestartMember():
+            return _promises_unknown(situation) or must_not_run(
+                situation, situation.recovery.local.holds
+            )
+        case FinishSwap() | RecordMember() | ClearLeaving():
             return None  # a member is needed by its cluster, whatever else holds
         case EndDaemon() | Wait() | Halt():
             return None
@@ -119,8 +156,10 @@ def _membership_forbidden(situation: Situation) -> Wait | Halt | None:
 # -- pauses -----------------------------------------------------------------------
 
 
-def paused_anywhere(situation: Situation) -> Wait | None:
-    """Why the membership is not changed: some node is paused. None if none is."""
+def paused_anywhere(
+    situation: Situation, effect: str = "the membership is not changed"
+) -> Wait | None:
+    """Why something is not done: some node is paused. None if none is."""
     paused = [peer.name for peer in situation.peers if peer.paused]
     if situation.pause is not None:
         paused.insert(0, situation.observation.local_name)
@@ -128,7 +167,7 @@ def paused_anywhere(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.PAUSED,
-        reason=f"paused at {', '.join(paused)}: the membership is not changed",
+        reason=f"paused at {', '.join(paused)}: {effect}",
         remedy="e2d resume there",
     )
 
@@ -156,8 +195,6 @@ def _paused_data(step: SetAside, situation: Situation) -> Halt | None:
 
 
 _MAX_NAMED = 3
-
-
 """Nodes that a message names."""
 
 
@@ -192,6 +229,61 @@ def _missing(membership: Membership) -> tuple[str, ...]:
     return (*members, *silent, *map(str, membership.observation.unreached_seeds))
 
 
+# -- restores -----------------------------------------------------------------------
+
+
+def recovery_forbidden(situation: Situation) -> Wait | None:
+    """Why no restore begins or is committed, whoever wants it."""
+    return paused_anywhere(situation, "nothing is restored") or _originals(situation)
+
+
+def must_not_run(
+    situation: Situation, cluster_id: ClusterID | None
+) -> Wait | Halt | None:
+    """Why no member of a cluster runs here: see "Fencing" in docs/safety.rst."""
+    view = situation.recovery
+    promised, successor = view.promise_against(cluster_id), view.successor(cluster_id)
+    if cluster_id is None or not (promised or successor):
+        return None
+    if promised is not None:
+        name = promised.restorer.name
+        heard = any(each.proposal == promised for each in view.nodes)
+        return Wait(
+            code=Code.RESTORING,
+            reason=f"this node has promised {name} not to run its cluster again",
+            remedy=None
+            if heard
+            else f"start {name}; if it is gone for good: e2d recover --gone {name}",
+        )
+    assert successor is not None
+    old, new = format_id(cluster_id), format_id(successor.cluster_id)
+    reason = (
+        f"{successor.restorer.name} has restored cluster {new} (generation"
+        f" {successor.generation}) in place of this node's, {old}"
+    )
+    restorer_works = any(each.state.record.phase for each in view.others)
+    if successor.names(view.local.node_id) and restorer_works:
+        return Wait(code=Code.RESTORING, reason=f"{reason}: this node joins it next")
+    return Halt(
+        code=Code.REPLACED,
+        reason=f"{reason}: its etcd stays stopped, with all its data",
+        remedy="let this node find the new ones; a minority then joins them by itself."
+        f" Else choose: e2d recover --keep {new}, or e2d recover --keep {old}",
+    )
+
+
+def _promises_unknown(situation: Situation) -> Halt | None:
+    problem = situation.observation.recovery_problem
+    if problem is None:
+        return None
+    return Halt(
+        code=Code.UNREADABLE,
+        reason=f"this node may have promised not to run its cluster again: {problem}",
+        remedy="make sure that no other node has restored the cluster since, then do"
+        " what the message says",
+    )
+
+
 # -- data of two clusters -----------------------------------------------------------
 
 
@@ -201,7 +293,7 @@ def _is_taken(step: JoinCluster, situation: Situation) -> bool:
     return isinstance(data, NeverWritten) and data.start == step.joining
 
 
-def two_clusters(situation: Situation) -> Halt | None:
+def two_clusters(situation: Situation) -> Wait | Halt | None:
     """
     Why nothing is founded, joined or changed: see Note [Two clusters under one name].
 
@@ -210,6 +302,10 @@ def two_clusters(situation: Situation) -> Halt | None:
     other = holder_of_other_data(situation)
     if other is None:
         return None
+    view = situation.recovery
+    old = [each for each in view.nodes if view.successor(each.holds)]
+    if old and view.committed is not None:
+        return _two_generations(view.committed, old)
     return Halt(
         code=Code.TWO_LINEAGES,
         reason=f"{other.name} ({other.address}) holds data of another cluster than"
@@ -218,6 +314,22 @@ def two_clusters(situation: Situation) -> Halt | None:
         remedy="decide which data is to stay; stop e2d where the other is, move its"
         " data directory away, start e2d, and remove the file that it names then; or"
         " give that cluster another cluster.name",
+    )
+
+
+def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait | Halt:
+    reason = (
+        f"there is data of a generation before {new.generation} at"
+        f" {list_names(each.name for each in old)}: nothing is restored, joined,"
+        " changed or pruned until it is set aside"
+    )
+    if all(new.names(each.node_id) for each in old):
+        return Wait(code=Code.RESTORING, reason=reason)
+    return Halt(
+        code=Code.REPLACED,
+        reason=reason,
+        remedy="a minority does that by itself. Else choose: e2d recover --keep"
+        f" {format_id(new.cluster_id)}, or e2d recover --keep {old[0].name}",
     )
 
 

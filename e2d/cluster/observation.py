@@ -21,12 +21,15 @@ from e2d.model import (
     EtcdStatus,
     GossipMember,
     HoldsMember,
+    Job,
+    JobKind,
     MemberID,
     NameClash,
     NodeID,
     NodeName,
     Pause,
     PeerReport,
+    RecoveryRecord,
     SeenPosition,
     StoreAnswer,
     VoterList,
@@ -112,8 +115,11 @@ class Observation:
     :param linked_since: the members that the leader hears, and since when without a
         gap.
     :param certificates: faults of this node's certificates.
-    :param store: the last answer of the snapshot store, which is asked only while there
-        is no data here; None if there is none yet.
+    :param store: the last answer of the snapshot store; None if there is none yet.
+    :param recovery_record: this node's record of recoveries.
+    :param recovery_problem: why that cannot be read; it is an empty one then.
+    :param restore_files: whether an earlier e2d had left files of a restore behind.
+    :param jobs: the last job of each kind, with its progress or its outcome.
     :param since: since when each condition holds, in seconds like ``now``.
     """
 
@@ -158,6 +164,10 @@ class Observation:
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
     store: StoreAnswer | None = None
+    recovery_record: RecoveryRecord = RecoveryRecord()
+    recovery_problem: str | None = None
+    restore_files: bool = False
+    jobs: Mapping[JobKind, Job] = field(factory=dict)
     since: Mapping[Condition, float] = field(factory=dict)
 
     @property

@@ -5,6 +5,7 @@ The other nodes of this cluster: what the ring and their own reports say, combin
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import assert_never
 
 from attrs import frozen
 
@@ -16,14 +17,24 @@ from e2d.model import (
     BootstrapRecord,
     ClusterID,
     DataKind,
+    DataState,
+    Empty,
     GossipMember,
     GossipState,
+    HoldsMember,
+    Joining,
+    Lost,
     MemberID,
+    MemberRef,
+    Missing,
+    NeverWritten,
     NodeID,
     NodeMeta,
     NodeName,
     NodeStatus,
     PeerState,
+    Swapping,
+    Unreadable,
     mark_cluster,
 )
 
@@ -37,6 +48,7 @@ __all__ = [
     "is_local",
     "may_still_bootstrap",
     "own_addresses",
+    "own_data",
     "own_lineage",
     "peers_of",
     "undecodable_members",
@@ -294,3 +306,53 @@ def gone_or_decodable(observation: Observation) -> tuple[GossipMember, ...]:
         if each.gossip_state is GossipState.LEFT
         or (each.gossip_state is GossipState.ALIVE and isinstance(each.meta, NodeMeta))
     )
+
+
+def own_data(
+    observation: Observation, policy: Policy
+) -> tuple[DataKind | None, MemberRef | None]:
+    """What is in this node's data directory, and which member that is or was."""
+    status, data = observation.status, observation.data
+    if status is not None:
+        member = MemberRef(cluster_id=status.cluster_id, member_id=status.member_id)
+        return DataKind.HOLDS, member
+    if data is None:
+        running = observation.data_at_start
+        return DataKind.HOLDS, None if running is None else _member(running)
+    return _kind(data, observation.now, policy), _member(data)
+
+
+def _kind(data: DataState, now: float, policy: Policy) -> DataKind:
+    match data:
+        case Empty():
+            kind = DataKind.EMPTY
+        case NeverWritten():
+            kind = DataKind.NEVER_WRITTEN
+        case HoldsMember():
+            kind = DataKind.HOLDS
+        case Lost():
+            kind = DataKind.LOST
+        case Missing():
+            missed = now - data.since >= policy.missing_patience
+            kind = DataKind.LONG_MISSING if missed else DataKind.MISSING
+        case Unreadable():
+            kind = DataKind.UNREADABLE
+        case Swapping():
+            kind = DataKind.SWAPPING
+        case _:
+            assert_never(data)
+    return kind
+
+
+def _member(data: DataState) -> MemberRef | None:
+    match data:
+        case NeverWritten(start=Joining() as joining):
+            return MemberRef(cluster_id=joining.cluster_id, member_id=joining.member_id)
+        case HoldsMember():
+            return MemberRef(cluster_id=data.cluster_id, member_id=data.member_id)
+        case Lost() | Missing():
+            if data.member_id is None or data.cluster_id is None:
+                return None
+            return MemberRef(cluster_id=data.cluster_id, member_id=data.member_id)
+        case _:
+            return None

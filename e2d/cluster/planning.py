@@ -28,6 +28,12 @@ from e2d.cluster.guards import forbidden, hearing_conditions
 from e2d.cluster.membership.addresses import moved_conditions
 from e2d.cluster.membership.evidence import removal_conditions
 from e2d.cluster.membership.joining import joining_conditions
+from e2d.cluster.recovery.quarantine import end_quarantine, finish_restore
+from e2d.cluster.recovery.rules import (
+    advance_recovery,
+    recovery_conditions,
+    wait_for_recovery,
+)
 from e2d.cluster.rollback import rollback_conditions, set_aside_old_data
 from e2d.cluster.serving import (
     alarm_raised,
@@ -68,9 +74,15 @@ Returns None if it has nothing to decide. A rule returns a whole plan if the usu
 or reason does not fit.
 """
 
-ALWAYS: tuple[Rule, ...] = (abandon_withdrawn, set_aside_old_data)
+ALWAYS: tuple[Rule, ...] = (
+    advance_recovery,
+    end_quarantine,
+    abandon_withdrawn,
+    set_aside_old_data,
+)
 
 WHILE_DOWN: tuple[Rule, ...] = (
+    wait_for_recovery,
     set_aside_removed,
     back_off,
     take_seat,
@@ -96,6 +108,7 @@ WHILE_SERVING: tuple[Rule, ...] = (
     record_member,
     learner_waits,
     wait_for_majority,
+    finish_restore,
     alarm_raised,
     requests_denied,
     clear_leaving,
@@ -156,4 +169,5 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *health_conditions(observation),
         *rollback_conditions(situation),
         *hearing_conditions(situation),
+        *recovery_conditions(situation),
     )

@@ -62,6 +62,12 @@ class Policy:
     :param store: a mark of the snapshot store's URL, None if there is none. What it
         holds decides whether a cluster may be new.
     :param require_snapshot: ``recovery.requireSnapshot``: never found an empty cluster.
+    :param snapshot_interval: ``snapshot.interval``, in seconds.
+    :param restores_snapshots: whether ``recovery.mode`` is not ``manual``.
+    :param restores_from_survivors: ``recovery.mode: survivor``.
+    :param recovery_after: ``recovery.after``, in seconds; None for never.
+    :param max_backup_age: ``recovery.maxAge``, in seconds; None for any age.
+    :param serves_at_once: ``recovery.serve: immediately``.
     :param starts_paused: ``recovery.observe``: paused until a person resumes.
     :param missing_patience: seconds to wait for a disk that is not mounted before a
         person is called (ten minutes).
@@ -98,6 +104,12 @@ class Policy:
     listen_patience: float = 15.0
     store: str | None = None
     require_snapshot: bool = False
+    snapshot_interval: float = 60.0
+    restores_snapshots: bool = True
+    restores_from_survivors: bool = False
+    recovery_after: float | None = None
+    max_backup_age: float | None = None
+    serves_at_once: bool = False
     starts_paused: bool = False
     missing_patience: float = 600.0
     answer_patience: float = 30.0

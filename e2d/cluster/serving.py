@@ -26,6 +26,7 @@ from e2d.cluster.membership.changes import (
 )
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.quarantine import tell_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import ClearLeaving, Halt, Plan, RecordMember, Step, Wait
 from e2d.model import Alarm, EtcdRole, Serving, format_id
@@ -48,6 +49,11 @@ __all__ = [
 CLOSE_LOOK_SECONDS = 1.0
 """Between two turns while something is going on: evidence is counted in seconds."""
 
+COMMIT_LOOK_SECONDS = 0.2
+"""Between two turns of a restorer that has proposed: all nodes wait for it."""
+
+_RECOVERING = frozenset({Code.RESTORE_DUE, Code.RESTORING, Code.QUARANTINED})
+
 PROMOTED_SECONDS = 60.0
 """For how long a new learner has turns as often: it is ready once it sees its vote."""
 
@@ -67,6 +73,13 @@ _FOR_PEOPLE = frozenset(
 def look_again_after(step: Step | None, situation: Situation) -> float:
     """Seconds until the next turn, unless there is news before."""
     interval, child = situation.policy.turn_interval, situation.observation.child
+    view = situation.recovery
+    if not view.is_idle and view.local.proposal is not None:
+        return min(interval, COMMIT_LOOK_SECONDS)
+    if (isinstance(step, Wait) and step.code in _RECOVERING) or (
+        not view.is_idle and view.has_work
+    ):
+        return min(interval, CLOSE_LOOK_SECONDS)
     if not isinstance(child, Serving):
         return interval
     since = situation.observation.now - child.since
@@ -217,7 +230,7 @@ def clear_leaving(situation: Situation) -> ClearLeaving | None:
     return ClearLeaving(member_id=status.member_id)
 
 
-def two_clusters_in_ring(situation: Situation) -> Halt | None:
+def two_clusters_in_ring(situation: Situation) -> Wait | Halt | None:
     """Halt on every node, also on those that would change nothing."""
     known = situation.membership is not None and situation.observation.keys is not None
     return two_clusters(situation) if known else None
@@ -229,6 +242,7 @@ def change_cluster(situation: Situation) -> Step | Plan:
     if step is None or (isinstance(step, Wait) and step.code is Code.CHANGING):
         # The wait may never end if the leader does not say which members it hears.
         step = leader_unreached(situation) or step
+    step = tell_quarantine(situation, step)
     if step is not None:
         return step
     look_again = look_again_after(None, situation)

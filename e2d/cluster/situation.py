@@ -10,6 +10,7 @@ from e2d.cluster.membership.members import Membership, MemberView, member_views
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer, peers_of
 from e2d.cluster.policy import Policy, pause_in_force
+from e2d.cluster.recovery.view import RecoveryView
 from e2d.model import Pause
 
 __all__ = ["Situation"]
@@ -36,6 +37,11 @@ class Situation:
         """The pause that is in force on this node; None if it is not paused."""
         observation = self.observation
         return pause_in_force(observation.pause, observation.now_at, self.policy)
+
+    @cached_property
+    def recovery(self) -> RecoveryView:
+        """What is known of generations, restores and orders."""
+        return RecoveryView(self.observation, self.policy, self.peers)
 
     @cached_property
     def _members(self) -> tuple[MemberView, ...]:

@@ -15,8 +15,10 @@ snapshot when the newest is late, and the one after it when that is twice as lat
 from __future__ import annotations
 
 from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.guards import two_clusters
 from e2d.cluster.membership.members import Membership, MemberView
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import EtcdRole, Serving
@@ -52,7 +54,7 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
     :param interval: seconds between two snapshots of a cluster that changes.
     """
     membership = situation.membership
-    if membership is None:
+    if membership is None or is_quarantined(situation):
         return False
     able = [
         view
@@ -74,9 +76,10 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
 
 def may_prune(situation: Situation) -> bool:
     """
-    Whether old snapshots may be deleted: not while a node of the cluster is paused.
+    Whether old snapshots may be deleted: not during a pause, a recovery, or beside
+    another cluster.
     """
-    if situation.pause is not None:
+    if situation.pause or situation.recovery.has_work or two_clusters(situation):
         return False
     return not any(each.paused for each in situation.peers)
 

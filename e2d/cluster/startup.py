@@ -26,6 +26,7 @@ from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, missing_voters
 from e2d.cluster.membership.joining import WHY_NOT_INVITED, acceptable_offer
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import (
     EndDaemon,
@@ -225,7 +226,9 @@ def restart_member(situation: Situation) -> RestartMember | None:
     if not isinstance(data, HoldsMember):
         return None
     return RestartMember(
-        name=situation.observation.local_name, member_id=data.member_id
+        name=situation.observation.local_name,
+        member_id=data.member_id,
+        quarantined=needs_quarantine(situation),
     )
 
 
@@ -306,6 +309,7 @@ def _lost(situation: Situation, data: Lost) -> Wait | Halt:
         code=Code.LOST,
         reason=reason,
         remedy=f"{back} the other members: a cluster with quorum gives this node a new"
-        " seat. To found a new, empty cluster, stop e2d, move the whole data directory"
+        " seat. If no data is left anywhere, e2d recover restores a snapshot. To found"
+        " a new, empty cluster, stop e2d, move the whole data directory"
         " away, start e2d, and remove the file that it names then",
     )

@@ -16,6 +16,9 @@ from attrs import field, frozen
 
 from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import JoiningRecord, SizeInForce
+from e2d.cluster.recovery.steps import (
+    RecoveryStep,
+)
 from e2d.model import (
     Address,
     BootstrapRecord,
@@ -245,18 +248,20 @@ class Rollback:
 @frozen(kw_only=True)
 class SetAside:
     """
-    Move the data of a member out of the way that was removed or rolled back.
+    Move the data of a member out of the way that was removed, rolled back or replaced.
 
     Nothing is deleted. Expects, right before it acts: the directory holds this member,
     with a log that ends as stated, as far as that is known.
 
     :param because: the reason, for people.
-    :param rollback: None if the member was removed.
+    :param rollback: None unless its log is older than it was.
+    :param replaced: whether a restore has replaced its cluster.
     """
 
     member_id: MemberID
     because: str = field(default="", eq=False)
     rollback: Rollback | None = None
+    replaced: bool = False
 
 
 @frozen(kw_only=True)
@@ -272,10 +277,13 @@ class RestartMember:
     Start etcd on its own data.
 
     Expects, right before it acts: the directory holds this member.
+
+    :param quarantined: whether clients are kept out.
     """
 
     name: NodeName
     member_id: MemberID
+    quarantined: bool = False
 
 
 @frozen(kw_only=True)
@@ -377,6 +385,7 @@ Step = (
     | ForgetMembers
     | MoveLeader
     | MembershipChange
+    | RecoveryStep
     | Wait
     | Halt
 )

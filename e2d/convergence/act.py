@@ -17,6 +17,13 @@ from twisted.internet.task import deferLater
 
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import leaving_key
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    InstallRestored,
+    RecordRecovery,
+    StartJob,
+    StopEtcd,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -41,6 +48,7 @@ from e2d.cluster.steps import (
     Wait,
 )
 from e2d.convergence.membership_changes import MembershipChanger, StepRefused
+from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.interfaces import (
     DataDirectoryError,
     EtcdError,
@@ -99,6 +107,7 @@ class StepRunner:
 
     :param stop_with_failure: ends the daemon with an exit code that says that something
         failed; its argument is the reason.
+    :param recovery: None where nothing is ever restored.
     :ivar starts: how often etcd was started or adopted.
     :ivar recorded_member: the member that was last recorded on disk as living here.
     :ivar warning: why the last start could not be recorded; None: it was.
@@ -111,6 +120,7 @@ class StepRunner:
     _changer: MembershipChanger
     _peer_url: str
     _stop_with_failure: Callable[[str], None]
+    _recovery: RecoveryRunner | None = None
     starts: int = field(default=0, init=False)
     recorded_member: MemberID | None = field(default=None, init=False)
     warning: str | None = field(default=None, init=False)
@@ -119,6 +129,11 @@ class StepRunner:
     def changes(self) -> dict[str, int]:
         """How many changes this node has made to the membership, by kind."""
         return self._changer.changes
+
+    @property
+    def restores(self) -> int:
+        """How often this node has restored its cluster."""
+        return 0 if self._recovery is None else self._recovery.restores
 
     def begin_turn(self) -> None:
         """Note the time: the next plan is made from what is observed from now on."""
@@ -178,6 +193,15 @@ class StepRunner:
                 await self._update_disk(step)
             case StartCluster() | JoinCluster() | RestartMember():
                 await self._start_member(step)
+            case (
+                StartJob()
+                | RecordRecovery()
+                | StopEtcd()
+                | InstallRestored()
+                | ClearVolatile()
+            ):
+                assert self._recovery is not None
+                await self._recovery.perform(step)
             case EndDaemon():
                 self._stop_with_failure(step.reason)
                 return NOTHING_TO_DO
@@ -315,7 +339,7 @@ class StepRunner:
             raise StepRefused("the log changed since it was examined")
         await self._server.stop()
         why = "removed" if step.rollback is None else "set-back"
-        await self._directory.set_aside(why)
+        await self._directory.set_aside("replaced" if step.replaced else why)
 
     async def _restart_member(self, step: RestartMember) -> None:
         data = await self._directory.examine(self._clock.seconds())
@@ -325,7 +349,9 @@ class StepRunner:
         # EXISTING: if the data vanishes right now, etcd must not create a new cluster.
         peers = ((step.name, self._peer_url),)
         # Only an etcd without data reads the token.
-        await self._start(step.name, peers, "e2d", InitialState.EXISTING)
+        await self._start(
+            step.name, peers, "e2d", InitialState.EXISTING, quarantined=step.quarantined
+        )
 
     async def _record_before_start(self, name: NodeName, data: HoldsMember) -> None:
         """
@@ -353,10 +379,18 @@ class StepRunner:
         peers: tuple[tuple[NodeName, str], ...],
         token: str,
         state: InitialState,
+        *,
+        quarantined: bool = False,
     ) -> None:
         self.starts += 1
         await self._server.start(
-            EtcdStart(name=name, peers=peers, token=token, state=state)
+            EtcdStart(
+                name=name,
+                peers=peers,
+                token=token,
+                state=state,
+                quarantined=quarantined,
+            )
         )
 
     async def _record_member(self, step: RecordMember) -> None:

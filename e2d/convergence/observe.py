@@ -7,7 +7,7 @@ time limit of its own. An answer that did not come is None in the observation.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
 
 from attrs import define, evolve, field
@@ -37,6 +37,7 @@ from e2d.cluster.peers import (
 )
 from e2d.cluster.planning import conditions
 from e2d.cluster.policy import Policy
+from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.situation import Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import (
@@ -52,10 +53,11 @@ from e2d.model import (
     ChildFailed,
     ChildState,
     DataState,
-    Empty,
     EtcdStatus,
     GossipMember,
     HoldsMember,
+    Job,
+    JobKind,
     Joining,
     MemberID,
     Missing,
@@ -63,6 +65,7 @@ from e2d.model import (
     NodeID,
     NodeName,
     Pause,
+    RecoveryRecord,
     RingView,
     Serving,
     Starting,
@@ -93,7 +96,8 @@ class Observer:
     :param nonce: returns so many random bytes, for the id of a bootstrap proposal.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
-    :param store: the last answer of the snapshot store; used only without data.
+    :param store: the last answer of the snapshot store, given how old it may become.
+    :param jobs: the last job of each kind.
     """
 
     _clock: IReactorTime
@@ -107,7 +111,8 @@ class Observer:
     _nonce: Callable[[int], bytes]
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
-    _store: Callable[[], StoreAnswer | None] = lambda: None
+    _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
+    _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
@@ -121,6 +126,8 @@ class Observer:
     _peers_heard: PeersHeard = field(factory=PeersHeard, init=False)
     _last_heard: LastHeardPeers = field(factory=LastHeardPeers, init=False)
     _peers: tuple[Peer, ...] = field(default=(), init=False)
+    _store_max_age: float | None = field(default=None, init=False)
+    _restore_files: bool | None = field(default=None, init=False)
     _had_members: bool = field(default=False, init=False)
 
     def node_id(self) -> NodeID | None:
@@ -145,6 +152,9 @@ class Observer:
         answers = await self._ask_etcd(child)
         ring = None if self._ring is None else self._ring.view()
         bootstrap_record = await self._bootstrap_record() if in_place else None
+        recovery_record, recovery_problem = await self._recovery_record()
+        if self._restore_files is None:
+            self._restore_files = await self._directory.has_restore_files()
         seen = Observation(
             now=self._clock.seconds(),
             now_at=self._wall_clock(),
@@ -181,7 +191,11 @@ class Observer:
             keys=answers.keys,
             answers=answers.others,
             certificates=self._certificates(),
-            store=self._store() if isinstance(data, Empty | NeverWritten) else None,
+            store=self._ask_store(data),
+            recovery_record=recovery_record,
+            recovery_problem=recovery_problem,
+            restore_files=self._restore_files,
+            jobs=self._jobs(),
             seen_positions=self._positions.update(
                 self._clock.seconds(),
                 status=answers.status,
@@ -191,6 +205,7 @@ class Observer:
         )
         # The rest follows from these answers, together with those of earlier turns.
         situation = Situation(seen, self._policy)
+        self._store_max_age = store_check_seconds(situation)
         peers = self._peers = situation.peers
         is_over = withdrawal_check(situation)
         heard = self._peers_heard.update(
@@ -210,6 +225,18 @@ class Observer:
             reported_holders=self._peers_heard.reported_holders,
         )
         return await self._look_closer(seen)
+
+    def _ask_store(self, data: DataState | None) -> StoreAnswer | None:
+        """A node with data starts etcd first: to open a store takes a while."""
+        if self._store_max_age is None and isinstance(data, HoldsMember):
+            return None
+        return self._store(self._store_max_age or 0.0)
+
+    async def _recovery_record(self) -> tuple[RecoveryRecord, str | None]:
+        try:
+            return await self._directory.recovery_record(), None
+        except DataDirectoryError as error:
+            return RecoveryRecord(), error.message
 
     def _gossip_members(
         self, ring: RingView | None, answers: Answers

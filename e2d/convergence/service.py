@@ -8,7 +8,7 @@ node's status, and takes an operator's commands.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 
 from attrs import define, evolve, field, frozen
@@ -49,7 +49,7 @@ from e2d.interfaces import (
     IEtcdServer,
     IGossipRing,
 )
-from e2d.model import Announcement, GossipState, Pause, Serving
+from e2d.model import Announcement, GossipState, Job, JobKind, Pause, Serving
 from e2d.services import Repeater
 from e2d.status.node_status import (
     EtcdIdentity,
@@ -60,10 +60,12 @@ from e2d.status.node_status import (
     failed_report,
     plan_report,
 )
+from e2d.status.recovery_status import job_reports, recovery_report, recovery_warnings
 from e2d.status.report import (
     ClusterReport,
     Decision,
     NodeReport,
+    RecoveryReport,
     Report,
     SnapshotReport,
 )
@@ -114,6 +116,7 @@ class ConvergenceService(Service):
         Raises `ConfigurationRefused`.
     :param ring: None where this node does not gossip.
     :param snapshots: returns what this node does about snapshots; None: no store.
+    :param jobs: returns the last job of each kind.
     """
 
     _clock: IReactorTime
@@ -130,7 +133,9 @@ class ConvergenceService(Service):
     _reload_configuration: Callable[[], Sequence[str]] = tuple
     _ring: IGossipRing | None = None
     _snapshots: Callable[[], SnapshotReport | None] = lambda: None
+    _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _log: Logger = field(factory=Logger)
+    _waiting_for_turn: list[Deferred[Situation]] = field(factory=list, init=False)
     _repeater: Repeater = field(init=False)
     _adopted: bool = field(default=False, init=False)
     _situation: Situation | None = field(default=None, init=False)
@@ -181,6 +186,13 @@ class ConvergenceService(Service):
         """Take a turn now."""
         self._repeater.wake()
 
+    async def next_situation(self) -> Situation:
+        """Take a turn, and return what it has seen. Turns that act are passed over."""
+        seen: Deferred[Situation] = Deferred()
+        self._waiting_for_turn.append(seen)
+        self.wake()
+        return await seen
+
     def _ring_changed(self) -> None:
         """
         Take a turn for a change of the ring, or once a second if there are many.
@@ -219,6 +231,7 @@ class ConvergenceService(Service):
         if not self._adopted:
             self._adopted = await self._step_runner.adopt()
         self._step_runner.begin_turn()
+        waiting = tuple(self._waiting_for_turn)
         began = self._clock.seconds()
         observation = await self._observer.observe(self._step_runner.recorded_member)
         look_seconds = self._clock.seconds() - began
@@ -238,6 +251,10 @@ class ConvergenceService(Service):
             report = failed_report(error.step, outcome, decided.look_again)
             self._decision_log.show_plan(report)
         self._decision_log.record(report, observation, outcome)
+        if outcome != DONE:
+            for each in waiting:
+                self._waiting_for_turn.remove(each)
+                each.callback(situation)
         # Steps change what is observed, so observe again at once.
         return 0.0 if outcome == DONE else decided.pause(look_seconds)
 
@@ -309,9 +326,14 @@ class ConvergenceService(Service):
                 *self._size_warnings(),
                 *self._certificate_warnings(),
                 *self._snapshot_warnings(snapshots),
+                *(() if situation is None else recovery_warnings(situation)),
                 *self._extra_warnings(),
             ),
             ring=ring,
+            recovery=RecoveryReport()
+            if situation is None
+            else recovery_report(situation, self._step_runner.restores),
+            jobs=job_reports(self._jobs().values(), now),
             snapshots=snapshots,
             last_snapshot=self._last_snapshot,
         )

@@ -14,6 +14,7 @@ from e2d.interfaces.daemon import (
     IClusterControl,
     IDaemonControl,
     IDaemonView,
+    IRecoveryControl,
     ISnapshotControl,
     SnapshotFailed,
 )
@@ -48,7 +49,7 @@ from e2d.interfaces.gossip import (
     MessageUndelivered,
 )
 from e2d.interfaces.reactor import IDaemonReactor
-from e2d.interfaces.restoring import IRestorer, JobFailed, ReportProgress
+from e2d.interfaces.restoring import IClaims, IRestorer, JobFailed, ReportProgress
 from e2d.interfaces.snapshot_store import (
     ORIGINAL,
     BlockingReader,
@@ -78,6 +79,7 @@ __all__ = [
     "Event",
     "FirstMember",
     "IByteSource",
+    "IClaims",
     "IClusterControl",
     "IDaemonControl",
     "IDaemonReactor",
@@ -89,6 +91,7 @@ __all__ = [
     "IEtcdServer",
     "IEtcdTools",
     "IGossipRing",
+    "IRecoveryControl",
     "IRestorer",
     "IRingKeys",
     "ISnapshotControl",

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from zope.interface import Interface
 
 from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.model import EtcdMember, Pause
 from e2d.status.report import Decision, Report
 
@@ -16,6 +17,7 @@ __all__ = [
     "IClusterControl",
     "IDaemonControl",
     "IDaemonView",
+    "IRecoveryControl",
     "ISnapshotControl",
     "SnapshotFailed",
 ]
@@ -161,4 +163,26 @@ class ISnapshotControl(Interface):
 
         :return: the newest snapshot in the store, and whether it was taken now.
         :raises SnapshotFailed: there is no snapshot with all changes.
+        """
+
+
+class IRecoveryControl(Interface):
+    """An operator's commands about a recovery. They need no quorum."""
+
+    async def preview(command: RecoveryCommand) -> RecoveryPreview:
+        """
+        What a command would do now. Changes nothing.
+
+        :raises ClusterChangeRefused: it cannot be given.
+        """
+
+    async def order(
+        command: RecoveryCommand, premise: str | None = None
+    ) -> RecoveryPreview:
+        """
+        Take a command. It is on disk when this returns, and the loop carries it out.
+
+        :param premise: of the preview that the person has confirmed; None for any.
+        :raises ClusterChangeRefused: it cannot be given, or has another premise now.
+        :raises DataDirectoryError: it could not be written.
         """

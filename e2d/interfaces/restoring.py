@@ -6,9 +6,15 @@ from collections.abc import Callable
 
 from zope.interface import Interface
 
-from e2d.model import JobProgress, RestoredData, RestoreRequest
+from e2d.model import (
+    FoundingClaim,
+    JobProgress,
+    RestoreClaim,
+    RestoredData,
+    RestoreRequest,
+)
 
-__all__ = ["IRestorer", "JobFailed", "ReportProgress"]
+__all__ = ["IClaims", "IRestorer", "JobFailed", "ReportProgress"]
 
 ReportProgress = Callable[[JobProgress], None]
 """Takes the progress of a job. It may be called in any thread."""
@@ -40,4 +46,16 @@ class IRestorer(Interface):
         Delete ``<dataDir>/e2d/restoring`` and a command's snapshot, if they exist.
 
         :raises JobFailed: the disk failed.
+        """
+
+
+class IClaims(Interface):
+    """The store as the arbiter between new clusters that do not hear each other."""
+
+    async def claim(claim: FoundingClaim | RestoreClaim) -> bool:
+        """
+        Create a claim, or mark one as withdrawn. Idempotent.
+
+        :return: False if another proposal has it.
+        :raises JobFailed: the store failed; the claim may have been made.
         """

@@ -106,7 +106,14 @@ from e2d.model.ring_keys import (
     NodeKeys,
     name_key,
 )
-from e2d.model.store import StoreAnswer, StoreState
+from e2d.model.store import (
+    FoundingClaim,
+    NewestBackup,
+    RestoreClaim,
+    StoreAnswer,
+    StoredCluster,
+    StoreState,
+)
 
 __all__ = [
     "GIVEN_FILE",
@@ -134,6 +141,7 @@ __all__ = [
     "EtcdStart",
     "EtcdStatus",
     "EtcdVersion",
+    "FoundingClaim",
     "GossipMember",
     "GossipState",
     "HoldsMember",
@@ -155,6 +163,7 @@ __all__ = [
     "Missing",
     "NameClash",
     "NeverWritten",
+    "NewestBackup",
     "NodeID",
     "NodeKeys",
     "NodeMeta",
@@ -169,6 +178,7 @@ __all__ = [
     "RecoveryOrder",
     "RecoveryRecord",
     "RecoveryState",
+    "RestoreClaim",
     "RestorePhase",
     "RestoreProposal",
     "RestoreRequest",
@@ -183,6 +193,7 @@ __all__ = [
     "Stopping",
     "StoreAnswer",
     "StoreState",
+    "StoredCluster",
     "SurvivorSource",
     "Swapping",
     "UndecodableMeta",

@@ -10,6 +10,7 @@ from e2d.model.bootstrap import BootstrapRecord, Invitation
 from e2d.model.etcd import LogPosition
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
+from e2d.model.recovery import RecoveryState
 
 __all__ = [
     "DataKind",
@@ -106,6 +107,7 @@ class PeerState:
     :param cannot_act: whether it can't change the membership though its etcd serves,
         since etcd denies it or its data directory is gone.
     :param max_learners: how many learners its etcd allows in the cluster.
+    :param recovery: what it knows of recoveries; None: nothing.
     """
 
     data: DataKind | None
@@ -121,6 +123,7 @@ class PeerState:
     voter_list: VoterList | None = None
     cannot_act: bool = False
     max_learners: int = 1
+    recovery: RecoveryState | None = None
 
 
 @frozen(kw_only=True)

@@ -158,11 +158,13 @@ class RecoveryOrder:
     :param generation: the newest one that was committed when it was given, or 0. It
         ends with a later one.
     :param snapshot: what to restore, for `OrderKind.SNAPSHOT`.
+    :param lineage: of that snapshot; None if it is not known.
     :param cluster_id: whose data is to stay, for `OrderKind.SURVIVORS` and
         `OrderKind.KEEP`.
     :param replaces: the clusters whose data the person agreed to give up.
     :param gone: the voters that the person says are gone for good, by name.
     :param now: whether not to wait for the old cluster's heartbeat.
+    :param problem: why the order before was given up, for `OrderKind.STOP`.
     """
 
     order_id: str
@@ -172,10 +174,12 @@ class RecoveryOrder:
     until_at: datetime
     generation: int
     snapshot: SnapshotSource | None = None
+    lineage: str | None = None
     cluster_id: ClusterID | None = None
     replaces: tuple[ClusterID, ...] = ()
     gone: tuple[str, ...] = ()
     now: bool = False
+    problem: str | None = None
 
 
 class RestorePhase(Enum):

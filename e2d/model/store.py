@@ -1,23 +1,111 @@
-"""Whether the snapshot store holds anything, which a node without data must know."""
+"""What the snapshot store holds, as far as decisions depend on it."""
 
 from __future__ import annotations
 
+from datetime import datetime
 from enum import Enum
 
-from attrs import frozen
+from attrs import field, frozen
 
-__all__ = ["StoreAnswer", "StoreState"]
+from e2d.model.etcd import EtcdMember
+from e2d.model.identities import ClusterID
+from e2d.model.recovery import RestoreProposal, SnapshotSource
+
+__all__ = [
+    "FoundingClaim",
+    "NewestBackup",
+    "RestoreClaim",
+    "StoreAnswer",
+    "StoreState",
+    "StoredCluster",
+]
 
 
 class StoreState(Enum):
     """Whether there is anything to restore."""
 
     EMPTY = "empty"
-    """It has listed all its objects, and there are none."""
+    """It has listed all its objects, and there are none but claims of foundings."""
     HOLDS = "holds"
     """There is something, whether e2d understands it or not."""
     UNCLEAR = "unclear"
     """It did not answer, which never counts as empty."""
+
+
+@frozen(kw_only=True)
+class NewestBackup:
+    """The backup to restore. Of the original e2d's only the source is known."""
+
+    source: SnapshotSource
+    lineage: str | None = None
+    cluster_id: ClusterID | None = None
+    cluster_name: str | None = None
+    revision: int | None = None
+    taken_at: datetime | None = None
+
+
+@frozen(kw_only=True)
+class StoredCluster:
+    """
+    A cluster that has a folder in the store, and what its heartbeat says.
+
+    :param voters: none if there is no heartbeat that can be read.
+    :param size: its size in force; None if it is not known.
+    :param revision: the highest of its heartbeat and its backups.
+    :param interval: seconds between two heartbeats; None if it is not known.
+    :param moved: whether this e2d has seen the heartbeat change.
+    :param still_for: for how many seconds it has seen it unchanged, with no failure of
+        the store in between.
+    """
+
+    lineage: str
+    generation: int
+    cluster_id: ClusterID
+    voters: tuple[EtcdMember, ...] = ()
+    size: int | None = None
+    revision: int = field(default=0, eq=False)
+    interval: float | None = None
+    moved: bool = False
+    still_for: float = field(default=0.0, eq=False)
+
+
+@frozen(kw_only=True)
+class RestoreClaim:
+    """
+    The object by which one restore takes a generation of a lineage.
+
+    :param proposal: None if the object cannot be understood.
+    :param withdrawn: whether its restorer says that it will never be committed.
+    """
+
+    lineage: str
+    generation: int
+    proposal: RestoreProposal | None
+    withdrawn: bool = False
+
+    @classmethod
+    def of(cls, proposal: RestoreProposal) -> RestoreClaim:
+        """The claim that a proposal makes."""
+        return cls(
+            lineage=proposal.lineage, generation=proposal.generation, proposal=proposal
+        )
+
+
+@frozen(kw_only=True)
+class FoundingClaim:
+    """
+    The object by which one founding takes an empty store.
+
+    :param number: 1, and one more after each that was withdrawn.
+    """
+
+    number: int
+    proposal_id: str
+
+    @property
+    def name(self) -> str:
+        """The name of the object."""
+        return f"founding-{self.number:06d}.json"
 
 
 @frozen
@@ -25,8 +113,21 @@ class StoreAnswer:
     """
     The last answer of the store.
 
+    While the store is unclear, clusters and claims are those that it had last.
+
     :param words: what it holds, or why that is not known, in one line.
+    :param newest: None if there is none, or if only a person can choose one.
+    :param doubt: why there is none though the store holds something, in one line.
+    :param asked_at: when the store was asked, in seconds of the reactor's clock.
+    :param watched_for: for how many seconds it has answered without a failure.
     """
 
     state: StoreState
     words: str = ""
+    newest: NewestBackup | None = field(default=None, kw_only=True)
+    doubt: str | None = field(default=None, kw_only=True)
+    clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
+    claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
+    foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)
+    asked_at: float = field(default=0.0, kw_only=True, eq=False)
+    watched_for: float = field(default=0.0, kw_only=True, eq=False)

@@ -1,19 +1,22 @@
-"""Finds out whether the store is empty, before a node without data founds a cluster."""
+"""Looks at the store beside the loop, and watches whether its heartbeats change."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from e2d.archive.catalogue import catalogue_of
+from e2d.archive.errors import ArchiveError
+from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model import StoreAnswer, StoreState
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.survey import Heartbeats, StoreSurvey
 
 __all__ = ["StoreCheck"]
 
@@ -28,30 +31,65 @@ EMPTY_VALID_SECONDS = 30.0
 """How long a store counts as empty, since another node may write to it meanwhile."""
 
 
+async def _no_keys() -> SnapshotKeys:
+    return SnapshotKeys()
+
+
+@define(eq=False)
+class _Watch:
+    """
+    The heartbeats since the store last failed, on this node's own clock.
+
+    :ivar changed_at: when each was first seen as it is now.
+    """
+
+    since: float
+    changed_at: dict[ClusterFolder, float] = field(factory=dict)
+    moved: set[ClusterFolder] = field(factory=set)
+    _last: Heartbeats = field(factory=dict)
+
+    def update(self, beats: Heartbeats, now: float) -> None:
+        """Take in the heartbeats as they are now."""
+        known = beats.keys() & self._last.keys()
+        same = {each for each in known if beats[each] == self._last[each]}
+        self.moved = (self.moved & known) | (known - same)
+        self.changed_at = {f: self.changed_at[f] if f in same else now for f in beats}
+        self._last = beats
+
+
 @define(eq=False, kw_only=True)
 class StoreCheck:
     """
     Checks the store in the background, so that the loop never waits for it.
 
     :param on_change: called when the answer is another than before.
+    :param keys: loads the keys that check signatures.
     """
 
     _clock: IReactorTime
     _store: ISnapshotStore
     _on_change: Callable[[], None]
+    _keys: Callable[[], Awaitable[SnapshotKeys]] = _no_keys
     _log: Logger = field(factory=Logger)
+    _watch: _Watch | None = field(default=None, init=False)
     _answer: StoreAnswer | None = field(default=None, init=False)
     _answered_at: float = field(default=0.0, init=False)
     _asked_at: float | None = field(default=None, init=False)
     _asking: bool = field(default=False, init=False)
 
-    def current_answer(self) -> StoreAnswer | None:
-        """The last answer if it is still valid. Begins another check if one is due."""
+    def current_answer(
+        self, max_age: float = NOT_EMPTY_CHECK_SECONDS
+    ) -> StoreAnswer | None:
+        """
+        The last answer if it is still valid. Begins another check if one is due.
+
+        :param max_age: seconds after which one is due at the latest.
+        """
         now, state = self._clock.seconds(), self._answer and self._answer.state
         if state is StoreState.EMPTY and now - self._answered_at >= EMPTY_VALID_SECONDS:
             self._answer = None
         pause = NOT_EMPTY_CHECK_SECONDS if state is StoreState.HOLDS else CHECK_SECONDS
-        due = self._asked_at is None or now - self._asked_at >= pause
+        due = self._asked_at is None or now - self._asked_at >= min(pause, max_age)
         if due and not self._asking:
             self._asked_at, self._asking = now, True
             asking = Deferred.fromCoroutine(self._update_answer())
@@ -72,20 +110,35 @@ class StoreCheck:
         self._log.failure("The store of snapshots was not asked", failure=failure)
 
     async def _check_store(self) -> StoreAnswer:
+        asked_at = self._clock.seconds()
+        watch, self._watch = self._watch, None
         try:
-            objects = await self._store.objects()
-            original = await self._store.original()
-        except StoreError as error:
-            return StoreAnswer(StoreState.UNCLEAR, str(error))
-        if original is not None:
-            return StoreAnswer(
-                StoreState.HOLDS, f"{self._store.url} is a snapshot of the original e2d"
+            answer, beats = await StoreSurvey(self._store, await self._keys()).run()
+        except (StoreError, ArchiveError) as error:
+            # The watch begins anew: the old cluster may not reach the store either.
+            return _unclear(str(error), self._answer)
+        watch = self._watch = watch or _Watch(self._clock.seconds())
+        watch.update(beats, self._clock.seconds())
+        clusters = (
+            evolve(
+                each,
+                moved=folder in watch.moved,
+                still_for=max(0.0, asked_at - watch.changed_at[folder]),
             )
-        if not objects:
-            return StoreAnswer(StoreState.EMPTY)
-        found = catalogue_of((each.name, each.size_bytes) for each in objects)
-        number, noun = len(found.snapshots), "snapshot"
-        if not number:
-            number, noun = len(objects), "other object"
-        content = f"{number} {noun}" if number == 1 else f"{number} {noun}s"
-        return StoreAnswer(StoreState.HOLDS, f"{self._store.url} holds {content}")
+            for folder, each in zip(beats, answer.clusters, strict=True)
+        )
+        return evolve(
+            answer,
+            clusters=tuple(clusters),
+            asked_at=asked_at,
+            watched_for=max(0.0, asked_at - watch.since),
+        )
+
+
+def _unclear(why: str, last: StoreAnswer | None) -> StoreAnswer:
+    if last is None:
+        return StoreAnswer(StoreState.UNCLEAR, why)
+    clusters = (evolve(each, moved=False, still_for=0.0) for each in last.clusters)
+    return StoreAnswer(
+        StoreState.UNCLEAR, why, clusters=tuple(clusters), claims=last.claims
+    )

@@ -159,6 +159,7 @@ def child_report(child: ChildState, now: float, etcd: EtcdIdentity) -> ChildRepo
         problem=failed.problem.message if failed else None,
         remedy=failed.problem.remedy if failed else None,
         retry_in_seconds=_retry_in(failed, now),
+        quarantined=isinstance(child, Starting | Serving) and child.quarantined,
     )
 
 

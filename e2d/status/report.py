@@ -27,9 +27,11 @@ __all__ = [
     "ClusterReport",
     "Decision",
     "DrillReport",
+    "JobReport",
     "LoopReport",
     "NodeReport",
     "PlanReport",
+    "RecoveryReport",
     "Report",
     "SnapshotReport",
 ]
@@ -69,6 +71,7 @@ class ChildReport:
     :param problem: why it is not running, one line; None if it is.
     :param remedy: what a person can do about it.
     :param retry_in_seconds: when the next start comes, None if none is due.
+    :param quarantined: whether it runs and keeps clients out.
     """
 
     state: str
@@ -84,6 +87,7 @@ class ChildReport:
     problem: str | None = None
     remedy: str | None = None
     retry_in_seconds: float | None = None
+    quarantined: bool = False
 
 
 @frozen(kw_only=True)
@@ -206,6 +210,44 @@ class SnapshotReport:
 
 
 @frozen(kw_only=True)
+class JobReport:
+    """A job that runs; see `e2d.model.jobs.JobProgress`."""
+
+    kind: str
+    stage: str
+    done_bytes: int | None
+    total_bytes: int | None
+    for_seconds: float
+
+
+@frozen(kw_only=True)
+class RecoveryReport:
+    """
+    The generation of the cluster, and a recovery that is under way.
+
+    :param generation: as etcd has it; None: not known.
+    :param committed: the generation of the last restore that is known; None: none is.
+    :param restores: how often this e2d has restored the cluster.
+    :param two_clusters: whether another cluster has the same name and data of its own.
+    :param order: the kind of the order in force; None: there is none.
+    :param by: who gave it; None: e2d itself, or there is none.
+    :param problem: why the last order was given up.
+    :param waits_for: what a restore waits for; None: none does.
+    """
+
+    generation: int | None = None
+    committed: int | None = None
+    restores: int = 0
+    two_clusters: bool = False
+    order: str | None = None
+    order_id: str | None = None
+    by: str | None = None
+    problem: str | None = None
+    waits_for: str | None = None
+    remedy: str | None = None
+
+
+@frozen(kw_only=True)
 class Report:
     """
     The whole status, at one moment.
@@ -230,6 +272,8 @@ class Report:
     ring: RingReport | None = None
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None
+    recovery: RecoveryReport = RecoveryReport()
+    jobs: tuple[JobReport, ...] = ()
 
     @property
     def ready(self) -> bool:
@@ -241,6 +285,7 @@ class Report:
         return (
             self.loop.problem is None
             and self.child.state == "serving"
+            and not self.child.quarantined
             and self.cluster.quorum
             and not self.cluster.raised(Alarm.CORRUPT)
         )

@@ -27,6 +27,7 @@ from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdClient, ISnapshotStore
 from e2d.jobs import JobRunner
 from e2d.services import ResourceService
+from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.workspace import remove_leftovers
@@ -112,6 +113,7 @@ class BackupParts:
     services: tuple[IService, ...]
     store_check: StoreCheck
     snapshots: SnapshotService
+    claims: StoreClaims
     _heartbeats: HeartbeatService
     _drills: DrillService
 
@@ -208,14 +210,21 @@ def backup_parts(
         view=loop.drill_view,
         is_responsible=loop.takes_snapshots,
     )
-    store_check = StoreCheck(clock=reactor, store=store, on_change=loop.wake)
+    known_keys = partial(
+        pool.run,
+        partial(load_keys, configuration, secrets.token_bytes, only_to_open=True),
+    )
+    store_check = StoreCheck(
+        clock=reactor, store=store, on_change=loop.wake, keys=known_keys
+    )
+    claims = StoreClaims(store, known_keys)
     services = (
         ResourceService(pool.threads.start, pool.stop),
         heartbeats,
         snapshots,
         drills,
     )
-    return BackupParts(services, store_check, snapshots, heartbeats, drills)
+    return BackupParts(services, store_check, snapshots, claims, heartbeats, drills)
 
 
 def make_store(configuration: Configuration, run_in_pool: RunInPool) -> ISnapshotStore:

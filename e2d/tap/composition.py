@@ -7,6 +7,7 @@ import os
 import secrets
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import cached_property
 from random import SystemRandom
 from typing import TYPE_CHECKING, TypeVar
 
@@ -27,6 +28,8 @@ from e2d.convergence.handover import Handover
 from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
 from e2d.convergence.operator_requests import OperatorRequests
+from e2d.convergence.recovery_orders import RecoveryOrders
+from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
 from e2d.etcd.client.access import (
     client_tls,
@@ -50,6 +53,7 @@ from e2d.interfaces import (
     IClusterControl,
     IDaemonReactor,
     IGossipRing,
+    IRecoveryControl,
     IRingKeys,
     ISnapshotControl,
 )
@@ -57,6 +61,7 @@ from e2d.jobs import JobRunner
 from e2d.model import Address, NodeKeys, NodeMeta, NodeName, mark_cluster
 from e2d.services import DelayedStart, OrderedServices, ResourceService
 from e2d.tap.configuration import default_name, etcd_url, policy_of
+from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -83,15 +88,28 @@ class DaemonParts:
     """
     The complete daemon.
 
-    :param service: all its services, in order.
+    :param services: all its services, in order.
     :param gossip_keys: returns the keys that gossip uses now; None: none.
     """
 
-    service: IService
+    _services: Sequence[IService]
     gossip_keys: Callable[[], NodeKeys | None]
+    observer: Observer
+    recovery: RecoveryRunner
     _server: EtcdSupervisor
     _client: EtcdClient
     _peers: EtcdPeers
+    _restorer: LazyRestorer
+
+    @cached_property
+    def service(self) -> IService:
+        """The service that runs them."""
+        return OrderedServices(self._services)
+
+    @property
+    def resources(self) -> Sequence[IService]:
+        """Those that do nothing by themselves: the lock, threads and connections."""
+        return [each for each in self._services if isinstance(each, ResourceService)]
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -99,6 +117,7 @@ class DaemonParts:
         self._server.reconfigure(
             EtcdSettings.from_configuration(configuration, data_dir)
         )
+        self._restorer.reconfigure(configuration)
         self._client.log_in_as(etcd_login(configuration))
         self._peers.log_in_as(etcd_login(configuration))
 
@@ -201,39 +220,58 @@ class Composition:
             configuration, on_disk, wall_clock, lambda: client.tls_error
         )
         backups = self._make_backups(client, lambda: loop)
-        loop = self._make_loop(
+        restorer = make_restorer(reactor, configuration)
+        recovery = RecoveryRunner(
+            server=server,
+            directory=directory,
+            client=client,
+            peers=peers,
+            jobs=self._jobs,
+            restorer=restorer,
+            claims=None if backups is None else backups.claims,
+        )
+        observer = self._make_observer(
             directory, server, client, peers, ring, certificates, backups
         )
+        loop = self._make_loop(
+            directory, server, client, peers, ring, observer, backups, recovery
+        )
+        self._jobs.subscribe(loop.wake)
+        orders = RecoveryOrders(situation=loop.next_situation, runner=recovery)
         requests = OperatorRequests(
             client=client,
             report=loop.report,
             configured_size=configuration.required_cluster_size,
             wake=loop.wake,
         )
-        services = OrderedServices(
-            [
-                ResourceService(lock.acquire, lock.release),
-                ResourceService(disk.start, disk.stop),
-                ResourceService(network.start, network.stop),
-                ResourceService(_nothing_to_acquire, client.close),
-                ResourceService(_nothing_to_acquire, peers.close),
-                # Stopped after etcd, so that the ring hears of that first.
-                *(() if ring_parts is None else ring_parts.services),
-                ResourceService(_nothing_to_acquire, server.stop),
-                ResourceService(_nothing_to_acquire, self._jobs.stop),
+        services: list[IService] = [
+            ResourceService(lock.acquire, lock.release),
+            ResourceService(disk.start, disk.stop),
+            ResourceService(network.start, network.stop),
+            ResourceService(_nothing_to_acquire, client.close),
+            ResourceService(_nothing_to_acquire, peers.close),
+            # Stopped after etcd, so that the ring hears of that first.
+            *(() if ring_parts is None else ring_parts.services),
+            ResourceService(_nothing_to_acquire, server.stop),
+            ResourceService(_nothing_to_acquire, self._jobs.stop),
+            loop,
+            *(() if backups is None else backups.services),
+            *self._reporting_services(
                 loop,
-                *(() if backups is None else backups.services),
-                *self._reporting_services(
+                server,
+                lambda: self._make_api(
                     loop,
-                    server,
                     None if ring_parts is None else ring_parts.keys,
                     requests,
                     None if backups is None else backups.snapshots,
+                    orders,
                 ),
-            ]
-        )
+            ),
+        ]
         gossip_keys = (lambda: None) if ring_parts is None else ring_parts.current_keys
-        return DaemonParts(services, gossip_keys, server, client, peers)
+        return DaemonParts(
+            services, gossip_keys, observer, recovery, server, client, peers, restorer
+        )
 
     def _make_backups(
         self, client: EtcdClient, loop: Callable[[], ConvergenceService]
@@ -271,7 +309,7 @@ class Composition:
         data_dir = os.path.abspath(configuration.data_dir)
         return ring_parts(self._reactor, configuration, data_dir, self._skipped_seconds)
 
-    def _make_loop(
+    def _make_observer(
         self,
         directory: DataDirectory,
         server: EtcdSupervisor,
@@ -280,11 +318,11 @@ class Composition:
         ring: IGossipRing | None,
         certificates: CertificateMonitor,
         backups: BackupParts | None,
-    ) -> ConvergenceService:
+    ) -> Observer:
         configuration = self._loaded.configuration
         policy = policy_of(configuration)
         override = configuration.override_name
-        observer = Observer(
+        return Observer(
             clock=self._reactor,
             wall_clock=wall_clock,
             policy=policy,
@@ -297,7 +335,21 @@ class Composition:
             ring=ring,
             certificates=certificates.findings,
             store=_no_store if backups is None else backups.store_check.current_answer,
+            jobs=self._jobs.jobs,
         )
+
+    def _make_loop(
+        self,
+        directory: DataDirectory,
+        server: EtcdSupervisor,
+        client: EtcdClient,
+        peers: EtcdPeers,
+        ring: IGossipRing | None,
+        observer: Observer,
+        backups: BackupParts | None,
+        recovery: RecoveryRunner,
+    ) -> ConvergenceService:
+        policy = policy_of(self._loaded.configuration)
         return ConvergenceService(
             clock=self._reactor,
             wall_clock=wall_clock,
@@ -318,6 +370,7 @@ class Composition:
                 ),
                 peer_url=policy.peer_url,
                 stop_with_failure=self._stop_with_failure,
+                recovery=recovery,
             ),
             handover=Handover(clock=self._reactor, client=client),
             server=server,
@@ -332,6 +385,7 @@ class Composition:
             reload_configuration=self._reload_configuration,
             ring=ring,
             snapshots=_no_snapshots if backups is None else backups.report,
+            jobs=self._jobs.jobs,
         )
 
     def _node_settings(self) -> NodeSettings:
@@ -384,18 +438,10 @@ class Composition:
         self,
         loop: ConvergenceService,
         server: EtcdSupervisor,
-        keys: IRingKeys | None,
-        cluster_control: IClusterControl,
-        snapshots: ISnapshotControl | None,
+        make_api: Callable[[], IService],
     ) -> Sequence[IService]:
         services: list[IService] = [
-            DelayedStart(
-                clock=self._reactor,
-                server=server,
-                make_service=lambda: self._make_api(
-                    loop, keys, cluster_control, snapshots
-                ),
-            )
+            DelayedStart(clock=self._reactor, server=server, make_service=make_api)
         ]
         if os.environ.get("NOTIFY_SOCKET"):
             services.append(self._make_notifier(loop))
@@ -407,6 +453,7 @@ class Composition:
         keys: IRingKeys | None,
         cluster_control: IClusterControl,
         snapshots: ISnapshotControl | None,
+        recovery: IRecoveryControl,
     ) -> IService:
         gc.enable()  # e2d run disabled it, for a faster start
         # Imported here: these take a tenth of a second to load, and etcd starts first.
@@ -427,6 +474,7 @@ class Composition:
             keys,
             cluster_control,
             snapshots,
+            recovery,
         )
         return self._api
 
@@ -473,7 +521,7 @@ def neighbouring_etcds(
             yield PeerEtcd(meta.name, meta.etcd_version, meta.data is not None)
 
 
-def _no_store() -> None:
+def _no_store(_max_age: float) -> None:
     """The answer of the store where none is configured."""
 
 

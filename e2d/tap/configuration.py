@@ -16,6 +16,7 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.discovery import SERVED_DISCOVERY
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.membership import Eviction
+from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.model import Address, NodeKeys, NodeName, name_key
 
@@ -100,7 +101,7 @@ def with_ring_keys(
 
 def policy_of(configuration: Configuration) -> Policy:
     """The policy by which decisions are made."""
-    discovery = configuration.discovery
+    discovery, recovery = configuration.discovery, configuration.recovery
     listens_for = []
     if discovery.initial_peers:
         listens_for.append("discovery.initialPeers")
@@ -122,8 +123,14 @@ def policy_of(configuration: Configuration) -> Policy:
         else (f"discovery.type {discovery.type}",),
         allows_originals=configuration.gossip_ring.compat is not None,
         store=_store_fingerprint(configuration.snapshot.file),
-        require_snapshot=configuration.recovery.require_snapshot,
-        starts_paused=configuration.recovery.observe,
+        require_snapshot=recovery.require_snapshot,
+        snapshot_interval=configuration.snapshot.interval,
+        restores_snapshots=recovery.mode is not RecoveryMode.MANUAL,
+        restores_from_survivors=recovery.mode is RecoveryMode.SURVIVOR,
+        recovery_after=recovery.after,
+        max_backup_age=recovery.max_age,
+        serves_at_once=recovery.serve is ServeWhen.IMMEDIATELY,
+        starts_paused=recovery.observe,
     )
 
 

@@ -14,13 +14,21 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.documents import decisions_document, readiness_document, status_document
 from e2d.api.metrics import ReportCollector
 from e2d.api.resources import ReadHandlers
-from e2d.api.service import command_pages, key_pages, member_pages, snapshot_pages
+from e2d.api.service import (
+    command_pages,
+    key_pages,
+    member_pages,
+    recovery_pages,
+    snapshot_pages,
+)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.model import Pause
 from e2d.status.report import (
     Decision,
     DrillReport,
+    JobReport,
     MemberReport,
+    RecoveryReport,
     Report,
     SnapshotReport,
 )
@@ -59,6 +67,12 @@ def complete_report() -> Report:
         ring=evolve(report.ring, clashes=(clash,), traffic=traffic),
         snapshots=SnapshotReport(
             drill=DrillReport(), store="file:///b/", interval=60.0, last_seconds=1.0
+        ),
+        recovery=RecoveryReport(generation=2),
+        jobs=(
+            JobReport(
+                kind="drill", stage="", done_bytes=1, total_bytes=2, for_seconds=1
+            ),
         ),
         last_snapshot=LastSnapshot(
             name="a/b/c-0badf00d",
@@ -115,6 +129,7 @@ class DocumentedNamesTests(SynchronousTestCase):
                 key_pages(None),
                 member_pages(None),
                 snapshot_pages(None),
+                recovery_pages(None),
             )
             for path in pages
         }

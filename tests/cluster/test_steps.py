@@ -10,6 +10,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import describe, plan_of
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    InstallRestored,
+    RecordRecovery,
+    StartJob,
+    StopEtcd,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -34,11 +41,12 @@ from e2d.cluster.steps import (
     UpdatePeerURL,
     Wait,
 )
-from e2d.model import Address, BootstrapRecord, Joining
+from e2d.model import Address, BootstrapRecord, Joining, RecoveryRecord, RestoreClaim
 from tests.cluster.builders import (
     CLUSTER_ID,
     LINEAGE,
     NAME,
+    NOON,
     URL,
     acknowledged,
     disk,
@@ -51,6 +59,7 @@ from tests.cluster.builders import (
     url,
     withdrawn,
 )
+from tests.cluster.restores import PROPOSAL
 
 TRIO = founding(1, 2, 3)
 NOTHING = BootstrapRecord()
@@ -62,6 +71,13 @@ ADD = AddMember(
     expected_members=member_ids(1),
 )
 LINES: dict[Step, str] = {
+    StartJob(RestoreClaim.of(PROPOSAL)): "claim generation 2 in the store",
+    RecordRecovery(record=RecoveryRecord(), before=RecoveryRecord(), what="x"): "x",
+    StopEtcd(because="it was replaced"): "stop etcd: it was replaced",
+    InstallRestored(PROPOSAL): "put the restored data in its place: generation 2 begins"
+    " at revision 1000000007",
+    ClearVolatile(PROPOSAL, NOON): "clear the keys below /_e2d/, and record the new"
+    " generation in etcd",
     RecordBootstrap(record=acknowledged(TRIO), before=NOTHING): (
         "agree that n1, n2, n3 found a cluster, as n1 proposes"
     ),

@@ -59,29 +59,19 @@ class SnapshotTests(ClusterTestCase):
         return next(each for each in nodes if _taken(each) > before[each.name])
 
     def restored(self, cluster: Cluster) -> None:
-        """All machines are lost. One command on a new one brings the cluster back."""
+        """All machines are lost. New ones at their addresses bring it back."""
         nodes = cluster.running()
         for each in nodes:
             each.crash()
         for each in nodes:
             each.lose_volume()
             each.start()
-        first = nodes[0]
-        until("it waits for a person", lambda: _code(first) == "E2D-H23", FORMING, POLL)
-        done = first.e2d("snapshot", "restore", "--yes")
-        self.assertEqual(done.code, 0, done.err)
         cluster.await_voters(*(each.name for each in nodes))
         cluster.check(*nodes)
 
 
 def _view(node: Node) -> dict[str, Any]:
     return until(f"{node.name} tells", node.view)
-
-
-def _code(node: Node) -> str | None:
-    """Why it waits or halts."""
-    code: str | None = _view(node)["plan"]["code"]
-    return code
 
 
 def _taken(node: Node) -> int:

@@ -16,7 +16,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
+from e2d.cluster.bootstrap.rivals import (
+    cluster_exists,
+    rival_proposal,
+    withdrawal_check,
+)
+from e2d.cluster.bootstrap.store import snapshots_forbid
 from e2d.cluster.bootstrap.unheard import (
     has_waited_enough,
     silence_conditions,
@@ -39,7 +44,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import list_names, list_with_states
-from e2d.model import DataKind, NodeID, NodeStatus, StoreState
+from e2d.model import DataKind, NodeID, NodeStatus
 
 __all__ = [
     "END_THE_COPY",
@@ -47,6 +52,7 @@ __all__ = [
     "duplicate_nodes",
     "listening_conditions",
     "no_free_seat",
+    "restore_forbidden",
 ]
 
 _UNCLEAR = UNCLEAR | {DataKind.LOST}
@@ -60,10 +66,29 @@ def bootstrap_forbidden(situation: Situation) -> Halt | Wait | None:
         or two_clusters(situation)
         or _name_taken(situation.observation)
         or _disk_copied(situation.observation)
-        or _peers_may_know_a_cluster(situation)
+        or _undecodable_peers(situation)
+        or _cluster_exists(situation)
+        or _unclear_disks(situation)
         # After the peers: a node that can join a live cluster has nothing to restore.
-        or _snapshots_forbid(situation)
+        or snapshots_forbid(situation)
         or _not_heard(situation)
+        or _configurations_differ(situation)
+    )
+
+
+def restore_forbidden(situation: Situation) -> Halt | Wait | None:
+    """
+    Why empty nodes may not restore a cluster by themselves; None if they may.
+
+    Old members and seeds that are not heard are left to `e2d.cluster.recovery.fencing`.
+    """
+    return (
+        _not_with_this_configuration(situation.policy)
+        or _name_taken(situation.observation)
+        or _disk_copied(situation.observation)
+        or _undecodable_peers(situation)
+        or _unclear_disks(situation)
+        or rival_proposal(situation, None)
         or _configurations_differ(situation)
     )
 
@@ -79,53 +104,6 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
             " found a cluster of this node alone",
         )
     return None
-
-
-def _snapshots_forbid(situation: Situation) -> Halt | Wait | None:
-    """
-    Why no empty cluster is founded beside snapshots: that is how backups get lost.
-    """
-    if situation.policy.require_snapshot:
-        return Halt(
-            code=Code.SNAPSHOT_REQUIRED,
-            reason="recovery.requireSnapshot is set: no empty cluster is founded",
-            remedy="restore a snapshot, or take recovery.requireSnapshot out of the"
-            " configuration until it serves",
-        )
-    return None if situation.policy.store is None else _store_forbids(situation)
-
-
-def _store_forbids(situation: Situation) -> Halt | Wait | None:
-    answer = situation.observation.store
-    if answer is not None and answer.state is StoreState.EMPTY:
-        return None
-    if answer is None or _has_just_joined(situation):
-        answered = "it has not answered yet" if answer is None else answer.words
-        return Wait(
-            code=Code.LISTENING,
-            reason=f"snapshot.file may hold snapshots of this cluster: {answered}",
-        )
-    if answer.state is StoreState.HOLDS:
-        return Halt(
-            code=Code.STORE_HOLDS,
-            reason=f"{answer.words}, so no empty cluster is founded",
-            remedy="to have them back: e2d explain E2D-H23; for a new, empty"
-            " cluster name an empty place in snapshot.file and restart e2d",
-        )
-    return Halt(
-        code=Code.STORE_UNCLEAR,
-        reason="snapshot.file may hold snapshots of this cluster and does not"
-        f" tell, so nothing new is founded: {answer.words}",
-        remedy="do what the message says; it is asked again",
-    )
-
-
-def _has_just_joined(situation: Situation) -> bool:
-    """Whether peers may still be about to report that they hold this cluster."""
-    since = situation.observation.listening_since
-    if since is None or not situation.policy.discovery_keys:
-        return False
-    return situation.observation.now - since < situation.policy.listen_patience
 
 
 def _paused(situation: Situation) -> Wait | None:
@@ -175,7 +153,7 @@ def _disk_copied(observation: Observation) -> Halt | None:
 # -- what others know -------------------------------------------------------------
 
 
-def _peers_may_know_a_cluster(situation: Situation) -> Halt | Wait | None:
+def _undecodable_peers(situation: Situation) -> Wait | None:
     undecodable = undecodable_members(situation.observation)
     if undecodable and not situation.policy.allows_originals:
         return Wait(
@@ -184,9 +162,10 @@ def _peers_may_know_a_cluster(situation: Situation) -> Halt | Wait | None:
             f" be read, so nothing new is founded: {list_with_states(undecodable)}",
             remedy="update e2d there, or give them another cluster.name and key",
         )
-    founded = _cluster_exists(situation)
-    if founded is not None:
-        return founded
+    return None
+
+
+def _unclear_disks(situation: Situation) -> Halt | Wait | None:
     unclear = [each for each in situation.peers if each.data in _UNCLEAR]
     if unclear:
         return Halt(

@@ -41,6 +41,7 @@ from e2d.cluster.bootstrap.rivals import (
     proposer_is_silent,
     rival_proposal,
 )
+from e2d.cluster.bootstrap.store import claim_store, has_claim
 from e2d.cluster.bootstrap.unheard import peers_given_up
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import BoundTo, Condition, SameCandidates
@@ -205,7 +206,7 @@ def _next_record(
         node_id=candidates.me,
         may_bind=lambda proposal: forbidden is None and _accepts(proposal, candidates),
         # News since the proposal still counts: only a commit cannot be taken back.
-        may_commit=against is None,
+        may_commit=against is None and has_claim(candidates.situation, record.proposal),
     )
     return rules.advance_fully(
         record,
@@ -410,7 +411,7 @@ def _wait_for_nodes(candidates: _Candidates) -> Wait:
     )
 
 
-def _wait_for_commit(situation: Situation, proposal: BootstrapProposal) -> Wait:
+def _wait_for_commit(situation: Situation, proposal: BootstrapProposal) -> Step:
     """Wait until all are bound and the proposer commits, and name the others."""
     observation = situation.observation
     assert observation.node_id is not None
@@ -421,6 +422,8 @@ def _wait_for_commit(situation: Situation, proposal: BootstrapProposal) -> Wait:
     if proposal.proposer == observation.node_id:
         rules = BootstrapRules(node_id=observation.node_id)
         silent = rules.not_acknowledged(proposal, bootstrap_records(situation.peers))
+        if not silent and not has_claim(situation, proposal):
+            return claim_store(situation, proposal)
         named = ", ".join(names[each] for each in silent)
         reason = f"this node proposed a cluster, and these have not agreed yet: {named}"
     else:

@@ -31,6 +31,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, NoQuorum
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
+from e2d.cluster.recovery.fencing import fences, unaccounted
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt
 from e2d.cluster.wording import list_names
@@ -303,8 +304,13 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
         f" {missing or 'nobody that its data names'}",
         remedy="bring the missing members' disks back: whoever holds data starts by"
         " itself. If a majority is gone for good, restore the cluster from what is"
-        " left; nothing is deleted meanwhile",
+        f" left: e2d recover{_gone_option(situation)}; nothing is deleted",
     )
+
+
+def _gone_option(situation: Situation) -> str:
+    gone = unaccounted(fences(situation))
+    return f" --gone {','.join(gone)}" if gone else ""
 
 
 def _all_moved(presence: _VoterPresence) -> Halt:
@@ -317,7 +323,8 @@ def _all_moved(presence: _VoterPresence) -> Halt:
         remedy="let the old peer address of one of them lead to it again, with peerAddr"
         f" set to it if etcd is to listen there{back if presence.missing else ''}: who"
         " is of the quorum then tells etcd's list by itself where it is. Restart e2d"
-        " where a member leads that has moved, if others are not of it",
+        " where a member leads that has moved, if others are not of it. If no old"
+        " address can come back: e2d recover",
     )
 
 

@@ -224,6 +224,8 @@ def _lost_its_seat(peer: Peer, membership: Membership) -> bool:
     if state is None or state.data is not DataKind.NEVER_WRITTEN:
         return False
     if state.member is not None:
+        if membership.situation.recovery.successor(state.member.cluster_id):
+            return True
         ours = state.member.cluster_id == membership.cluster_id
         return ours and membership.find(state.member.member_id) is None
     proposal = (

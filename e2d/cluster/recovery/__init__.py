@@ -1,1 +1,1 @@
-"""How a lost cluster comes back. Start reading at `e2d.cluster.recovery.restoring`."""
+"""How a lost cluster comes back. Start reading at `e2d.cluster.recovery.rules`."""

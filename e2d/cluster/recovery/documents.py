@@ -32,6 +32,7 @@ from e2d.model import (
 __all__ = [
     "MAX_ITEMS",
     "MAX_TEXT",
+    "as_text",
     "proposal_from_json",
     "proposal_to_json",
     "record_from_json",
@@ -52,6 +53,11 @@ _HEX = re.compile("[0-9a-f]+")
 _T = TypeVar("_T")
 _U = TypeVar("_U")
 _Document = dict[str, object]
+
+
+def as_text(message: str) -> str:
+    """A message in the form that the decoders accept."""
+    return "".join(c if c.isprintable() else "?" for c in message[:MAX_TEXT]) or "?"
 
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
@@ -175,6 +181,8 @@ def _order_to_json(order: RecoveryOrder) -> _Document:
         "replaces": [format_id(each) for each in order.replaces],
         "gone": list(order.gone),
         "now": order.now,
+        "lineage": order.lineage,
+        "problem": order.problem,
     }
 
 
@@ -192,6 +200,8 @@ def _order(value: object) -> RecoveryOrder:
         replaces=_list(get("replaces"), _cluster_id),
         gone=_list(get("gone"), _text),
         now=_typed(get("now"), bool),
+        lineage=_optional(get("lineage"), _short_id),
+        problem=_optional(get("problem"), _text),
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
     if order.until_at.tzinfo is None:

@@ -11,11 +11,13 @@ Note [Only readable values]
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
 from attrs import evolve
 
+from e2d.cluster.recovery.documents import state_from_json, state_to_json
 from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.codec.packing import (
     read_bytes,
@@ -42,6 +44,7 @@ from e2d.model import (
     NodeID,
     NodeName,
     PeerState,
+    RecoveryState,
     SeenPosition,
     Voter,
     VoterList,
@@ -98,7 +101,7 @@ _PHASE_NUMBERS = {
 }
 _PHASES = {number: phase for phase, number in _PHASE_NUMBERS.items()}
 
-_DEFAULTS_OF_OLDER_VERSIONS: tuple[object, ...] = ([], [], None, False, 1)
+_DEFAULTS_OF_OLDER_VERSIONS: tuple[object, ...] = ([], [], None, False, 1, None)
 """The values that older versions do not write, in their order."""
 
 _NO_VALUE = 0
@@ -137,6 +140,7 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
         _values_if_readable(state.voter_list, _voter_list_values, _read_voter_list),
         state.cannot_act,
         state.max_learners,
+        *(() if state.recovery is None else (_recovery_value(state.recovery),)),
     ]
 
 
@@ -151,7 +155,7 @@ def read_peer_state(value: object) -> PeerState:
     )
     assert isinstance(value, list)
     later_values = [*value[8:], *_DEFAULTS_OF_OLDER_VERSIONS[len(value) - 8 :]]
-    seen, holders, voter_list, cannot_act, learners = later_values[
+    seen, holders, voter_list, cannot_act, learners, recovery = later_values[
         : len(_DEFAULTS_OF_OLDER_VERSIONS)
     ]
     if not isinstance(paused, bool) or not isinstance(cannot_act, bool):
@@ -182,6 +186,7 @@ def read_peer_state(value: object) -> PeerState:
         voter_list=None if voter_list is None else _read_voter_list(voter_list),
         cannot_act=cannot_act,
         max_learners=read_number(learners, "how many learners its etcd takes"),
+        recovery=_read_recovery(recovery),
     )
 
 
@@ -249,6 +254,10 @@ def _invitation_values(invitation: Invitation) -> list[object]:
         joining.lineage,
         [[name, peer_url] for name, peer_url in joining.peers],
     ]
+
+
+def _recovery_value(state: RecoveryState) -> str:
+    return json.dumps(state_to_json(state), separators=(",", ":"))
 
 
 def _voter_list_values(voter_list: VoterList) -> list[object]:
@@ -352,6 +361,14 @@ def _read_invitation(value: object) -> Invitation:
             ),
         ),
     )
+
+
+def _read_recovery(value: object) -> RecoveryState | None:
+    """None also if only a newer version understands it: then nothing is promised."""
+    try:
+        return state_from_json(json.loads(value)) if isinstance(value, str) else None
+    except (ValueError, RecursionError):
+        return None
 
 
 def _read_log_position(value: object) -> SeenPosition:

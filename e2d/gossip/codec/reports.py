@@ -40,9 +40,9 @@ def encode_report(report: PeerReport) -> bytes:
     """
     Encode a report.
 
-    If it is too long, the invitation is left out, and then the list of voters. That
-    takes an invitation with dozens of members, or voters with very long names and URLs,
-    which no real cluster has.
+    If it is too long, the invitation is left out, then the list of voters, and then
+    recoveries. That takes dozens of members, or very long names and URLs, which no real
+    cluster has.
     """
     packed = _pack(report)
     state = report.state
@@ -50,7 +50,10 @@ def encode_report(report: PeerReport) -> bytes:
         state = evolve(state, invitation=None)
         packed = _pack(evolve(report, state=state))
     if len(packed) > MAX_REPORT_BYTES and state is not None:
-        packed = _pack(evolve(report, state=evolve(state, voter_list=None)))
+        state = evolve(state, voter_list=None)
+        packed = _pack(evolve(report, state=state))
+    if len(packed) > MAX_REPORT_BYTES and state is not None:
+        packed = _pack(evolve(report, state=evolve(state, recovery=None)))
     assert len(packed) <= MAX_REPORT_BYTES
     return packed
 

@@ -1,0 +1,151 @@
+"""
+Whether the store of snapshots allows a founding.
+
+Note [The claim of a founding]
+
+Nodes that do not hear each other can each agree on a founding. If they have one store,
+it lets only one proposer create the claim, and only that one commits. The claim stays.
+So a store whose listing wrongly shows nothing still refuses a second founding.
+"""
+
+from __future__ import annotations
+
+from e2d.cluster.codes import Code
+from e2d.cluster.jobs import job_for, start_when_due
+from e2d.cluster.peers import bootstrap_records
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Step, Wait
+from e2d.cluster.wording import list_names
+from e2d.model import BootstrapProposal, FoundingClaim, StoreState
+
+__all__ = ["claim_store", "has_claim", "snapshots_forbid"]
+
+
+def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
+    """
+    Why no empty cluster is founded beside snapshots: that is how backups get lost.
+    """
+    view = situation.recovery
+    if any(each.state.record.phase for each in view.others):
+        reason = "this cluster has just been restored: this node waits for a seat in it"
+        return Wait(code=Code.NOT_INVITED, reason=reason)
+    if situation.policy.require_snapshot:
+        return Halt(
+            code=Code.SNAPSHOT_REQUIRED,
+            reason="recovery.requireSnapshot is set: no empty cluster is founded",
+            remedy="restore a snapshot, or take recovery.requireSnapshot out of the"
+            " configuration until it serves",
+        )
+    forbids = None if situation.policy.store is None else _store_forbids(situation)
+    return forbids or _backups_remembered(situation)
+
+
+def _backups_remembered(situation: Situation) -> Halt | None:
+    """Halt if a node knows of backups that this node's store does not show."""
+    names = [
+        each.name
+        for each in situation.recovery.nodes
+        if each.state.has_backups
+        or each.state.record.promises
+        or each.state.record.committed
+    ]
+    if not names:
+        return None
+    return Halt(
+        code=Code.STORE_HOLDS,
+        reason="snapshots or a restore of this cluster are known at"
+        f" {list_names(names)}, so no empty cluster is founded",
+        remedy="see that snapshot.file is right and mounted; for a new, empty cluster"
+        " move the data directories of these nodes away",
+    )
+
+
+def _store_forbids(situation: Situation) -> Halt | Wait | None:
+    answer = situation.observation.store
+    if answer is not None and answer.state is StoreState.EMPTY:
+        return _claimed_by_another(situation)
+    if answer is None or _has_just_joined(situation):
+        answered = "it has not answered yet" if answer is None else answer.words
+        return Wait(
+            code=Code.LISTENING,
+            reason=f"snapshot.file may hold snapshots of this cluster: {answered}",
+        )
+    if answer.state is StoreState.HOLDS:
+        return Halt(
+            code=Code.STORE_HOLDS,
+            reason=f"{answer.words}, so no empty cluster is founded",
+            remedy="to have them back: e2d explain E2D-H23; for a new, empty"
+            " cluster name an empty place in snapshot.file and restart e2d",
+        )
+    return Halt(
+        code=Code.STORE_UNCLEAR,
+        reason="snapshot.file may hold snapshots of this cluster and does not"
+        f" tell, so nothing new is founded: {answer.words}",
+        remedy="do what the message says; it is asked again",
+    )
+
+
+def _has_just_joined(situation: Situation) -> bool:
+    """Whether peers may still be about to report that they hold this cluster."""
+    since = situation.observation.listening_since
+    if since is None or not situation.policy.discovery_keys:
+        return False
+    return situation.observation.now - since < situation.policy.listen_patience
+
+
+def _claimed_by_another(situation: Situation) -> Halt | None:
+    """Halt if the store has the claim of a founding that no node here knows of."""
+    own = situation.observation.bootstrap_record
+    known: set[str] = set()
+    for record in filter(None, (own, *bootstrap_records(situation.peers).values())):
+        # While a node is bound to it, it is a rival; after that it is over.
+        known.update(record.withdrawn)
+        known.update(() if record.proposal is None else (record.proposal.proposal_id,))
+    last = situation.recovery.store.foundings[-1:]
+    return next((_taken(each) for each in last if each.proposal_id not in known), None)
+
+
+def _taken(claim: FoundingClaim) -> Halt:
+    return Halt(
+        code=Code.STORE_HOLDS,
+        reason="other nodes have founded a cluster with this snapshot.file, so no"
+        " second one is founded; the store shows no snapshot of it",
+        remedy="start these nodes, or let this one find them; if their disks are gone"
+        f" for good, delete {claim.name} in the store and restart e2d",
+    )
+
+
+def _claim_of(situation: Situation, proposal: BootstrapProposal) -> FoundingClaim:
+    others = [
+        each.number
+        for each in situation.recovery.store.foundings
+        if each.proposal_id != proposal.proposal_id
+    ]
+    return FoundingClaim(
+        number=max(others, default=0) + 1, proposal_id=proposal.proposal_id
+    )
+
+
+def has_claim(situation: Situation, proposal: BootstrapProposal | None) -> bool:
+    """Whether the store, if there is one, lets this node commit its proposal."""
+    if situation.policy.store is None or proposal is None:
+        return situation.policy.store is None
+    job = job_for(situation.observation, _claim_of(situation, proposal))
+    return job is not None and job.result is True
+
+
+def claim_store(situation: Situation, proposal: BootstrapProposal) -> Step:
+    """The next step of a proposer that has all agreements, and no claim yet."""
+    claim = _claim_of(situation, proposal)
+    job = job_for(situation.observation, claim)
+    start = start_when_due(situation.observation, claim)
+    if start is not None or job is None or job.running:
+        reason = "this node claims the store for the new cluster"
+        return start or Wait(code=Code.AGREEING, reason=reason)
+    if job.problem is None:
+        return _taken(claim)
+    return Halt(
+        code=Code.STORE_UNCLEAR,
+        reason=f"snapshot.file cannot be written, so nothing is founded: {job.problem}",
+        remedy="do what the message says; it is tried again",
+    )

@@ -1,0 +1,46 @@
+"""When a job is started, and when again: `e2d.jobs` runs them."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.steps import CompareKeys, DiscardRestore, JobRequest, StartJob
+from e2d.model import FoundingClaim, Job, JobKind, RestoreClaim, RestoreRequest
+
+__all__ = ["job_for", "kind_of", "start_when_due"]
+
+RETRY_SECONDS = 5.0
+"""After the first failure; twice as long after each further one."""
+
+_DOUBLINGS = 6
+"""Up to five minutes: a restore may fetch gigabytes each time."""
+
+
+def kind_of(request: JobRequest) -> JobKind:
+    """The kind of job that carries a request out."""
+    match request:
+        case RestoreRequest() | DiscardRestore():
+            return JobKind.RESTORE
+        case RestoreClaim() | FoundingClaim():
+            return JobKind.CLAIM
+        case CompareKeys():
+            return JobKind.COMPARE
+        case _:
+            assert_never(request)
+
+
+def job_for(observation: Observation, request: JobRequest) -> Job | None:
+    """The job for this very request, running or ended; None if there is none."""
+    job = observation.jobs.get(kind_of(request))
+    return job if job is not None and job.request == request else None
+
+
+def start_when_due(observation: Observation, request: JobRequest) -> StartJob | None:
+    """Start a job that was not started yet, or that failed a while ago."""
+    job = job_for(observation, request)
+    if job is None:
+        return StartJob(request)
+    pause = RETRY_SECONDS * 2.0 ** min(job.failures - 1, _DOUBLINGS)
+    due = job.problem is not None and observation.now - job.since >= pause
+    return StartJob(request) if due else None

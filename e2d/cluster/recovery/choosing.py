@@ -1,0 +1,174 @@
+"""
+Whether a restore is wanted, from what, and which node does it.
+
+Note [Who restores]
+
+Each node works that out for itself, and promises only to the restorer that it has
+found. A backup that a person chose is restored by the node that took the order. Of
+survivors, the one with the newest log restores: the later term, then the later entry.
+Without an order it is the node that has the newest backup in its store, which matters
+if each has a directory of its own; then the one that has failed least; then the lowest
+node id.
+"""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from e2d.cluster.bootstrap.preconditions import restore_forbidden
+from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
+from e2d.cluster.codes import Code
+from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.peers import may_still_bootstrap
+from e2d.cluster.recovery.view import RecoveryNode, RecoveryView
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.wording import duration_text, list_names
+from e2d.model import (
+    GIVEN_FILE,
+    Empty,
+    OrderKind,
+    RecoveryOrder,
+    SnapshotSource,
+    StoreState,
+    SurvivorSource,
+    format_id,
+)
+
+__all__ = ["Choice", "choose", "describe_source", "not_by_itself"]
+
+
+@frozen
+class Choice:
+    """Which node restores what."""
+
+    restorer: RecoveryNode
+    source: SnapshotSource | SurvivorSource
+
+
+def choose(situation: Situation) -> Choice | Wait | Halt | None:
+    """The restore that is wanted, or why there is none; None if none is in question."""
+    view = situation.recovery
+    if view.order is not None and view.has_work:
+        return recovery_forbidden(situation) or _ordered(view, view.order)
+    if not _is_total_loss(situation):
+        return None
+    return (
+        recovery_forbidden(situation)
+        or restore_forbidden(situation)
+        or _needs_a_person(situation)
+        or _newest_backup(view)
+    )
+
+
+def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
+    if order.snapshot is not None:
+        taker = next(each for each in view.nodes if each.state.record.order == order)
+        return Choice(taker, order.snapshot)
+    holders = view.holders(order.cluster_id)
+    logs = [(n.state.last_entry, n.node_id, n) for n in holders if n.state.last_entry]
+    if order.cluster_id is None or not logs or len(logs) < len(holders):
+        names = list_names(each.name for each in holders if not each.state.last_entry)
+        return Wait(
+            code=Code.RESTORING,
+            reason="the survivors stop etcd and compare their logs; not so far:"
+            f" {names or 'any'}",
+        )
+    last_entry, _, winner = max(logs, key=lambda each: each[:2])
+    return Choice(winner, SurvivorSource(order.cluster_id, last_entry))
+
+
+def _is_total_loss(situation: Situation) -> bool:
+    """Whether there are backups, and no live node has data or is about to have any."""
+    observation, view = situation.observation, situation.recovery
+    if (
+        not isinstance(observation.data, Empty)
+        or view.store.state is StoreState.UNCLEAR
+    ):
+        return False
+    is_over = withdrawal_check(situation)
+    return (
+        any(each.state.has_backups for each in view.nodes)
+        and not may_still_bootstrap(observation.bootstrap_record)
+        and not any(p.alive and cluster_exists(p, is_over) for p in situation.peers)
+        and not any(each.state.record.phase for each in view.nodes)
+    )
+
+
+def not_by_itself(view: RecoveryView, why: str, command: str) -> Halt:
+    """Call a person, who can restore with a command."""
+    holders = list_names(each.name for each in view.nodes if each.state.has_backups)
+    there_is = view.store.words or f"the store of {holders} is not empty"
+    return Halt(
+        code=Code.STORE_HOLDS,
+        reason=f"{there_is}, so no empty cluster is founded; nothing is restored:"
+        f" {why}",
+        remedy=f"{command}; for a new, empty cluster name an empty place in"
+        " snapshot.file and restart e2d",
+    )
+
+
+_RECOVER = "e2d recover restores the newest snapshot"
+_NAME_ONE = "e2d snapshot restore VERSION restores the one that you name"
+
+
+def _needs_a_person(situation: Situation) -> Halt | None:
+    view, policy = situation.recovery, situation.policy
+    order, newest = view.order, view.store.newest
+    if view.store.doubt is not None:
+        return not_by_itself(view, view.store.doubt, _NAME_ONE)
+    if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
+        why = f"they are of the cluster {newest.cluster_name!a}"
+        return not_by_itself(view, why, _NAME_ONE)
+    if order is not None and order.kind is OrderKind.STOP:
+        return not_by_itself(view, order.problem or f"{order.by} stopped it", _RECOVER)
+    if not policy.restores_snapshots:
+        return not_by_itself(view, "recovery.mode is manual", _RECOVER)
+    if _is_too_old(situation):
+        why = "the newest is not known to be younger than recovery.maxAge"
+        return not_by_itself(view, why, _RECOVER)
+    return None
+
+
+def _is_too_old(situation: Situation) -> bool:
+    view, most = situation.recovery, situation.policy.max_backup_age
+    newest, best = view.store.newest, _newest_backup(view)
+    if most is None or newest is None or not isinstance(best, Choice):
+        return False
+    if best.source != newest.source:
+        return False  # the node that has it judges it
+    taken_at, now_at = newest.taken_at, situation.observation.now_at
+    return taken_at is None or (now_at - taken_at).total_seconds() > most
+
+
+def _newest_backup(view: RecoveryView) -> Choice | Halt:
+    """See Note [Who restores]. The names of backups sort from old to new."""
+    names = {each.state.newest_backup or "" for each in view.nodes} - {""}
+    own_format = {each for each in names if "/" in each}
+    if not names or len({each.partition("/")[0] for each in own_format}) > 1:
+        why = "the nodes' stores do not show one newest snapshot"
+        return not_by_itself(view, why, _NAME_ONE)
+    newest = max(own_format or names)
+    able = [each for each in view.nodes if each.state.newest_backup == newest]
+    restorer = min(able, key=lambda each: (each.state.failures, each.node_id))
+    return Choice(restorer, SnapshotSource(newest))
+
+
+def describe_source(
+    situation: Situation, source: SnapshotSource | SurvivorSource
+) -> str:
+    """What is restored and how old it is, in a phrase."""
+    if isinstance(source, SurvivorSource):
+        return (
+            f"cluster {format_id(source.cluster_id)} from the newest surviving log"
+            f" (term {source.last_entry.term}, entry {source.last_entry.index})"
+        )
+    if source.name == GIVEN_FILE:
+        return "the snapshot that it was given"
+    newest = situation.recovery.store.newest
+    if newest is None or newest.source != source or newest.taken_at is None:
+        return f"snapshot {source.version}"
+    age = duration_text(
+        (situation.observation.now_at - newest.taken_at).total_seconds()
+    )
+    return f"snapshot {source.version} (revision {newest.revision}, {age} old)"

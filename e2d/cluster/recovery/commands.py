@@ -1,0 +1,335 @@
+"""Turns a person's command into an order, with a preview of what would be lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from hashlib import sha256
+
+from attrs import evolve, frozen
+
+from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.recovery.choosing import describe_source
+from e2d.cluster.recovery.documents import MAX_ITEMS
+from e2d.cluster.recovery.fencing import (
+    PROVED,
+    describe_fences,
+    fences,
+    seconds_to_watch,
+    unaccounted,
+)
+from e2d.cluster.recovery.orders import new_order
+from e2d.cluster.recovery.promises import CAN_PROMISE
+from e2d.cluster.situation import Situation
+from e2d.cluster.wording import duration_text, list_names
+from e2d.model import (
+    ClusterID,
+    Missing,
+    OrderKind,
+    RecoveryOrder,
+    RecoveryRecord,
+    RestorePhase,
+    SnapshotSource,
+    StoreState,
+    Unreadable,
+    format_id,
+)
+
+__all__ = ["RecoveryCommand", "RecoveryPreview", "preview"]
+
+
+@frozen(kw_only=True)
+class RecoveryCommand:
+    """
+    What a person has typed. Without a snapshot, ``keep`` or ``stop``, e2d picks the
+    source.
+
+    :param lineage: of the snapshot; None if it is not known.
+    :param keep: a cluster's id in hexadecimal, or the name of a node with its data.
+    :param gone: as of `RecoveryOrder`.
+    :param now: as of `RecoveryOrder`; it also names all who are not heard as gone.
+    """
+
+    by: str
+    snapshot: SnapshotSource | None = None
+    lineage: str | None = None
+    keep: str | None = None
+    stop: bool = False
+    gone: tuple[str, ...] = ()
+    now: bool = False
+
+
+@frozen(kw_only=True)
+class RecoveryPreview:
+    """
+    What a command would do.
+
+    :param record: this node's record once the command is taken.
+    :param action: the kind of its order, or ``serve`` for the end of a quarantine.
+    :param lines: for the person who confirms it.
+    :param unnamed: voters that are not heard; the command is refused unless it names
+        them.
+    """
+
+    record: RecoveryRecord
+    action: str
+    lines: tuple[str, ...]
+    unnamed: tuple[str, ...] = ()
+
+    @property
+    def premise(self) -> str:
+        """What the person confirms: it must be the same when the command is taken."""
+        order = self.record.order
+        if order is None:
+            return self.action
+        about = (order.snapshot, order.cluster_id, order.replaces, order.gone)
+        return sha256(f"{self.action} {about}".encode()).hexdigest()[:16]
+
+    @property
+    def refusal(self) -> str | None:
+        """Why the command is not taken as it is; None if it is."""
+        if not self.unnamed:
+            return None
+        return (
+            f"not heard, and perhaps still running: {list_names(self.unnamed)}; start"
+            f" them, or if they are gone for good add --gone {','.join(self.unnamed)}"
+        )
+
+
+def preview(
+    situation: Situation, command: RecoveryCommand
+) -> RecoveryPreview | Refusal:
+    """What a command would do now, or why it cannot be given."""
+    refusal = _unusable_disk(situation)
+    if refusal is not None:
+        return refusal
+    record = situation.recovery.record
+    if command.stop:
+        return _stop(situation, command)
+    names_nothing = command.snapshot is None and command.keep is None
+    if names_nothing and record.phase is RestorePhase.QUARANTINE:
+        return _serve(situation, command)
+    forbidden = recovery_forbidden(situation)
+    if forbidden is not None:
+        return Refusal(f"{forbidden.reason}; {forbidden.remedy or 'try again then'}")
+    order = _order(situation, command)
+    return order if isinstance(order, Refusal) else _of_order(situation, command, order)
+
+
+def _unusable_disk(situation: Situation) -> Refusal | None:
+    observation, data = situation.observation, situation.observation.data
+    if isinstance(data, Missing):
+        return Refusal(
+            "the data directory is empty, and this host held a member: mount its disk;"
+            f" if the data is gone for good, remove {data.breadcrumb}"
+        )
+    problem = (
+        data.reason if isinstance(data, Unreadable) else observation.recovery_problem
+    )
+    usable = situation.recovery.local.data in CAN_PROMISE and observation.node_id
+    if problem is None and usable:
+        return None
+    return Refusal(problem or "the data directory is not ready: see e2d status")
+
+
+def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | Refusal:
+    view = situation.recovery
+    if not view.has_work and any(
+        n.has_quorum or n.state.record.phase for n in view.nodes
+    ):
+        return Refusal("there is no recovery to stop: the cluster runs, see e2d status")
+    order = new_order(situation, OrderKind.STOP, command.by)
+    return RecoveryPreview(
+        record=evolve(view.record, order=order),
+        action=order.kind.value,
+        lines=("Nothing is restored until e2d recover, or until a quorum is back.",),
+    )
+
+
+def _serve(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | Refusal:
+    record, keys = situation.recovery.record, situation.observation.keys
+    cleared = keys and record.committed and keys.restored == record.committed.cluster_id
+    if not cleared:
+        return Refusal("the restored cluster is still starting here: see e2d status")
+    if not command.now:
+        return Refusal(
+            "the cluster is restored, and waits for a second voter: start an empty"
+            " node; e2d recover --now lets clients in without one"
+        )
+    return RecoveryPreview(
+        record=evolve(record, phase=RestorePhase.COMPARE),
+        action="serve",
+        lines=(
+            "Clients are let in. Until another node joins, one disk has their writes.",
+        ),
+    )
+
+
+# -- which order ------------------------------------------------------------------
+
+
+def _order(situation: Situation, command: RecoveryCommand) -> RecoveryOrder | Refusal:
+    view = situation.recovery
+    order = evolve(
+        new_order(situation, OrderKind.SNAPSHOT, command.by),
+        snapshot=command.snapshot,
+        lineage=command.lineage,
+        replaces=view.held,
+        now=command.now,
+    )
+    if command.snapshot is not None:
+        return order
+    if command.keep is not None:
+        return _keep(situation, command.keep, order)
+    if view.order is not None and view.has_work:
+        return _amend(situation, view.order, command)
+    if view.held:
+        return _survivors(situation, order)
+    return _newest(situation, order)
+
+
+def _amend(
+    situation: Situation, order: RecoveryOrder, command: RecoveryCommand
+) -> RecoveryOrder | Refusal:
+    """An order that is under way keeps its source, and the work done for it."""
+    view = situation.recovery
+    if order.snapshot is not None and order != view.record.order:
+        taker = next(each for each in view.nodes if each.state.record.order == order)
+        return Refusal(f"{taker.name} is restoring a snapshot: give the command there")
+    now = order.now or command.now
+    return evolve(order, serial=order.serial + 1, by=command.by, now=now)
+
+
+def _keep(
+    situation: Situation, word: str, order: RecoveryOrder
+) -> RecoveryOrder | Refusal:
+    view = situation.recovery
+    named = [n for n in view.nodes if n.holds and word in (n.name, format_id(n.holds))]
+    kept = named[0].holds if named else None
+    if kept is None:
+        return Refusal(
+            f"no node that is heard has data of {word!a}; {_held(situation)}"
+        )
+    if view.successor(kept) or not any(each.running for each in view.holders(kept)):
+        return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=kept)
+    others = tuple(each for each in view.held if each != kept)
+    if not others:
+        return Refusal(
+            "no node that is heard has another generation of this cluster; for data of"
+            " an unrelated one see e2d explain E2D-H14"
+        )
+    return evolve(order, kind=OrderKind.KEEP, cluster_id=kept, replaces=others)
+
+
+def _survivors(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refusal:
+    view = situation.recovery
+    if len(view.held) > 1 or view.successor(view.held[0]):
+        return Refusal(
+            f"there is more than one generation; {_held(situation)}: choose with"
+            " --keep, or use e2d snapshot restore"
+        )
+    serving = list_names(each.name for each in view.nodes if each.has_quorum)
+    if serving:
+        return Refusal(
+            f"there is nothing to recover: the cluster has a quorum at {serving}, or"
+            " had one seconds ago; e2d snapshot restore sets it back to a backup"
+        )
+    return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=view.held[0])
+
+
+def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refusal:
+    view, policy = situation.recovery, situation.policy
+    newest = view.store.newest
+    own = "" if newest is None else newest.source.name
+    for each in view.others:
+        if (each.state.newest_backup or "") > own:
+            return Refusal(f"{each.name} has a newer snapshot: give the command there")
+    if newest is not None and newest.cluster_name in (None, policy.cluster_name):
+        return evolve(order, snapshot=newest.source, lineage=newest.lineage)
+    why = view.store.doubt or view.store.words or "the store is empty"
+    if policy.store is None:
+        why = "snapshot.file is not set"
+    elif newest is not None:
+        why = f"the snapshots are of the cluster {newest.cluster_name!a}"
+    return Refusal(
+        f"no node that is heard has data, and no snapshot can be chosen: {why}; name"
+        " one with e2d snapshot restore VERSION|FILE"
+    )
+
+
+def _held(situation: Situation) -> str:
+    clusters = "; ".join(_cluster(situation, each) for each in situation.recovery.held)
+    return f"heard: {clusters or 'no data'}"
+
+
+def _cluster(situation: Situation, cluster_id: ClusterID) -> str:
+    names = list_names(sorted(n.name for n in situation.recovery.holders(cluster_id)))
+    return f"cluster {format_id(cluster_id)} at {names}"
+
+
+# -- the preview ------------------------------------------------------------------
+
+
+def _with(situation: Situation, order: RecoveryOrder) -> Situation:
+    record = evolve(situation.recovery.record, order=order)
+    observation = evolve(situation.observation, recovery_record=record)
+    return Situation(observation, situation.policy)
+
+
+def _of_order(
+    situation: Situation, command: RecoveryCommand, order: RecoveryOrder
+) -> RecoveryPreview | Refusal:
+    ordered = _with(situation, order)
+    if order.kind is OrderKind.KEEP:
+        lines = tuple(_what_is_lost(ordered, order))
+        return RecoveryPreview(
+            record=ordered.recovery.record, action="keep", lines=lines
+        )
+    found = fences(ordered)
+    unheard = {v.name for each in found for v in each.voters if v.account not in PROVED}
+    wrong = sorted(set(command.gone) - unheard)
+    if wrong and found:
+        return Refusal(
+            f"--gone: {wrong[0]!a} is not among the voters that are missing"
+            f" ({describe_fences(found)})"
+        )
+    gone = unheard if command.now else unheard & {*order.gone, *command.gone}
+    ordered = _with(situation, evolve(order, gone=tuple(sorted(gone))[:MAX_ITEMS]))
+    return RecoveryPreview(
+        record=ordered.recovery.record,
+        action=order.kind.value,
+        lines=(*_what_is_lost(ordered, order), *_who_is_fenced(ordered)),
+        unnamed=unaccounted(fences(ordered)),
+    )
+
+
+def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
+    view = situation.recovery
+    if order.snapshot is not None:
+        yield (
+            f"{view.local.name} restores {describe_source(situation, order.snapshot)}."
+        )
+        known = view.highest_revision
+        seen = f"; the highest revision known is {known}" if known else ""
+        yield f"Lost: every write after that snapshot{seen}."
+        if view.store.doubt is not None:
+            yield f"The store is in doubt: {view.store.doubt}."
+    elif order.cluster_id is not None and order.kind is OrderKind.SURVIVORS:
+        yield f"The newest log is restored, of {_cluster(situation, order.cluster_id)}."
+        yield "Lost: writes that none of these nodes has received."
+    for each in order.replaces:
+        lost = "" if each == order.cluster_id else ", with the writes that only it has"
+        yield f"Stopped and set aside{lost}: {_cluster(situation, each)}."
+
+
+def _who_is_fenced(situation: Situation) -> Iterator[str]:
+    view, found = situation.recovery, fences(situation)
+    size = situation.policy.required_size
+    yield f"The new cluster has a size of {size}; its keys below /_e2d/ are cleared."
+    yield f"Old voters: {describe_fences(found)}."
+    if not found or not all(each.holds(PROVED) for each in found):
+        yield "If a majority of them still runs somewhere, there are two clusters."
+    if situation.policy.store is not None and view.store.state is StoreState.UNCLEAR:
+        yield f"The store cannot show whether they serve: {view.store.words}."
+    elif seconds := seconds_to_watch(situation, found):
+        yield f"Their heartbeat is watched for {duration_text(seconds)} first."

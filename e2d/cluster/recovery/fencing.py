@@ -1,0 +1,361 @@
+"""
+Whether the clusters before a restore can still serve: see "Fencing" in docs/safety.rst.
+
+Note [Which clusters]
+
+The newest generation that is known to have existed is fenced, and each later one that
+was proposed and may have been committed. So is each cluster of which a node holds data,
+unless a restore has replaced it. If both the heartbeat and somebody's data list the
+voters of a cluster, either list may be the older one, so both must be fenced.
+
+Note [A cluster that was growing]
+
+A list with fewer voters than the cluster's size may have grown since it was written.
+The seats that were free count as voters, too. Just after a restore they went to the
+nodes that took part in it. Otherwise nobody knows to whom, and only time or a person
+can account for them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from enum import Enum
+
+from attrs import frozen
+
+from e2d.cluster.conditions import Condition, VoterUnheard
+from e2d.cluster.recovery.view import RecoveryNode
+from e2d.cluster.situation import Situation
+from e2d.cluster.wording import list_names
+from e2d.model import (
+    ClusterID,
+    DataKind,
+    EtcdMember,
+    EtcdRole,
+    JobKind,
+    LogPosition,
+    MemberID,
+    NodeID,
+    RestoredData,
+    RestoreProposal,
+    StoredCluster,
+    Voter,
+)
+
+__all__ = [
+    "PROVED",
+    "Account",
+    "Fence",
+    "OldVoter",
+    "describe_fences",
+    "fence_by_data",
+    "fences",
+    "fencing_conditions",
+    "seconds_to_watch",
+    "unaccounted",
+]
+
+WATCHED_INTERVALS = 3.0
+"""One heartbeat may fail, and one may be late."""
+
+HURRIED_INTERVALS = 1.5
+"""For a heartbeat that was seen to move, even if a person does not want to wait."""
+
+_FIRST_HEARTBEAT_SECONDS = 60.0
+
+
+class Account(Enum):
+    """Why a voter will not run again; the value ends a sentence about it."""
+
+    PRESENT = "is here with its data"
+    REPLACED = "was replaced by an empty node"
+    LOST = "is here without its data"
+    SILENT = "has been silent for recovery.after"
+    NAMED = "is said to be gone"
+
+
+PROVED = frozenset({Account.PRESENT, Account.REPLACED, Account.LOST})
+"""A live node stands for the voter, and promises before the restore is committed."""
+
+
+@frozen(kw_only=True)
+class _Seat:
+    """A voter as some list has it, with whatever identifies it."""
+
+    name: str
+    peer_urls: tuple[str, ...] = ()
+    member_id: MemberID | None = None
+    node_id: NodeID | None = None
+
+
+@frozen
+class OldVoter:
+    """
+    A voter of an old cluster.
+
+    :param account: None if it may still run.
+    :param moved: whether it is here at another peer URL than the list has.
+    """
+
+    name: str
+    account: Account | None
+    moved: bool = False
+
+
+@frozen(kw_only=True)
+class Fence:
+    """
+    One list of the voters of an old cluster, and what became of them.
+
+    :param cluster_id: None if only a snapshot tells of the cluster.
+    :param possible: see Note [A cluster that was growing].
+    :param size: how many voters it may have had.
+    """
+
+    cluster_id: ClusterID | None
+    listed: tuple[OldVoter, ...]
+    possible: tuple[OldVoter, ...]
+    size: int
+
+    @property
+    def voters(self) -> tuple[OldVoter, ...]:
+        """All that were voters, or may have been."""
+        return (*self.listed, *self.possible)
+
+    def holds(self, accounts: Iterable[Account] = Account) -> bool:
+        """Whether a majority is accounted for, in one of these ways."""
+        counted = frozenset(accounts)
+        listed = sum(each.account not in counted for each in self.listed)
+        possible = sum(each.account not in counted for each in self.possible)
+        of_listed = not self.listed or 2 * listed < len(self.listed)
+        return of_listed and 2 * (listed + possible) < self.size
+
+
+def fences(situation: Situation) -> tuple[Fence, ...]:
+    """All lists of voters that a restore has to fence: see Note [Which clusters]."""
+    view = situation.recovery
+    newest = max((view.committed_generation, *(c.generation for c in view.stored)))
+    stored = {c.cluster_id: c for c in view.stored if c.generation >= newest}
+    proposed = {p.cluster_id: p for p in view.proposals if p.generation >= newest}
+    replaced = () if view.committed is None else view.committed.replaces
+    source = None if view.order is None else view.order.cluster_id
+    held = [each for each in view.held if each not in replaced or each == source]
+    found = tuple(
+        fence
+        for each in dict.fromkeys((*stored, *proposed, *held))
+        for fence in _fences_of(situation, each, stored.get(each), proposed.get(each))
+    )
+    covered = stored.keys() <= {each.cluster_id for each in found}
+    if view.has_work or (covered and (stored or view.committed)):
+        return found
+    return (*found, *_fence_by_snapshot(situation))
+
+
+def _fences_of(
+    situation: Situation,
+    cluster_id: ClusterID,
+    stored: StoredCluster | None,
+    proposal: RestoreProposal | None,
+) -> Iterator[Fence]:
+    by_data = fence_by_data(situation, cluster_id)
+    nodes = [
+        _Seat(name=each.name, peer_urls=(each.peer_url,), node_id=each.node_id)
+        for each in (() if proposal is None else proposal.nodes)
+    ]
+    holders = situation.recovery.holders(cluster_id)
+    if by_data is not None:
+        yield by_data
+    if stored is not None and stored.voters:
+        size = 0 if by_data is not None else stored.size or 0
+        yield _fence(situation, cluster_id, _seats(stored.voters), size, nodes)
+    elif by_data is None and proposal is not None:
+        yield _fence(situation, cluster_id, nodes[:1], proposal.size, nodes)
+    elif by_data is None and holders:
+        seats = [_Seat(name=each.name, node_id=each.node_id) for each in holders]
+        yield _fence(situation, cluster_id, seats, situation.policy.required_size)
+
+
+def fence_by_data(situation: Situation, cluster_id: ClusterID) -> Fence | None:
+    """The voters by the newest data of a cluster; None if no node has listed them."""
+    lists = [
+        each.voter_list
+        for each in situation.recovery.holders(cluster_id)
+        if each.voter_list is not None and each.voter_list.cluster_id == cluster_id
+    ]
+    if not lists:
+        return None
+    newest = max(lists, key=lambda each: each.last or LogPosition(term=0, index=0))
+    return _fence(situation, cluster_id, _seats(newest.voters), 0)
+
+
+def _fence_by_snapshot(situation: Situation) -> Iterator[Fence]:
+    """Without a heartbeat, the voters are known once the snapshot is fetched."""
+    job = situation.observation.jobs.get(JobKind.RESTORE)
+    if job is not None and isinstance(job.result, RestoredData):
+        voters = [
+            each for each in job.result.old_members if each.role is EtcdRole.VOTER
+        ]
+        yield _fence(situation, None, _seats(voters), 1)
+
+
+def _seats(voters: Iterable[EtcdMember | Voter]) -> list[_Seat]:
+    return [
+        _Seat(
+            name=each.name or f"{each.member_id:x}",
+            peer_urls=each.peer_urls,
+            member_id=each.member_id,
+        )
+        for each in voters
+    ]
+
+
+def _fence(
+    situation: Situation,
+    cluster_id: ClusterID | None,
+    listed: Sequence[_Seat],
+    size: int,
+    candidates: Sequence[_Seat] = (),
+) -> Fence:
+    """See Note [A cluster that was growing]."""
+    taken = {url for each in listed for url in each.peer_urls}
+    free = size - len(listed)
+    possible = [c for c in candidates if free > 0 and taken.isdisjoint(c.peer_urls)]
+    possible += [_Seat(name=f"unknown-{n + 1}") for n in range(free - len(possible))]
+    return Fence(
+        cluster_id=cluster_id,
+        listed=tuple(_old_voter(situation, cluster_id, each) for each in listed),
+        possible=tuple(_old_voter(situation, cluster_id, each) for each in possible),
+        size=max(size, len(listed)),
+    )
+
+
+def _old_voter(
+    situation: Situation, cluster_id: ClusterID | None, seat: _Seat
+) -> OldVoter:
+    view = situation.recovery
+    for node in view.holders(cluster_id):
+        if _is_same(node, seat) or node.name == seat.name:
+            moved = node.peer_url not in seat.peer_urls
+            return OldVoter(seat.name, Account.PRESENT, moved)
+    for node in view.nodes:
+        in_place = _is_same(node, seat) or node.peer_url in seat.peer_urls
+        if in_place and node.data in _IN_PLACE:
+            return OldVoter(seat.name, _IN_PLACE[node.data])
+    if _silence_left(situation, seat.name) == 0:
+        return OldVoter(seat.name, Account.SILENT)
+    named = view.order is not None and seat.name in view.order.gone
+    return OldVoter(seat.name, Account.NAMED if named else None)
+
+
+_IN_PLACE: dict[DataKind | None, Account] = {
+    DataKind.EMPTY: Account.REPLACED,
+    DataKind.LOST: Account.LOST,
+    DataKind.NEVER_WRITTEN: Account.LOST,
+    DataKind.HOLDS: Account.LOST,  # of another member
+}
+"""A disk that is missing or unreadable may still have the voter's data."""
+
+
+def _is_same(node: RecoveryNode, seat: _Seat) -> bool:
+    same_member = node.member is not None and node.member.member_id == seat.member_id
+    return same_member or node.node_id == seat.node_id
+
+
+def unaccounted(found: Iterable[Fence]) -> tuple[str, ...]:
+    """The names of the voters that may still run."""
+    return _names(found, {None})
+
+
+def _names(found: Iterable[Fence], accounts: set[Account | None]) -> tuple[str, ...]:
+    names = {v.name for each in found for v in each.voters if v.account in accounts}
+    return tuple(sorted(names))
+
+
+def describe_fences(found: Iterable[Fence]) -> str:
+    """What became of each voter, in a phrase."""
+    phrases = {
+        f"{each.name} {'is not heard' if each.account is None else each.account.value}"
+        for fence in found
+        for each in fence.voters
+    }
+    return list_names(sorted(phrases), 18) or "the old voters are not known"
+
+
+# -- time -------------------------------------------------------------------------
+
+
+def fencing_conditions(situation: Situation) -> Sequence[Condition]:
+    """The old voters for which no live node stands, while this node can hear."""
+    observation, policy = situation.observation, situation.policy
+    deaf = bool(policy.discovery_keys) and observation.listening_since is None
+    if policy.recovery_after is None or deaf or observation.quorum:
+        return ()
+    unheard = _names(fences(situation), {None, Account.SILENT, Account.NAMED})
+    return tuple(map(VoterUnheard, unheard))
+
+
+def _silence_left(situation: Situation, name: str) -> float | None:
+    """
+    Seconds until a voter's silence counts; None if it never does.
+
+    The store must have shown no sign of life for as long. So without a store a node
+    that is only cut off never gives the others up.
+    """
+    view, after = situation.recovery, situation.policy.recovery_after
+    if after is None or situation.policy.store is None:
+        return None
+    unheard = situation.observation.lasted(VoterUnheard(name)) or 0.0
+    still = (view.store.watched_for, *(each.still_for for each in view.stored))
+    return max(0.0, after - min(unheard, *still))
+
+
+def seconds_to_watch(situation: Situation, found: Sequence[Fence]) -> float | None:
+    """
+    For how long the old clusters still have to show no sign of life.
+
+    :return: None if no time is enough, since too few voters are accounted for.
+    """
+    view = situation.recovery
+    # An order names all who are not heard: one of them may have the newest log.
+    if view.has_work and unaccounted(found):
+        return None
+    open_fences = [each for each in found if not each.holds()]
+    silences = [_silence_left(situation, each) for each in unaccounted(open_fences)]
+    if None in silences:
+        return None
+    return max((0.0, *filter(None, silences), *_heartbeats_left(situation, found)))
+
+
+def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[float]:
+    view, policy = situation.recovery, situation.policy
+    if policy.store is None:
+        return
+    hurried = view.order is not None and view.order.now
+    doubted = {each.cluster_id for each in found if _is_in_doubt(situation, each)}
+    for each in view.stored:
+        interval = each.interval or policy.snapshot_interval
+        suspect = each.cluster_id in doubted or not view.holders(each.cluster_id)
+        if each.moved and suspect:
+            intervals = HURRIED_INTERVALS if hurried else WATCHED_INTERVALS
+            yield intervals * interval - each.still_for
+        elif each.cluster_id in doubted and not hurried:
+            yield WATCHED_INTERVALS * interval - each.still_for
+    if not hurried and doubted - {each.cluster_id for each in view.stored}:
+        # Its first heartbeat may still come.
+        interval = min(policy.snapshot_interval, _FIRST_HEARTBEAT_SECONDS)
+        yield WATCHED_INTERVALS * interval - view.store.watched_for
+
+
+def _is_in_doubt(situation: Situation, fence: Fence) -> bool:
+    """Whether the heartbeat has to confirm that a cluster does not serve."""
+    observation, order = situation.observation, situation.recovery.order
+    accounts = [each.account for each in fence.voters]
+    if accounts == [Account.REPLACED]:
+        return True  # 127.0.0.1 or 172.17.0.2 is the address of many single nodes
+    if order is not None and order.by is not None:
+        return not fence.holds(PROVED)
+    heard_once = {*observation.data_holders}.union(
+        *observation.reported_holders.values()
+    )
+    known = {each.name for each in fence.voters}
+    return not PROVED.issuperset(accounts) or not known.issuperset(heard_once)

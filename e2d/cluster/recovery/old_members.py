@@ -1,0 +1,115 @@
+"""
+What a node does whose data is of a cluster that a restore replaces.
+
+Note [Whose word stops a member]
+
+A member stops when it has promised to, or when any node knows that a restore has
+replaced its cluster. Old and new nodes may never meet in a ring, so a claim in the
+store stops it, too, but only one whose fence was assumed. If the fence was proved, no
+majority is left to stop. A cluster that serves all the same was not the one that was
+fenced: somebody has restored its backup in a copy of its network.
+
+Note [What becomes of old data]
+
+It stays in its place until the new cluster is heard to run. Then a node that took part
+in the restore sets its data aside and joins, and so does a minority that comes back
+later. A majority may have acknowledged writes that the new cluster lacks, and is still
+a whole cluster. So a person decides which of the two is kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import Condition, SuccessorRuns
+from e2d.cluster.guards import must_not_run, recovery_forbidden
+from e2d.cluster.recovery.fencing import Account, fence_by_data
+from e2d.cluster.recovery.orders import broken_premise
+from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, SetAside, Wait
+from e2d.model import (
+    ClusterID,
+    OrderKind,
+    RestoreProposal,
+    Serving,
+    Starting,
+    format_id,
+)
+
+__all__ = ["old_member_conditions", "set_aside_replaced", "stop_etcd", "why_stopped"]
+
+
+def why_stopped(situation: Situation) -> Wait | Halt | None:
+    """Why this node's member does not run; None if it may."""
+    view = situation.recovery
+    order, cluster_id = view.order, view.local.holds
+    if cluster_id is None:
+        return None
+    is_survivor = (
+        order is not None
+        and (order.kind, order.cluster_id) == (OrderKind.SURVIVORS, cluster_id)
+        and broken_premise(situation, order) is None
+        and recovery_forbidden(situation) is None
+    )
+    if is_survivor:
+        return Wait(code=Code.RESTORING, reason="the survivors compare their logs")
+    return must_not_run(situation, cluster_id)
+
+
+def stop_etcd(situation: Situation) -> StopEtcd | None:
+    """Stop an etcd that must not run."""
+    why = why_stopped(situation)
+    if why is None or not isinstance(situation.observation.child, Starting | Serving):
+        return None
+    return StopEtcd(because=why.reason)
+
+
+def set_aside_replaced(situation: Situation) -> SetAside | None:
+    """See Note [What becomes of old data]."""
+    view = situation.recovery
+    order, member = view.order, view.local.member
+    if member is None or view.local.holds is None or view.has_work:
+        return None
+    successor = view.successor(member.cluster_id)
+    if (
+        order is not None
+        and order.kind is OrderKind.KEEP
+        and member.cluster_id in order.replaces
+        and _runs(situation, order.cluster_id)
+    ):
+        because = f"{order.by} chose to keep the other cluster"
+    elif successor is not None and _yields_to(situation, successor, member.cluster_id):
+        because = f"cluster {format_id(successor.cluster_id)} has replaced its own"
+    else:
+        return None
+    return SetAside(member_id=member.member_id, because=because, replaced=True)
+
+
+def _runs(situation: Situation, cluster_id: ClusterID | None) -> bool:
+    return any(each.running for each in situation.recovery.holders(cluster_id))
+
+
+def _yields_to(
+    situation: Situation, successor: RestoreProposal, cluster_id: ClusterID
+) -> bool:
+    view = situation.recovery
+    heard_for = situation.observation.lasted(SuccessorRuns())
+    if heard_for is None:
+        return False
+    if successor.names(view.local.node_id):
+        return True
+    fence = fence_by_data(situation, cluster_id)
+    if fence is None or heard_for < situation.policy.listen_patience:
+        return False
+    back = sum(each.account is Account.PRESENT for each in fence.voters)
+    return 2 * back <= fence.size
+
+
+def old_member_conditions(situation: Situation) -> Sequence[Condition]:
+    """That the cluster which has replaced this node's is heard to run."""
+    view = situation.recovery
+    successor = view.successor(view.local.holds)
+    runs = successor is not None and _runs(situation, successor.cluster_id)
+    return (SuccessorRuns(),) if runs else ()

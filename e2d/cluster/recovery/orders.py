@@ -1,0 +1,154 @@
+"""
+How an order ends, and when ``recovery.mode: survivor`` gives one.
+
+Note [An order that fails]
+
+An order that fails, expires or loses its premise becomes an order to stop, which says
+why. Otherwise e2d would go on to restore something that the person did not choose. All
+nodes keep an order to stop, so that it does not depend on the one that took it.
+"""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from attrs import evolve
+
+from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.recovery.documents import as_text
+from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
+from e2d.cluster.recovery.steps import RecordRecovery
+from e2d.cluster.situation import Situation
+from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
+
+__all__ = ["broken_premise", "give_up", "new_order", "update_order"]
+
+ORDER_LIFETIME = timedelta(hours=1)
+"""A node that was down for longer must not restore a cluster when it comes back."""
+
+STOP_LIFETIME = timedelta(minutes=1)
+"""An order to stop lasts this long even with a quorum, so that all nodes hear it."""
+
+
+def new_order(situation: Situation, kind: OrderKind, by: str | None) -> RecoveryOrder:
+    """An order that comes after all that are known."""
+    observation, view = situation.observation, situation.recovery
+    assert observation.fresh_id is not None
+    lifetime = STOP_LIFETIME if kind is OrderKind.STOP else ORDER_LIFETIME
+    return RecoveryOrder(
+        order_id=observation.fresh_id,
+        kind=kind,
+        serial=1 if view.order is None else view.order.serial + 1,
+        by=by,
+        until_at=observation.now_at + lifetime,
+        generation=view.committed_generation,
+    )
+
+
+def give_up(situation: Situation, order: RecoveryOrder, why: str) -> RecordRecovery:
+    """See Note [An order that fails]."""
+    stop = evolve(new_order(situation, OrderKind.STOP, order.by), problem=as_text(why))
+    return _record(situation, stop, f"give the recovery up: {why}")
+
+
+def _record(
+    situation: Situation, order: RecoveryOrder | None, what: str
+) -> RecordRecovery:
+    record = situation.recovery.record
+    return RecordRecovery(record=evolve(record, order=order), before=record, what=what)
+
+
+def update_order(situation: Situation) -> RecordRecovery | None:
+    """End this node's order, keep another node's order to stop, or give one."""
+    view = situation.recovery
+    own, order = view.record.order, view.order
+    if own is not None and (own != order or _is_over(situation, own)):
+        return _record(situation, None, "clear the last order for a recovery")
+    if own is not None:
+        why = broken_premise(situation, own)
+        return None if why is None else give_up(situation, own, why)
+    if order is None:
+        return _order_by_itself(situation)
+    if order.kind is OrderKind.STOP and not _has_quorum(situation):
+        return _record(situation, order, "note that the recovery was stopped")
+    return None
+
+
+def _has_quorum(situation: Situation) -> bool:
+    view = situation.recovery
+    judges = (view.local,) if view.local.holds else view.others
+    return any(each.has_quorum for each in judges)
+
+
+def _is_over(situation: Situation, order: RecoveryOrder) -> bool:
+    expired = situation.observation.now_at >= order.until_at
+    if order.kind is OrderKind.STOP:
+        return expired and _has_quorum(situation)
+    if order.kind is OrderKind.KEEP:
+        return expired or set(order.replaces).isdisjoint(situation.recovery.held)
+    return order.by is None and (
+        broken_premise(situation, order) is not None
+        or not _is_quorum_lost_for_good(situation, order.cluster_id)
+    )
+
+
+def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
+    """Why an order for a new generation no longer counts; None if it does."""
+    observation, view = situation.observation, situation.recovery
+    if not view.has_work:
+        return None
+    for node in view.nodes:
+        if node.holds and node.holds not in order.replaces:
+            return f"{node.name} has come with data of cluster {format_id(node.holds)}"
+    for voter in (v for each in fences(situation) for v in each.voters):
+        if voter.account is Account.PRESENT and voter.name in order.gone:
+            return f"{voter.name} was said to be gone, and is back with its data"
+    job = observation.jobs.get(JobKind.RESTORE)
+    busy = job is not None and (job.running or observation.now - job.since < _BUSY)
+    if order == view.record.order and observation.now_at >= order.until_at and not busy:
+        return "it was not carried out within an hour"
+    return None
+
+
+_BUSY = 300.0
+"""Seconds after a long job in which its order does not expire."""
+
+
+def _order_by_itself(situation: Situation) -> RecordRecovery | None:
+    view, policy = situation.recovery, situation.policy
+    cluster_id = view.local.holds
+    if not policy.restores_from_survivors or cluster_id is None:
+        return None
+    if seconds_without_quorum(situation.observation) < policy.replaced_after:
+        return None
+    found = fences(situation)
+    if (
+        any(each.has_quorum for each in view.nodes)
+        or recovery_forbidden(situation) is not None
+        or {*view.held, *(each.cluster_id for each in found)} != {cluster_id}
+        or not _is_quorum_lost_for_good(situation, cluster_id)
+    ):
+        return None
+    order = evolve(
+        new_order(situation, OrderKind.SURVIVORS, None),
+        cluster_id=cluster_id,
+        replaces=(cluster_id,),
+        gone=unaccounted(found),
+    )
+    what = "recover from the survivors: the old voters can never have a quorum again"
+    return _record(situation, order, what)
+
+
+def _is_quorum_lost_for_good(
+    situation: Situation, cluster_id: ClusterID | None
+) -> bool:
+    """Whether no majority is left, or all voters are here and none reaches another."""
+    fence = None if cluster_id is None else fence_by_data(situation, cluster_id)
+    if fence is None:
+        return False
+    gone = {Account.REPLACED, Account.SILENT}
+    left = [each for each in fence.voters if each.account not in gone]
+    all_moved = fence.size > 1 and all(each.moved for each in left)
+    no_majority = 2 * len(left) <= fence.size
+    return (no_majority or all_moved) and fence.holds({*gone, Account.PRESENT})

@@ -1,0 +1,143 @@
+"""
+When etcd keeps clients out, and what the restorer does after its commit.
+
+See "Quarantine" in docs/safety.rst.
+
+Note [Back after a silence]
+
+With ``recovery.after`` a member may have been replaced while it was down, and no person
+knows. Its etcd starts at once all the same, since its peers need its vote. But it lets
+clients in only when the store has shown no successor, or has failed to answer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import evolve
+
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import Condition, StoreUnanswered
+from e2d.cluster.jobs import job_for, start_when_due
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    CompareKeys,
+    InstallRestored,
+    RecordRecovery,
+    StopEtcd,
+)
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Step, Wait
+from e2d.model import DataKind, RestorePhase, Serving, Starting, StoreState
+
+__all__ = [
+    "end_quarantine",
+    "finish_restore",
+    "install",
+    "is_quarantined",
+    "needs_quarantine",
+    "quarantine_conditions",
+    "tell_quarantine",
+]
+
+STORE_PATIENCE = 10.0
+"""Seconds for which a store that does not answer keeps clients out."""
+
+
+def install(situation: Situation) -> Step | None:
+    """Put committed data in its place; or note that it was lost since."""
+    view = situation.recovery
+    committed, phase = view.record.committed, view.record.phase
+    if committed is not None and phase is RestorePhase.INSTALL:
+        return InstallRestored(committed)
+    if phase is not None and view.local.data in (DataKind.LOST, DataKind.EMPTY):
+        return _enter(situation, None, "note that the restored data is lost")
+    return None
+
+
+def is_quarantined(situation: Situation) -> bool:
+    """Whether etcd runs here, and keeps clients out."""
+    child = situation.observation.child
+    return isinstance(child, Starting | Serving) and child.quarantined
+
+
+def needs_quarantine(situation: Situation) -> bool:
+    """Whether an etcd that is started now keeps clients out."""
+    if situation.recovery.record.phase is RestorePhase.QUARANTINE:
+        return True
+    unanswered = situation.observation.lasted(StoreUnanswered())
+    return unanswered is not None and unanswered < STORE_PATIENCE
+
+
+def quarantine_conditions(situation: Situation) -> Sequence[Condition]:
+    """See Note [Back after a silence]."""
+    policy = situation.policy
+    if policy.recovery_after is None or policy.store is None:
+        return ()
+    unclear = situation.recovery.store.state is StoreState.UNCLEAR
+    return (StoreUnanswered(),) if unclear else ()
+
+
+def end_quarantine(situation: Situation) -> StopEtcd | None:
+    """Stop etcd, so that the next turn starts it open to clients."""
+    if not is_quarantined(situation) or needs_quarantine(situation):
+        return None
+    return StopEtcd(because="it is started again, open to clients")
+
+
+def finish_restore(situation: Situation) -> Step | None:
+    """Clear the volatile keys, let clients in, and compare the members that join."""
+    record, membership = situation.recovery.record, situation.membership
+    keys, committed = situation.observation.keys, record.committed
+    if record.phase is None or committed is None or membership is None or keys is None:
+        return None
+    if membership.cluster_id != committed.cluster_id:
+        return _enter(situation, None, "note that other data has been put here")
+    voters = len(membership.voters)
+    if record.phase is RestorePhase.COMPARE:
+        return _compare(situation)
+    if keys.restored != committed.cluster_id:
+        return ClearVolatile(committed, situation.observation.now_at)
+    if voters > 1 or membership.size == 1 or situation.policy.serves_at_once:
+        return _enter(situation, RestorePhase.COMPARE, "let clients in")
+    return None
+
+
+def _compare(situation: Situation) -> Step | None:
+    observation, membership = situation.observation, situation.membership
+    assert membership is not None
+    voters = membership.voters
+    request = CompareKeys(frozenset(each.member_id for each in voters))
+    job = job_for(observation, request)
+    equal = len(voters) == 1 or (job is not None and job.result == ())
+    if equal and len(voters) >= membership.size:
+        return _enter(situation, None, "end the restore: all voters have the same keys")
+    if equal or any(each.answer is None for each in voters):
+        return None
+    return start_when_due(observation, request)
+
+
+def _enter(
+    situation: Situation, phase: RestorePhase | None, what: str
+) -> RecordRecovery:
+    record = situation.recovery.record
+    return RecordRecovery(record=evolve(record, phase=phase), before=record, what=what)
+
+
+def tell_quarantine(situation: Situation, step: Step | None) -> Step | None:
+    """Say that clients are kept out, in place of a step that only waits."""
+    waits = step is None or (isinstance(step, Wait) and step.code is Code.CHANGING)
+    if not waits or not is_quarantined(situation):
+        return step
+    if situation.recovery.record.phase is not RestorePhase.QUARANTINE:
+        reason = "clients are let in once the store shows no restore of this cluster"
+        return Wait(code=Code.QUARANTINED, reason=reason)
+    detail = f": {step.reason}" if isinstance(step, Wait) else ""
+    alone = not situation.recovery.others
+    return Wait(
+        code=Code.QUARANTINED,
+        reason=f"restored; clients are let in once two voters have the data{detail}",
+        remedy="start empty nodes; or e2d recover --now, to serve from one disk"
+        if alone
+        else None,
+    )

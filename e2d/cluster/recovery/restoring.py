@@ -1,0 +1,393 @@
+"""
+The steps of the node that restores; docs/recovery-protocol.rst has the whole protocol.
+
+It builds the new data beside the data directory, waits for the fence, proposes, gathers
+promises, claims the generation in the store, looks at the store once more, and commits.
+Each turn derives the proposal anew. If it is not the one on record any more, because an
+old node is back or e2d was killed, that one is withdrawn. After the commit there is no
+way back: `e2d.cluster.recovery.quarantine` goes on from there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import ceil
+
+from attrs import evolve
+
+from e2d.cluster.codes import Code
+from e2d.cluster.jobs import job_for, start_when_due
+from e2d.cluster.recovery.choosing import (
+    Choice,
+    choose,
+    describe_source,
+    not_by_itself,
+)
+from e2d.cluster.recovery.documents import MAX_ITEMS
+from e2d.cluster.recovery.fencing import (
+    PROVED,
+    Fence,
+    describe_fences,
+    fences,
+    seconds_to_watch,
+    unaccounted,
+)
+from e2d.cluster.recovery.orders import give_up
+from e2d.cluster.recovery.promises import (
+    CAN_PROMISE,
+    may_promise,
+    record_promise,
+    with_commit,
+    without,
+)
+from e2d.cluster.recovery.steps import DiscardRestore, RecordRecovery
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Step, Wait
+from e2d.cluster.wording import duration_text, list_names
+from e2d.model import (
+    InitialMember,
+    JobKind,
+    RestoreClaim,
+    RestoredData,
+    RestorePhase,
+    RestoreProposal,
+    RestoreRequest,
+    StoreState,
+    SurvivorSource,
+)
+
+__all__ = ["restore"]
+
+CLAIM_SECONDS = 8.0
+"""
+Between claim and commit, if old voters only count as gone. One that came back just
+before the claim has by then seen the claim, or its cluster has written a heartbeat.
+"""
+
+STORE_PATIENCE = 30.0
+"""Seconds after which a person's order goes on without a store that hangs."""
+
+
+def restore(situation: Situation) -> Step | None:
+    """The next step of a restore, or what it waits for; None if none is in question."""
+    view, choice = situation.recovery, choose(situation)
+    own = view.local.proposal
+    wanted = _wanted(situation, choice) if isinstance(choice, Choice) else choice
+    if own is not None and wanted != own:
+        why = (
+            wanted.reason if isinstance(wanted, Wait | Halt) else "things have changed"
+        )
+        what = f"withdraw the restore of generation {own.generation}: {why}"
+        return RecordRecovery(
+            record=without(view.record, own), before=view.record, what=what
+        )
+    if own is not None:
+        return _await_promises(situation, own) or _claim_and_commit(situation, own)
+    if isinstance(wanted, RestoreProposal):
+        return record_promise(view, wanted, _announce(situation, wanted))
+    return _take_claim_back(situation) or _discard(situation, choice) or wanted
+
+
+def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
+    """The proposal that this node makes now, or what comes before it."""
+    view, found = situation.recovery, fences(situation)
+    seconds = seconds_to_watch(situation, found)
+    if seconds is None:
+        return _listening(situation) or _not_fenced(situation, found)
+    missing = _nodes_missing(situation) or _store_missing(situation)
+    if missing is not None:
+        return missing
+    waits = _countdown(situation, choice, found, seconds) or _not_heard(
+        situation, found
+    )
+    if choice.restorer is not view.local:
+        return waits or _another_restores(situation, choice)
+    if waits and not view.has_work and any(each.moved for each in view.stored):
+        return waits  # each new backup would be fetched, for nothing
+    data = _prepare(situation, choice)
+    if not isinstance(data, RestoredData):
+        return (waits or data) if isinstance(data, Wait) else data
+    return waits or _proposal(situation, choice, data, found)
+
+
+# -- what it waits for ------------------------------------------------------------
+
+
+def _listening(situation: Situation) -> Wait | None:
+    """Wait while nodes with data may still be about to be heard."""
+    observation, policy = situation.observation, situation.policy
+    since = observation.listening_since
+    listened = since is not None and observation.now - since >= policy.listen_patience
+    if listened or not policy.discovery_keys:
+        return None
+    return Wait(
+        code=Code.LISTENING,
+        reason=f"listening in the ring for {policy.listen_patience:.0f} s before"
+        f" anything is restored; {observation.ring_problem or 'others may have data'}",
+    )
+
+
+def _not_heard(situation: Situation, found: Sequence[Fence]) -> Wait | None:
+    observation = situation.observation
+    all_here = all(v.account in PROVED for each in found for v in each.voters)
+    if all_here and observation.gossip is not None and not observation.unreached_seeds:
+        return None
+    return _listening(situation)
+
+
+def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
+    why = f"the old cluster may still serve ({describe_fences(found)})"
+    if situation.recovery.has_work:
+        return Halt(
+            code=Code.RESTORE_FAILED,
+            reason=f"the recovery cannot go on: {why}",
+            remedy="start who is not heard, or give the command again and name them"
+            " with --gone; e2d recover --stop ends it",
+        )
+    return not_by_itself(
+        situation.recovery,
+        why,
+        "start its nodes, or empty ones at their addresses; if they are gone for good:"
+        f" e2d recover --gone {','.join(unaccounted(found))}",
+    )
+
+
+def _nodes_missing(situation: Situation) -> Wait | None:
+    """Without an order, a restore takes as many nodes as a founding."""
+    view, size = situation.recovery, situation.policy.required_size
+    unknown = list_names(each.name for each in view.nodes if each.data is None)
+    if unknown:
+        reason = f"not all nodes have said what is on their disks: {unknown}"
+        return Wait(code=Code.LISTENING, reason=reason)
+    if view.has_work or len(view.nodes) >= size:
+        return None
+    return Wait(
+        code=Code.RESTORE_DUE,
+        reason=f"a snapshot may be restored once {size} empty nodes are heard; so far:"
+        f" {list_names(each.name for each in view.nodes)}",
+        remedy="start the others; or e2d recover, to begin without them",
+    )
+
+
+def _store_missing(situation: Situation) -> Wait | None:
+    view = situation.recovery
+    if situation.policy.store is None or view.store.state is not StoreState.UNCLEAR:
+        return None
+    if view.order is not None and view.order.now:
+        return None
+    return Wait(
+        code=Code.RESTORE_DUE,
+        reason="the store cannot show that the old cluster has stopped:"
+        f" {view.store.words}",
+        remedy="do what the message says; or e2d recover --now, to go on without it",
+    )
+
+
+def _countdown(
+    situation: Situation, choice: Choice, found: Sequence[Fence], seconds: float
+) -> Wait | None:
+    if seconds <= 0:
+        return None
+    unheard = {v.name for each in found for v in each.voters if v.account not in PROVED}
+    signs = [f"{' or '.join(sorted(unheard))} is heard"] if unheard else []
+    again = " again" if any(each.moved for each in situation.recovery.stored) else ""
+    signs.append(f"the old cluster writes to the store{again}")
+    return Wait(
+        code=Code.RESTORE_DUE,
+        reason=f"{choice.restorer.name} restores in {duration_text(ceil(seconds))}"
+        f" unless {', or '.join(signs)}: {describe_source(situation, choice.source)};"
+        f" {describe_fences(found)}",
+        remedy="e2d recover --now does not wait, e2d recover --stop prevents it",
+    )
+
+
+def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
+    name, problem = choice.restorer.name, choice.restorer.state.problem
+    if problem is not None and not situation.recovery.has_work:
+        return _failed(name, problem)
+    source = describe_source(situation, choice.source)
+    return Wait(
+        code=Code.RESTORING, reason=f"{name} is to restore {source}: see its status"
+    )
+
+
+def _failed(name: str, problem: str) -> Halt:
+    return Halt(
+        code=Code.RESTORE_FAILED,
+        reason=f"{name} could not restore: {problem}",
+        remedy="do what the message says, it is tried again; or choose an older"
+        " snapshot: e2d snapshot restore VERSION",
+    )
+
+
+# -- the data ---------------------------------------------------------------------
+
+
+def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
+    observation, view = situation.observation, situation.recovery
+    order = view.order if view.has_work else None
+    request = RestoreRequest(
+        source=choice.source,
+        name=view.local.name,
+        peer_url=view.local.peer_url,
+        generation=view.next_generation,
+        order_id=None if order is None else order.order_id,
+        above_revision=view.highest_revision,
+    )
+    job = job_for(observation, request)
+    data = job.result if job and isinstance(job.result, RestoredData) else None
+    problem = None if job is None else job.problem
+    problem = problem or _backup_is_newer(situation, choice, data)
+    if problem is not None and order is not None:
+        return give_up(situation, order, f"{view.local.name} failed: {problem}")
+    if problem is not None:
+        return start_when_due(observation, request) or _failed(view.local.name, problem)
+    reason = f"this node restores {describe_source(situation, choice.source)}"
+    return (
+        data
+        or start_when_due(observation, request)
+        or Wait(code=Code.RESTORING, reason=reason)
+    )
+
+
+def _backup_is_newer(
+    situation: Situation, choice: Choice, data: RestoredData | None
+) -> str | None:
+    """A survivor may have been down for long before the others were lost."""
+    newest, source = situation.recovery.store.newest, choice.source
+    if data is None or newest is None or not isinstance(source, SurvivorSource):
+        return None
+    if (
+        newest.cluster_id != source.cluster_id
+        or (newest.revision or 0) <= data.revision
+    ):
+        return None
+    return (
+        f"the surviving data ends at revision {data.revision}, and snapshot"
+        f" {newest.source.version} has {newest.revision}: use e2d snapshot restore"
+    )
+
+
+def _discard(situation: Situation, choice: Choice | Wait | Halt | None) -> Step | None:
+    """Delete data that this node has built, or begun to, and does not need."""
+    observation, view = situation.observation, situation.recovery
+    job = observation.jobs.get(JobKind.RESTORE)
+    chosen = isinstance(choice, Choice) and choice.restorer is view.local
+    # A store that fails for a moment must not end a long download.
+    undecided = not view.held and view.store.state is StoreState.UNCLEAR
+    if (
+        chosen
+        or (undecided and job)
+        or (view.has_work and view.order == view.record.order)
+    ):
+        return None
+    if job is None or not isinstance(job.request, RestoreRequest):
+        left = observation.restore_files and not (job and job.result)
+        return start_when_due(observation, DiscardRestore()) if left else None
+    if job.problem is not None and isinstance(choice, Choice):
+        return None  # its failures decide which node is next
+    return start_when_due(observation, DiscardRestore())
+
+
+# -- the agreement ----------------------------------------------------------------
+
+
+def _proposal(
+    situation: Situation, choice: Choice, data: RestoredData, found: Sequence[Fence]
+) -> RestoreProposal | Wait:
+    view, own = situation.recovery, situation.recovery.local.proposal
+    replaces = dict.fromkeys(
+        (
+            *(each for proposal in view.proposals for each in proposal.replaces),
+            *(each.cluster_id for each in view.stored),
+            *(each.cluster_id for each in view.proposals),
+            *view.held,
+        )
+    )
+    proposal = RestoreProposal(
+        proposal_id=own.proposal_id if own else situation.observation.fresh_id or "",
+        lineage=view.lineage,
+        generation=view.next_generation,
+        cluster_id=data.cluster_id,
+        size=situation.policy.required_size,
+        nodes=tuple(
+            InitialMember(node_id=each.node_id, name=each.name, peer_url=each.peer_url)
+            for each in view.nodes
+            if each.data in CAN_PROMISE
+        )[:MAX_ITEMS],
+        replaces=tuple(replaces)[-MAX_ITEMS:],
+        source=choice.source,
+        first_revision=data.first_revision,
+        ordered=view.has_work,
+        assumed=not found or not all(each.holds(PROVED) for each in found),
+    )
+    rivals = list_names(each.name for each in view.others if each.proposal)
+    if own is None and (rivals or not may_promise(situation, proposal)):
+        who = rivals or "this node"
+        reason = f"{who} is still bound to another restore or to a founding"
+        return Wait(code=Code.RESTORING, reason=reason)
+    return proposal
+
+
+def _announce(situation: Situation, proposal: RestoreProposal) -> str:
+    return (
+        f"propose to restore {describe_source(situation, proposal.source)} as"
+        f" generation {proposal.generation}: {describe_fences(fences(situation))}"
+    )
+
+
+def _await_promises(situation: Situation, proposal: RestoreProposal) -> Wait | None:
+    missing = [
+        each.name
+        for each in situation.recovery.others
+        if proposal.names(each.node_id) and proposal not in each.state.record.promises
+    ]
+    if not missing:
+        return None
+    return Wait(
+        code=Code.RESTORING,
+        reason="this node has proposed a restore, and these have not promised yet:"
+        f" {list_names(missing)}",
+    )
+
+
+def _claim_and_commit(situation: Situation, proposal: RestoreProposal) -> Step:
+    record = situation.recovery.record
+    claiming = None if situation.policy.store is None else _claim(situation, proposal)
+    return claiming or RecordRecovery(
+        record=evolve(with_commit(record, proposal), phase=RestorePhase.INSTALL),
+        before=record,
+        what=f"commit generation {proposal.generation}: all nodes have promised",
+    )
+
+
+def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
+    """None once the claim is made, and the store has been looked at after it."""
+    observation, view = situation.observation, situation.recovery
+    claim = RestoreClaim.of(proposal)
+    job, hurried = job_for(observation, claim), view.order and view.order.now
+    reason = f"this node claims generation {proposal.generation} in the store"
+    if job is not None and job.result is True:
+        seconds = CLAIM_SECONDS if proposal.assumed else 0.0
+        if hurried or view.store.asked_at >= job.since + seconds:
+            return None
+    elif job is not None and job.result is False:
+        reason += ", and another node has been first"
+    elif job is not None:
+        if hurried and (job.problem or observation.now - job.since >= STORE_PATIENCE):
+            return None
+        if job.problem:
+            reason += f" (e2d recover --now goes on without): {job.problem}"
+    return start_when_due(observation, claim) or Wait(
+        code=Code.RESTORING, reason=reason
+    )
+
+
+def _take_claim_back(situation: Situation) -> Step | None:
+    """Mark the claim of a withdrawn proposal, which would keep old members stopped."""
+    view = situation.recovery
+    for each in view.store.claims:
+        known = each.proposal and each.proposal.proposal_id in view.record.withdrawn
+        if known and not each.withdrawn:
+            return start_when_due(situation.observation, evolve(each, withdrawn=True))
+    return None

@@ -1,0 +1,110 @@
+"""
+The rules of recoveries that `e2d.cluster.planning` lists, and their order.
+
+What a recovery can do comes before everything else. What it only waits for decides the
+plan of a node whose etcd has no data, or must not run. A cluster that still serves goes
+on healing meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from e2d.cluster.conditions import Condition
+from e2d.cluster.guards import forbidden
+from e2d.cluster.recovery.fencing import fencing_conditions
+from e2d.cluster.recovery.old_members import (
+    old_member_conditions,
+    set_aside_replaced,
+    stop_etcd,
+    why_stopped,
+)
+from e2d.cluster.recovery.orders import update_order
+from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
+from e2d.cluster.recovery.quarantine import install, quarantine_conditions
+from e2d.cluster.recovery.restoring import restore
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt, Step, Wait
+from e2d.model import DataKind, Serving
+
+__all__ = [
+    "advance_recovery",
+    "recovery_conditions",
+    "store_check_seconds",
+    "wait_for_recovery",
+    "what_recovery_awaits",
+]
+
+_ACTIONS = (learn_outcome, update_order, set_aside_replaced, promise, restore)
+
+
+def advance_recovery(situation: Situation) -> Step | None:
+    """Take the next step of a recovery, if there is one that can be taken."""
+    if situation.recovery.is_idle:
+        return None
+    first = install(situation) or stop_etcd(situation)
+    if first is not None or not _can_record(situation):
+        return first
+    for action in _ACTIONS:
+        step = action(situation)
+        acts = step is not None and not isinstance(step, Wait | Halt)
+        if acts and step is not None and forbidden(step, situation) is None:
+            return step
+    return None
+
+
+def _can_record(situation: Situation) -> bool:
+    observation = situation.observation
+    return (
+        observation.node_id is not None
+        and observation.recovery_problem is None
+        and situation.recovery.local.data in CAN_PROMISE
+    )
+
+
+def what_recovery_awaits(situation: Situation) -> Wait | Halt | None:
+    """What a restore waits for; None if none is in question, or it can go on."""
+    if situation.recovery.is_idle or not _can_record(situation):
+        return None
+    step = restore(situation)
+    return step if isinstance(step, Wait | Halt) else None
+
+
+def wait_for_recovery(situation: Situation) -> Wait | Halt | None:
+    """Wait for a restore, unless etcd may start on this node's data."""
+    if situation.recovery.is_idle:
+        return None
+    stopped = why_stopped(situation)
+    if stopped is None and situation.recovery.local.data is DataKind.HOLDS:
+        return None
+    return what_recovery_awaits(situation) or stopped
+
+
+def recovery_conditions(situation: Situation) -> Sequence[Condition]:
+    """The timed conditions of recoveries."""
+    if situation.recovery.is_idle:
+        return quarantine_conditions(situation)
+    return (
+        *fencing_conditions(situation),
+        *old_member_conditions(situation),
+        *quarantine_conditions(situation),
+    )
+
+
+_RESTING_SECONDS = 60.0
+
+
+def store_check_seconds(situation: Situation) -> float:
+    """How old the store's answer may become before it is asked again."""
+    observation, view = situation.observation, situation.recovery
+    if view.is_idle:
+        return 1.0
+    if view.local.proposal is not None:
+        return 0.1
+    child = observation.child
+    is_new = (
+        isinstance(child, Serving) and observation.now - child.since < _RESTING_SECONDS
+    )
+    if view.has_work or is_new or not any(each.has_quorum for each in view.nodes):
+        return 1.0
+    return _RESTING_SECONDS

@@ -1,0 +1,141 @@
+"""The steps of a recovery, and the requests of jobs: see `e2d.cluster.steps`."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import assert_never
+
+from attrs import field, frozen
+
+from e2d.model import (
+    FoundingClaim,
+    MemberID,
+    RecoveryRecord,
+    RestoreClaim,
+    RestoreProposal,
+    RestoreRequest,
+    SnapshotSource,
+)
+
+__all__ = [
+    "ClearVolatile",
+    "CompareKeys",
+    "DiscardRestore",
+    "InstallRestored",
+    "JobRequest",
+    "RecordRecovery",
+    "RecoveryStep",
+    "StartJob",
+    "StopEtcd",
+    "describe_recovery",
+]
+
+
+@frozen
+class DiscardRestore:
+    """Delete the files of a restore that are not needed any more."""
+
+
+@frozen
+class CompareKeys:
+    """Compare the hash of this member's keys with those of other members."""
+
+    member_ids: frozenset[MemberID]
+
+
+JobRequest = (
+    RestoreRequest | DiscardRestore | RestoreClaim | FoundingClaim | CompareKeys
+)
+
+
+@frozen
+class StartJob:
+    """Start a job beside the loop, and cancel the one of its kind that runs."""
+
+    request: JobRequest
+
+
+@frozen(kw_only=True)
+class RecordRecovery:
+    """
+    Write this node's record of recoveries to disk, before any other node hears of it.
+
+    Expects, right before it acts: the record on disk is the one before.
+
+    :param what: the change, for people.
+    :param stops_etcd: whether the change is a promise, for which etcd is stopped first.
+    """
+
+    record: RecoveryRecord
+    before: RecoveryRecord
+    what: str = field(eq=False)
+    stops_etcd: bool = False
+
+
+@frozen(kw_only=True)
+class StopEtcd:
+    """Stop etcd. Its data stays in its place."""
+
+    because: str = field(eq=False)
+
+
+@frozen
+class InstallRestored:
+    """Put the data of a committed restore in its place, and set older data aside."""
+
+    proposal: RestoreProposal
+
+
+@frozen
+class ClearVolatile:
+    """
+    Clear the volatile keys, and record the new generation: one transaction, once.
+
+    :param now_at: the time for the marker, in UTC.
+    """
+
+    proposal: RestoreProposal
+    now_at: datetime = field(eq=False)
+
+
+RecoveryStep = StartJob | RecordRecovery | StopEtcd | InstallRestored | ClearVolatile
+
+
+def describe_recovery(step: RecoveryStep) -> str:
+    """A step of a recovery in a line."""
+    match step:
+        case StartJob():
+            return _describe_job(step.request)
+        case RecordRecovery():
+            return step.what
+        case StopEtcd():
+            return f"stop etcd: {step.because}"
+        case InstallRestored(proposal):
+            return (
+                f"put the restored data in its place: generation {proposal.generation}"
+                f" begins at revision {proposal.first_revision}"
+            )
+        case ClearVolatile():
+            return "clear the keys below /_e2d/, and record the new generation in etcd"
+        case _:
+            assert_never(step)
+
+
+def _describe_job(request: JobRequest) -> str:
+    match request:
+        case RestoreRequest(source=SnapshotSource() as source):
+            line = f"fetch snapshot {source.version}, and restore it beside the data"
+        case RestoreRequest():
+            line = "make a snapshot from a copy of this node's data, and restore it"
+        case DiscardRestore():
+            line = "delete the working files of a restore"
+        case RestoreClaim():
+            verb = "give back" if request.withdrawn else "claim"
+            line = f"{verb} generation {request.generation} in the store"
+        case FoundingClaim():
+            line = "claim the store for a new cluster"
+        case CompareKeys():
+            line = "compare the keys of the restored cluster's voters"
+        case _:
+            assert_never(request)
+    return line

@@ -1,0 +1,66 @@
+"""Takes an operator's commands about a recovery, and keeps them on this node's disk."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from attrs import define, field
+
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview, preview
+from e2d.cluster.situation import Situation
+from e2d.convergence.membership_changes import StepRefused
+from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.interfaces import ClusterChangeRefused, IRecoveryControl
+
+__all__ = ["RecoveryOrders"]
+
+
+@implementer(IRecoveryControl)
+@define(eq=False, kw_only=True)
+class RecoveryOrders:
+    """
+    Previews commands, and records their orders for the loop.
+
+    :param situation: takes a turn of the loop, and returns what that has seen.
+    """
+
+    _situation: Callable[[], Awaitable[Situation]]
+    _runner: RecoveryRunner
+    _log: Logger = field(factory=Logger)
+
+    async def preview(self, command: RecoveryCommand) -> RecoveryPreview:
+        """See `IRecoveryControl.preview`."""
+        return _preview(await self._situation(), command)
+
+    async def order(
+        self, command: RecoveryCommand, premise: str | None = None
+    ) -> RecoveryPreview:
+        """See `IRecoveryControl.order`."""
+        situation = await self._situation()
+        found = _preview(situation, command)
+        if found.refusal is not None:
+            raise ClusterChangeRefused(found.refusal)
+        if premise not in (None, found.premise):
+            raise ClusterChangeRefused(
+                "the cluster has changed since the preview: give the command again"
+            )
+        try:
+            await self._runner.record(situation.recovery.record, found.record)
+        except StepRefused as error:
+            raise ClusterChangeRefused(f"{error}: give the command again") from None
+        self._log.warn(
+            "Ordered by {by}: {what}", by=command.by, what=" ".join(found.lines)
+        )
+        await self._situation()  # from now on the status has the order
+        return found
+
+
+def _preview(situation: Situation, command: RecoveryCommand) -> RecoveryPreview:
+    found = preview(situation, command)
+    if isinstance(found, Refusal):
+        raise ClusterChangeRefused(found.reason)
+    return found

@@ -1,0 +1,221 @@
+"""Carries out the steps of a recovery, and starts its jobs."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import assert_never
+
+from attrs import define, evolve, field
+
+from twisted.internet.defer import DeferredLock
+from twisted.logger import Logger
+
+from e2d.cluster.etcd_keys import (
+    CHANGE,
+    JOINING,
+    LINEAGE,
+    RESTORED,
+    SIZE,
+    VOLATILE,
+    VOLATILE_END,
+    VOLATILE_MARKER,
+    SizeInForce,
+    encode_lineage,
+    encode_restored,
+    encode_size,
+)
+from e2d.cluster.jobs import kind_of
+from e2d.cluster.recovery.steps import (
+    ClearVolatile,
+    CompareKeys,
+    DiscardRestore,
+    InstallRestored,
+    JobRequest,
+    RecordRecovery,
+    RecoveryStep,
+    StartJob,
+    StopEtcd,
+)
+from e2d.convergence.membership_changes import StepRefused
+from e2d.interfaces import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    Delete,
+    EtcdError,
+    IClaims,
+    IEtcdClient,
+    IEtcdDataDirectory,
+    IEtcdPeers,
+    IEtcdServer,
+    IRestorer,
+    JobFailed,
+    Put,
+    ReportProgress,
+)
+from e2d.jobs import JobRunner
+from e2d.model import (
+    EtcdMember,
+    FoundingClaim,
+    JobProgress,
+    RecoveryRecord,
+    RestoreClaim,
+    RestoredData,
+    RestorePhase,
+    RestoreProposal,
+    RestoreRequest,
+)
+
+__all__ = ["RecoveryRunner"]
+
+
+@define(eq=False, kw_only=True)
+class RecoveryRunner:
+    """
+    Carries out the steps of a recovery.
+
+    :param client: of this node's own member.
+    :param claims: None if there is no store.
+    :ivar restores: how often restored data was put in its place.
+    """
+
+    _server: IEtcdServer
+    _directory: IEtcdDataDirectory
+    _client: IEtcdClient
+    _peers: IEtcdPeers
+    _jobs: JobRunner
+    _restorer: IRestorer
+    _claims: IClaims | None
+    _log: Logger = field(factory=Logger)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    restores: int = field(default=0, init=False)
+
+    async def perform(self, step: RecoveryStep) -> None:
+        """
+        Carry out a step.
+
+        :raises StepRefused: what it was decided from no longer holds. Errors of etcd
+            and of the data directory are passed on.
+        """
+        match step:
+            case RecordRecovery():
+                if step.stops_etcd:
+                    await self._directory.check_can_set_aside()
+                    await self._server.stop()
+                await self.record(step.before, step.record)
+            case StopEtcd():
+                await self._server.stop()
+            case StartJob(request):
+                self._jobs.start(
+                    kind_of(request), request, partial(self._work, request)
+                )
+            case InstallRestored():
+                await self._install(step.proposal)
+            case ClearVolatile():
+                await self._clear_volatile(step)
+            case _:
+                assert_never(step)
+
+    async def record(self, before: RecoveryRecord, after: RecoveryRecord) -> None:
+        """
+        Replace the record of recoveries, for the loop or for a person.
+
+        :raises StepRefused: the other one has changed it meanwhile.
+        """
+        async with self._lock:
+            if await self._directory.recovery_record() != before:
+                raise StepRefused("the record of recoveries changed meanwhile")
+            await self._directory.record_recovery(after)
+
+    async def _install(self, proposal: RestoreProposal) -> None:
+        await self._server.stop()
+        installed = await self._directory.install_restored(proposal)
+        self._server.reset_failures()
+        before = await self._directory.recovery_record()
+        phase = RestorePhase.QUARANTINE if installed else None
+        await self.record(before, evolve(before, phase=phase, order=None))
+        if not installed:
+            raise StepRefused("the restored data is no longer on disk")
+        self.restores += 1
+
+    async def _clear_volatile(self, step: ClearVolatile) -> None:
+        proposal, status = step.proposal, await self._client.status()
+        if status.cluster_id != proposal.cluster_id:
+            raise StepRefused("another cluster answers than a moment ago")
+        restored = encode_restored(proposal)
+        size = SizeInForce(size=proposal.size, configured=proposal.size)
+        await self._client.transact(
+            [Compare(RESTORED, CompareTarget.VALUE, CompareResult.EQUAL, restored)],
+            [],
+            [
+                # etcd refuses to delete and to write one key in one transaction.
+                Delete(VOLATILE, VOLATILE_MARKER),
+                Delete(VOLATILE_MARKER + b"\0", VOLATILE_END),
+                Put(VOLATILE_MARKER, f"{step.now_at:%Y-%m-%dT%H:%M:%SZ}".encode()),
+                Put(LINEAGE, encode_lineage(proposal.lineage, proposal.generation)),
+                Put(SIZE, encode_size(size)),
+                Put(RESTORED, restored),
+                Delete(CHANGE),
+                Delete(JOINING),
+            ],
+        )
+
+    # -- jobs -----------------------------------------------------------------------
+
+    async def _work(self, request: JobRequest, progress: ReportProgress) -> object:
+        match request:
+            case RestoreRequest():
+                return await self._prepare(request, progress)
+            case DiscardRestore():
+                progress(JobProgress("cleaning up"))
+                await self._restorer.discard()
+                return True
+            case RestoreClaim() | FoundingClaim():
+                assert self._claims is not None
+                progress(JobProgress("writing to the store"))
+                return await self._claims.claim(request)
+            case CompareKeys():
+                progress(JobProgress("hashing the members' keys"))
+                return await self._compare(request)
+            case _:
+                assert_never(request)
+
+    async def _prepare(
+        self, request: RestoreRequest, progress: ReportProgress
+    ) -> RestoredData:
+        data = await self._restorer.prepare(request, progress)
+        if data.first_revision == data.revision:
+            self._log.warn(
+                "This etcd's tool cannot raise the revision, which goes back to"
+                " {revision}: restart all clients that watch or cache keys",
+                revision=data.revision,
+            )
+        return data
+
+    async def _compare(self, request: CompareKeys) -> tuple[str, ...]:
+        """The names of the members whose keys differ from this member's."""
+        try:
+            status, members = await self._client.status(), await self._client.members()
+            own, compacted = await self._client.hash_kv(status.revision)
+            others = request.member_ids - {status.member_id}
+            differing = []
+            for each in (each for each in members if each.member_id in others):
+                client = self._client_of(each)
+                await client.get(RESTORED)  # once it answers, it has that revision
+                theirs, since = await client.hash_kv(status.revision)
+                if since != compacted:
+                    raise JobFailed(f"{each.name} is compacting; it is compared later")
+                differing += [] if theirs == own else [each.name]
+        except EtcdError as error:
+            raise JobFailed(str(error)) from None
+        if differing:
+            self._log.error(
+                "The restored keys differ at {names}", names=", ".join(differing)
+            )
+        return tuple(differing)
+
+    def _client_of(self, member: EtcdMember) -> IEtcdClient:
+        client = self._peers.client(member.client_urls)
+        if client is None:
+            raise JobFailed(f"{member.name} has no client URL that can be used here")
+        return client

@@ -1,0 +1,108 @@
+"""
+Writes and reads the claims by which one new cluster excludes its rivals.
+
+A founding claims ``founding-<number>.json``, a restore ``<lineage>/<generation>.json``.
+Claims are created conditionally, signed like manifests, and never deleted by e2d.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from attrs import evolve, frozen
+
+from zope.interface import implementer
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import check_signature, encode_signed, parse_document
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM
+from e2d.cluster.recovery.documents import proposal_from_json, proposal_to_json
+from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, StoreError
+from e2d.model import FoundingClaim, RestoreClaim
+from e2d.snapshots.fetching import read_document
+from e2d.snapshots.keys import SnapshotKeys
+
+__all__ = ["StoreClaims", "decode_founding_claim", "decode_restore_claim"]
+
+FORMAT = 1
+
+
+@implementer(IClaims)
+@frozen
+class StoreClaims:
+    """
+    Makes claims in a store.
+
+    :param keys: loads the key that signs them.
+    """
+
+    _store: ISnapshotStore
+    _keys: Callable[[], Awaitable[SnapshotKeys]]
+
+    async def claim(self, claim: FoundingClaim | RestoreClaim) -> bool:
+        """See `IClaims.claim`."""
+        name, document = _encode(claim)
+        try:
+            content = encode_signed(document, (await self._keys()).signing_key)
+            if isinstance(claim, RestoreClaim) and claim.withdrawn:
+                await self._store.write(name, content)
+                return True
+            if await self._store.create(name, content):
+                return True
+            # It is our own if the answer to an earlier attempt was lost.
+            found = _document(await read_document(self._store, name))
+        except (StoreError, ArchiveError) as error:
+            raise JobFailed(str(error)) from None
+        return found.get("id") == document["id"]
+
+
+def _encode(claim: FoundingClaim | RestoreClaim) -> tuple[str, dict[str, object]]:
+    if isinstance(claim, FoundingClaim):
+        return claim.name, {"format": FORMAT, "id": claim.proposal_id}
+    assert claim.proposal is not None
+    proposal = proposal_to_json(claim.proposal)
+    name = f"{claim.lineage}/{claim.generation:06d}.json"
+    return name, {"format": FORMAT, **proposal, "withdrawn": claim.withdrawn}
+
+
+def _document(content: bytes) -> dict[str, object]:
+    """An empty one if it cannot be understood."""
+    try:
+        document = parse_document(content)
+    except ArchiveError:
+        return {}
+    return document if document.get("format") == FORMAT else {}
+
+
+def decode_founding_claim(name: str, content: bytes) -> FoundingClaim:
+    """Decode the claim of a founding; a damaged one is that of an unknown founding."""
+    parts = FOUNDING_CLAIM.fullmatch(name)
+    assert parts is not None
+    proposal_id = _document(content).get("id")
+    known = proposal_id if isinstance(proposal_id, str) else ""
+    return FoundingClaim(number=int(parts[1]), proposal_id=known)
+
+
+def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> RestoreClaim:
+    """
+    Decode the claim of a restore.
+
+    One that none of our keys has signed takes its generation, but stops no member.
+    """
+    parts, document = RESTORE_CLAIM.fullmatch(name), _document(content)
+    assert parts is not None
+    unknown = RestoreClaim(lineage=parts[1], generation=int(parts[2]), proposal=None)
+    try:
+        proposal = proposal_from_json(document)
+    except ValueError:
+        return unknown
+    if (proposal.lineage, proposal.generation) != (unknown.lineage, unknown.generation):
+        return unknown
+    try:
+        if keys.signing_keys:
+            check_signature(document, keys.trusted_keys)
+    except ArchiveError:
+        return RestoreClaim.of(evolve(proposal, assumed=False))
+    return evolve(
+        RestoreClaim.of(proposal), withdrawn=document.get("withdrawn") is True
+    )

@@ -1,0 +1,205 @@
+"""
+Reads what decisions need to know of a store: backups, heartbeats and claims.
+
+Note [A listing may lie]
+------------------------
+A listing may be old or incomplete, and look complete. So heartbeats are read by their
+names, for each cluster that anything in the store tells of, and each names its newest
+backup. If that one is not listed, no backup counts as the newest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from attrs import frozen
+
+from e2d.archive.catalogue import Catalogue, catalogue_of
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder
+from e2d.cluster.etcd_keys import MAX_SIZE
+from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
+from e2d.model import (
+    NewestBackup,
+    RestoreClaim,
+    SnapshotSource,
+    StoreAnswer,
+    StoredCluster,
+    StoreState,
+)
+from e2d.snapshots.claims import decode_founding_claim, decode_restore_claim
+from e2d.snapshots.fetching import SnapshotFetcher, read_document
+from e2d.snapshots.keys import SnapshotKeys
+
+__all__ = ["Heartbeats", "StoreSurvey"]
+
+MAX_READ = 8
+"""How many heartbeats and claims are read: those of the latest generations."""
+
+Heartbeats = Mapping[ClusterFolder, bytes | None]
+"""Each cluster's heartbeat as it is stored; None if it has none."""
+
+
+@frozen
+class StoreSurvey:
+    """One look at a store."""
+
+    _store: ISnapshotStore
+    _keys: SnapshotKeys
+
+    async def run(self) -> tuple[StoreAnswer, Heartbeats]:
+        """
+        Look at the store. The answer says nothing about time.
+
+        :raises StoreError: it did not answer completely.
+        """
+        sizes = {each.name: each.size_bytes for each in await self._store.objects()}
+        has_original = await self._store.original() is not None
+        foundings = sorted(filter(FOUNDING_CLAIM.fullmatch, sizes))
+        if len(foundings) == len(sizes) and not has_original:
+            return await self._empty(foundings), {}
+        catalogue, claims = catalogue_of(sizes.items()), await self._claims(sizes)
+        heartbeats = await self._heartbeats(sizes, claims)
+        newest, doubt = None, None
+        try:
+            newest = await self._newest(catalogue, heartbeats, claims)
+        except ArchiveError as error:
+            doubt = str(error)
+        if newest is None and doubt is None and has_original:
+            newest = NewestBackup(source=SnapshotSource(ORIGINAL))
+        answer = StoreAnswer(
+            StoreState.HOLDS,
+            self._words(catalogue, len(sizes), has_original=has_original),
+            newest=newest,
+            doubt=None if newest else doubt or "there is no complete snapshot",
+            clusters=tuple(_cluster(catalogue, *each) for each in heartbeats.items()),
+            claims=claims,
+        )
+        return answer, heartbeats
+
+    async def _empty(self, foundings: Sequence[str]) -> StoreAnswer:
+        claims = [
+            decode_founding_claim(each, await read_document(self._store, each))
+            for each in foundings[-MAX_READ:]
+        ]
+        return StoreAnswer(StoreState.EMPTY, foundings=tuple(claims))
+
+    def _words(self, catalogue: Catalogue, objects: int, *, has_original: bool) -> str:
+        number, noun = len(catalogue.snapshots), "snapshot"
+        if not number and has_original:
+            return f"{self._store.url} is a snapshot of the original e2d"
+        if not number:
+            number, noun = objects, "other object"
+        return f"{self._store.url} holds {number} {noun}{'' if number == 1 else 's'}"
+
+    async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
+        found = filter(RESTORE_CLAIM.fullmatch, names)
+        latest = sorted(found, key=lambda each: each.rpartition("/")[2])[-MAX_READ:]
+        claims = [
+            decode_restore_claim(
+                each, await read_document(self._store, each), self._keys
+            )
+            for each in latest
+        ]
+        return tuple(claims)
+
+    async def _heartbeats(
+        self, names: Iterable[str], claims: Iterable[RestoreClaim]
+    ) -> Heartbeats:
+        """See Note [A listing may lie]."""
+        places = {each.rpartition("/")[0] for each in names}
+        listed = set(filter(None, map(ClusterFolder.parse, places)))
+        claimed = {
+            ClusterFolder(
+                lineage=p.lineage, generation=p.generation, cluster_id=p.cluster_id
+            )
+            for each in claims
+            if (p := each.proposal) is not None and not each.withdrawn
+        }
+        found: dict[ClusterFolder, bytes | None] = {}
+        for folder in sorted(listed | claimed, key=lambda f: (f.generation, f))[
+            -MAX_READ:
+        ]:
+            try:
+                found[folder] = await read_document(self._store, heartbeat_path(folder))
+            except ObjectMissing:
+                if folder in listed:
+                    found[folder] = None
+        return found
+
+    async def _newest(
+        self,
+        catalogue: Catalogue,
+        heartbeats: Heartbeats,
+        claims: Iterable[RestoreClaim],
+    ) -> NewestBackup | None:
+        """
+        The newest of e2d's own backups; None if nothing says that there ever was one.
+
+        :raises ArchiveError: it is not certain which one that is.
+        """
+        name = catalogue.newest().name if catalogue.snapshots else None
+        generation = 0 if name is None else name.folder.generation
+        latest = {f: heartbeats[f] for f in heartbeats if f.generation >= generation}
+        lineages = {each.lineage for each in heartbeats}
+        if len(lineages) > 1 or len({each.generation for each in latest}) < len(latest):
+            raise ArchiveError("more than one cluster has written to the store")
+        if any(c.proposal is None and c.generation > generation for c in claims):
+            raise ArchiveError("the claim of a later restore cannot be understood")
+        for folder, content in latest.items():
+            self._check_listed(catalogue, folder, content)
+        if name is None:
+            return None
+        manifest = await SnapshotFetcher(self._store, self._keys).manifest(name)
+        return NewestBackup(
+            source=SnapshotSource(str(name)),
+            lineage=name.folder.lineage,
+            cluster_id=name.folder.cluster_id,
+            cluster_name=manifest.cluster_name,
+            revision=manifest.revision,
+            taken_at=manifest.taken_at,
+        )
+
+    def _check_listed(
+        self, catalogue: Catalogue, folder: ClusterFolder, content: bytes | None
+    ) -> None:
+        """:raises ArchiveError: the heartbeat names a newer backup, or is not valid."""
+        if content is None:
+            return
+        keys = self._keys.trusted_keys if self._keys.signing_keys else ()
+        try:
+            named = decode_heartbeat(content, folder, keys).snapshot
+        except ArchiveError as error:
+            raise ArchiveError(f"{heartbeat_path(folder)}: {error}") from None
+        listed = catalogue.newest_in(folder)
+        if named is not None and (listed is None or str(listed) < named):
+            raise ArchiveError(
+                f"the newest snapshot was {SnapshotSource(named).version}, and the"
+                " store does not list it"
+            )
+
+
+def _cluster(
+    catalogue: Catalogue, folder: ClusterFolder, content: bytes | None
+) -> StoredCluster:
+    beat, newest = _unverified(folder, content), catalogue.newest_in(folder)
+    return StoredCluster(
+        lineage=folder.lineage,
+        generation=folder.generation,
+        cluster_id=folder.cluster_id,
+        voters=() if beat is None else tuple(beat.members),
+        size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
+        revision=max(beat.revision if beat else 0, newest.revision if newest else 0),
+        interval=None if beat is None else beat.interval,
+    )
+
+
+def _unverified(
+    folder: ClusterFolder, content: bytes | None
+) -> ClusterHeartbeat | None:
+    """A person who has lost the keys must still learn who the voters were."""
+    try:
+        return None if content is None else decode_heartbeat(content, folder, ())
+    except ArchiveError:
+        return None

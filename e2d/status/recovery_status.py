@@ -1,0 +1,79 @@
+"""Makes the parts of a `Report` about recoveries and jobs. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from e2d.cluster.guards import two_clusters
+from e2d.cluster.recovery.rules import what_recovery_awaits
+from e2d.cluster.situation import Situation
+from e2d.model import Job, JobKind, format_id
+from e2d.status.report import JobReport, RecoveryReport
+
+__all__ = ["job_reports", "recovery_report", "recovery_warnings"]
+
+
+def job_reports(jobs: Iterable[Job], now: float) -> tuple[JobReport, ...]:
+    """Report the jobs that run."""
+    return tuple(
+        JobReport(
+            kind=each.kind.value,
+            stage=each.progress.stage,
+            done_bytes=each.progress.done_bytes,
+            total_bytes=each.progress.total_bytes,
+            for_seconds=max(0.0, now - each.since),
+        )
+        for each in jobs
+        if each.running
+    )
+
+
+def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
+    """
+    Report the generation of the cluster, and a recovery that is under way.
+
+    :param restores: how often this e2d has restored it.
+    """
+    view, keys = situation.recovery, situation.observation.keys
+    order, awaits = view.order, what_recovery_awaits(situation)
+    return RecoveryReport(
+        generation=None if keys is None else keys.generation,
+        committed=view.committed_generation or None,
+        restores=restores,
+        two_clusters=two_clusters(situation) is not None
+        or _replaced_in_store(situation) is not None,
+        order=None if order is None else order.kind.value,
+        order_id=None if order is None else order.order_id,
+        by=None if order is None else order.by,
+        problem=None if order is None else order.problem,
+        waits_for=None if awaits is None else awaits.reason,
+        remedy=None if awaits is None else awaits.remedy,
+    )
+
+
+def _replaced_in_store(situation: Situation) -> str | None:
+    """The id of a cluster that the store has as the successor of this serving one."""
+    view = situation.recovery
+    if not situation.observation.quorum:
+        return None
+    later = (each for each in view.store.claims if not each.withdrawn)
+    for proposal in filter(None, (each.proposal for each in later)):
+        if view.local.holds in proposal.replaces:
+            return format_id(proposal.cluster_id)
+    return None
+
+
+def recovery_warnings(situation: Situation) -> Iterator[str]:
+    """What an operator should know about the last restore, a line each."""
+    successor = _replaced_in_store(situation)
+    if successor is not None:
+        yield (
+            f"the store says that cluster {successor} was restored in place of this"
+            " one: see e2d explain E2D-H25"
+        )
+    compared = situation.observation.jobs.get(JobKind.COMPARE)
+    if compared is not None and isinstance(compared.result, tuple) and compared.result:
+        yield (
+            f"the keys of {', '.join(compared.result)} differ from those that this node"
+            " restored: replace them (e2d member replace)"
+        )

@@ -1,0 +1,151 @@
+"""
+Restores into a data directory while no daemon runs on it.
+
+The daemon's own parts and rules do that, without a ring and only until the data is in
+its place. The next daemon goes on from there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+from attrs import evolve, frozen
+
+from twisted.internet.defer import maybeDeferred
+from twisted.internet.task import deferLater
+
+from e2d.cluster.policy import Policy
+from e2d.cluster.recovery.rules import advance_recovery, what_recovery_awaits
+from e2d.cluster.recovery.steps import DiscardRestore, RecoveryStep, StartJob
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Halt
+from e2d.config.loading import Loaded
+from e2d.convergence.membership_changes import StepRefused
+from e2d.convergence.recovery_orders import RecoveryOrders
+from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
+from e2d.model import JobKind, RestorePhase, StoreState
+from e2d.services import OrderedServices
+from e2d.tap.composition import Composition, DaemonParts
+from e2d.tap.configuration import default_name, policy_of
+
+__all__ = ["OfflineNode", "offline_node"]
+
+_LOOK_SECONDS = 0.1
+_STORE_SECONDS = 30.0
+
+
+@asynccontextmanager
+async def offline_node(
+    reactor: IDaemonReactor, loaded: Loaded
+) -> AsyncIterator[OfflineNode]:
+    """
+    Lock a data directory for a ``with`` block.
+
+    :raises DataDirectoryError: it is in use, or the disk fails.
+    """
+    configuration = loaded.configuration
+    alone = evolve(
+        configuration,
+        override_name=configuration.override_name or default_name(configuration),
+        gossip_ring=evolve(configuration.gossip_ring, enabled=False, compat=None),
+    )
+    parts = Composition(
+        reactor=reactor,
+        loaded=evolve(loaded, configuration=alone),
+        skipped_seconds=float,
+        stop_with_failure=lambda _reason: None,
+        reload_configuration=tuple,
+    ).build()
+    # Nobody is heard here, so no silence counts, and the person need not resume.
+    policy = evolve(
+        policy_of(alone), discovery_keys=(), recovery_after=None, starts_paused=False
+    )
+    resources = OrderedServices(parts.resources)
+    resources.startService()
+    try:
+        yield OfflineNode(reactor, parts, policy)
+    finally:
+        await maybeDeferred(resources.stopService)
+
+
+@frozen
+class OfflineNode:
+    """A node whose loop is turned by a command."""
+
+    _reactor: IDaemonReactor
+    _parts: DaemonParts
+    _policy: Policy
+
+    @property
+    def orders(self) -> RecoveryOrders:
+        """Takes the command."""
+        return RecoveryOrders(situation=self._with_store, runner=self._parts.recovery)
+
+    async def _observe(self) -> Situation:
+        return Situation(await self._parts.observer.observe(None), self._policy)
+
+    async def _with_store(self) -> Situation:
+        deadline = self._reactor.seconds() + _STORE_SECONDS
+        while True:
+            situation = await self._observe()
+            answered = self._policy.store is None or situation.observation.store
+            if answered or self._reactor.seconds() >= deadline:
+                return situation
+            await deferLater(self._reactor, _LOOK_SECONDS)
+
+    async def carry_out(self, tell: Callable[[str], None]) -> int:
+        """
+        Carry the order out; take it back if that fails or is interrupted.
+
+        :param tell: called with what it waits for.
+        :return: the new generation.
+        :raises ClusterChangeRefused: nothing was restored.
+        """
+        runner = self._parts.recovery
+        try:
+            while not runner.restores:
+                await self._turn(await self._observe(), tell)
+        except StepRefused as error:
+            raise ClusterChangeRefused(str(error)) from None
+        finally:
+            view = (await self._observe()).recovery
+            await runner.record(view.record, evolve(view.record, order=None))
+            if view.record.phase is not RestorePhase.INSTALL:
+                await self._discard()
+        return view.committed_generation
+
+    async def _discard(self) -> None:
+        await self._parts.recovery.perform(StartJob(DiscardRestore()))
+        while (await self._observe()).observation.jobs[JobKind.RESTORE].running:
+            await deferLater(self._reactor, _LOOK_SECONDS)
+
+    async def _turn(self, situation: Situation, tell: Callable[[str], None]) -> None:
+        problem = _problem(situation)
+        if problem is not None and situation.recovery.local.proposal is None:
+            raise ClusterChangeRefused(f"nothing was restored: {problem}")
+        step, awaits = advance_recovery(situation), what_recovery_awaits(situation)
+        if isinstance(step, RecoveryStep):
+            await self._parts.recovery.perform(step)
+            return
+        if awaits is not None:
+            tell(awaits.reason)
+        await deferLater(self._reactor, _LOOK_SECONDS)
+
+
+def _problem(situation: Situation) -> str | None:
+    """What a daemon would wait out, and a command does not."""
+    view, awaits = situation.recovery, what_recovery_awaits(situation)
+    if view.record.phase is RestorePhase.INSTALL:
+        return None
+    if view.order is None or not view.has_work:
+        return (view.order and view.order.problem) or "another restore was first"
+    if any(each.moved for each in view.stored):
+        return (
+            "the old cluster still has quorum, as its heartbeat in the store shows;"
+            " stop its members, or give the command on one of them"
+        )
+    unclear = situation.policy.store and view.store.state is StoreState.UNCLEAR
+    if unclear and not view.order.now:
+        return f"{view.store.words}; --now goes on without the store"
+    return awaits.reason if isinstance(awaits, Halt) else None
