@@ -354,9 +354,7 @@ class PeerCacheFile:
         :param at: the current time.
         """
         try:
-            document = await self._run_in_pool(
-                lambda: read_json(self._path, MAX_FILE_BYTES)
-            )
+            document = await self._run_in_pool(self._read)
             if document is None:
                 return PeerCache(label, own_address)
             cache = PeerCache.from_document(
@@ -415,6 +413,9 @@ class PeerCacheFile:
             self._last_attempt is None
             or self._clock.seconds() - self._last_attempt >= seconds
         )
+
+    def _read(self) -> object:
+        return read_json(self._path, MAX_FILE_BYTES)
 
     def _write(self, content: bytes) -> None:
         make_directory(self._directory)
