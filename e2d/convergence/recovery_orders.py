@@ -26,21 +26,23 @@ class RecoveryOrders:
     Previews commands, and records their orders for the loop.
 
     :param situation: takes a turn of the loop, and returns what that has seen.
+    :param recent: returns a situation sooner, if one is at hand.
     """
 
     _situation: Callable[[], Awaitable[Situation]]
+    _recent: Callable[[], Awaitable[Situation]] | None = None
     _runner: RecoveryRunner
     _log: Logger = field(factory=Logger)
 
     async def preview(self, command: RecoveryCommand) -> RecoveryPreview:
         """See `IRecoveryControl.preview`."""
-        return _preview(await self._situation(), command)
+        return _preview(await (self._recent or self._situation)(), command)
 
     async def order(
         self, command: RecoveryCommand, premise: str | None = None
     ) -> RecoveryPreview:
         """See `IRecoveryControl.order`."""
-        situation = await self._situation()
+        situation = await (self._recent or self._situation)()
         found = _preview(situation, command)
         if found.refusal is not None:
             raise ClusterChangeRefused(found.refusal)

@@ -193,6 +193,18 @@ class ConvergenceService(Service):
         self.wake()
         return await seen
 
+    async def recent_situation(self) -> Situation:
+        """
+        The same, or the last one if etcd has no quorum: a turn takes seconds then.
+        """
+        last = self._situation
+        slow = (
+            last is not None and last.observation.status and not last.observation.quorum
+        )
+        if last is not None and slow and self._decision_log.plan.kind != "acting":
+            return last
+        return await self.next_situation()
+
     def _ring_changed(self) -> None:
         """
         Take a turn for a change of the ring, or once a second if there are many.

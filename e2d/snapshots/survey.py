@@ -66,7 +66,7 @@ class StoreSurvey:
             newest = await self._newest(catalogue, heartbeats, claims)
         except ArchiveError as error:
             doubt = str(error)
-        if newest is None and doubt is None and has_original:
+        if has_original and not heartbeats and doubt is None:
             newest = NewestBackup(source=SnapshotSource(ORIGINAL))
         answer = StoreAnswer(
             StoreState.HOLDS,

@@ -237,7 +237,9 @@ class Composition:
             directory, server, client, peers, ring, observer, backups, recovery
         )
         self._jobs.subscribe(loop.wake)
-        orders = RecoveryOrders(situation=loop.next_situation, runner=recovery)
+        orders = RecoveryOrders(
+            situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
+        )
         requests = OperatorRequests(
             client=client,
             report=loop.report,

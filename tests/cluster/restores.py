@@ -2,8 +2,46 @@
 
 from __future__ import annotations
 
-from e2d.model import ClusterID, RestoreProposal, SnapshotSource
-from tests.cluster.builders import CLUSTER_ID, LINEAGE, founding
+from datetime import timedelta
+
+from attrs import evolve
+
+from e2d.cluster.jobs import kind_of
+from e2d.model import (
+    ClusterID,
+    Job,
+    JobProgress,
+    NewestBackup,
+    RecoveryRecord,
+    RecoveryState,
+    RestoredData,
+    RestoreProposal,
+    RestoreRequest,
+    SnapshotSource,
+    StoreAnswer,
+    StoredCluster,
+    StoreState,
+)
+from tests.cluster.builders import (
+    CLUSTER_ID,
+    HOLDS,
+    LINEAGE,
+    NOON,
+    NOW,
+    PENDING,
+    SERVING,
+    THREE,
+    founding,
+    member,
+    member_id,
+    name,
+    node,
+    says,
+    status,
+    url,
+    voter_list,
+    with_node,
+)
 
 NEW_CLUSTER = ClusterID(0xC2)
 SOURCE = SnapshotSource(
@@ -20,3 +58,96 @@ PROPOSAL = RestoreProposal(
     source=SOURCE,
     first_revision=1_000_000_007,
 )
+POLICY = evolve(THREE, store="5d1f0a7b", discovery_keys=("discovery.initialPeers",))
+DATA = RestoredData(
+    cluster_id=NEW_CLUSTER,
+    member_id=member_id(9),
+    revision=7,
+    first_revision=1_000_000_007,
+)
+REQUEST = RestoreRequest(source=SOURCE, name=name(1), peer_url=url(1), generation=2)
+
+
+def store(*voters, still_for=0.0, **cluster):
+    """A store with a backup of five minutes ago, of a cluster of these voters."""
+    old = StoredCluster(
+        lineage=LINEAGE,
+        generation=1,
+        cluster_id=CLUSTER_ID,
+        voters=tuple(map(member, voters)),
+        size=len(voters),
+        revision=9,
+        interval=60.0,
+        still_for=still_for,
+    )
+    newest = NewestBackup(
+        source=SOURCE,
+        lineage=LINEAGE,
+        cluster_id=CLUSTER_ID,
+        cluster_name="e2d",
+        revision=7,
+        taken_at=NOON - timedelta(minutes=5),
+    )
+    return StoreAnswer(
+        StoreState.HOLDS,
+        "s3://b holds 1 snapshot",
+        newest=newest,
+        clusters=(evolve(old, **cluster),),
+        asked_at=NOW,
+        watched_for=still_for,
+    )
+
+
+def with_empty(observation, number, **record):
+    """Add an empty node that sees the same backup."""
+    state = RecoveryState(
+        record=RecoveryRecord(**record), newest_backup=SOURCE.name, has_backups=True
+    )
+    return with_node(
+        observation, node(number), evolve(says(store=POLICY.store), recovery=state)
+    )
+
+
+def lost(answer, **record):
+    """Nodes 1 to 3, all empty and with the same record."""
+    seen = evolve(
+        PENDING,
+        store=answer,
+        fresh_id=PROPOSAL.proposal_id,
+        recovery_record=RecoveryRecord(**record),
+    )
+    return with_empty(with_empty(seen, 2, **record), 3, **record)
+
+
+def with_job(observation, request, *, ago=0.0, **outcome):
+    """Let a job have ended."""
+    kind = kind_of(request)
+    job = Job(
+        kind=kind,
+        request=request,
+        since=NOW - ago,
+        progress=JobProgress(""),
+        running=False,
+        **outcome,
+    )
+    return evolve(observation, jobs={**observation.jobs, kind: job})
+
+
+def prepared(answer, **record):
+    """The same as `lost`, once this node has built the data."""
+    return with_job(lost(answer, **record), REQUEST, result=DATA)
+
+
+def survivor(answer=None):
+    """The only one of three voters that is left; its etcd runs."""
+    return evolve(
+        PENDING,
+        child=SERVING,
+        data=None,
+        data_at_start=HOLDS,
+        status=status(1, leader=None),
+        voter_list=voter_list(1, 2, 3),
+        lineage=LINEAGE,
+        store=answer,
+        fresh_id=PROPOSAL.proposal_id,
+    )

@@ -24,6 +24,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import (
     ClusterID,
+    GossipState,
     Missing,
     OrderKind,
     RecoveryOrder,
@@ -112,6 +113,14 @@ def preview(
     forbidden = recovery_forbidden(situation)
     if forbidden is not None:
         return Refusal(f"{forbidden.reason}; {forbidden.remedy or 'try again then'}")
+    suspects = [
+        p.name for p in situation.peers if p.gossip_state is GossipState.SUSPECT
+    ]
+    if suspects:
+        return Refusal(
+            f"the ring is finding out whether these are dead: {list_names(suspects)};"
+            " give the command again in some seconds"
+        )
     order = _order(situation, command)
     return order if isinstance(order, Refusal) else _of_order(situation, command, order)
 

@@ -1,0 +1,111 @@
+"""What nodes and people say about recoveries is checked where it comes in."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.api.request_parsing import BadRequest, parse_recovery
+from e2d.cluster.recovery.commands import RecoveryCommand
+from e2d.cluster.recovery.documents import state_from_json, state_to_json
+from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
+from e2d.model import (
+    LogPosition,
+    OrderKind,
+    RecoveryOrder,
+    RecoveryRecord,
+    RecoveryState,
+    RestorePhase,
+    SurvivorSource,
+)
+from tests.cluster.builders import CLUSTER_ID, LINEAGE, NOON, says
+from tests.cluster.restores import NEW_CLUSTER, PROPOSAL, SOURCE
+
+END = LogPosition(term=2, index=9)
+ORDER = RecoveryOrder(
+    order_id="0" * 32,
+    kind=OrderKind.SNAPSHOT,
+    serial=1,
+    by="uid 0",
+    until_at=NOON,
+    generation=2,
+    snapshot=SOURCE,
+    lineage=LINEAGE,
+    replaces=(NEW_CLUSTER,),
+    gone=("n3",),
+)
+STATE = RecoveryState(
+    record=RecoveryRecord(
+        promises=(evolve(PROPOSAL, source=SurvivorSource(CLUSTER_ID, END)),),
+        withdrawn=("1" * 32,),
+        committed=PROPOSAL,
+        phase=RestorePhase.COMPARE,
+        order=ORDER,
+    ),
+    lineage=LINEAGE,
+    last_entry=END,
+    failures=1,
+    problem="no space",
+)
+ODD = (None, True, -1, 1 << 70, 0.5, "", "a\nb", "x" * 999, [], [[]], {})
+
+
+def damaged(value):
+    """A document with each of its values replaced by each odd one."""
+    yield from ODD
+    if isinstance(value, dict):
+        yield from (
+            {**value, key: each} for key in value for each in damaged(value[key])
+        )
+    elif isinstance(value, list) and value:
+        yield from ([each] for each in damaged(value[0]))
+
+
+class StateTests(SynchronousTestCase):
+    """What a node reports."""
+
+    def test_gossiped(self):
+        """It arrives whole, after the values that older versions read."""
+        values = peer_state_values(evolve(says(), recovery=STATE))
+        self.assertEqual(read_peer_state(values).recovery, STATE)
+        self.assertEqual(values[:-1], peer_state_values(says()))
+
+    def test_not_understood(self):
+        """The rest of a report counts without it."""
+        self.assertEqual(read_peer_state([*peer_state_values(says()), "{"]), says())
+
+    def test_damaged(self):
+        """A damaged state is refused, or is one that can be written again."""
+        accepted = []
+        for each in damaged(state_to_json(STATE)):
+            with contextlib.suppress(ValueError):
+                accepted.append(state_from_json(each))
+        self.assertEqual(
+            [state_from_json(state_to_json(s)) for s in accepted], accepted
+        )
+
+
+class RequestTests(SynchronousTestCase):
+    """`parse_recovery`."""
+
+    def test_parsed(self):
+        """A request becomes a command."""
+        body = json.dumps({"snapshot": SOURCE.name, "gone": ["n3"], "premise": "p"})
+        command = RecoveryCommand(by="uid 0", snapshot=SOURCE, gone=("n3",))
+        self.assertEqual(parse_recovery(body.encode(), "uid 0"), (command, "p"))
+
+    def test_refused(self):
+        """Wrong values are refused."""
+        for body in (
+            {"snapshot": "../x"},
+            {"now": "yes"},
+            {"gone": [1]},
+            {"gone": ["n"] * 33},
+            {"keep": "n1", "stop": True},
+            {"lineage": "x"},
+        ):
+            self.assertRaises(BadRequest, parse_recovery, json.dumps(body).encode(), "")

@@ -1,0 +1,202 @@
+"""When empty nodes restore a cluster by themselves, and in which steps."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.codes import Code
+from e2d.cluster.recovery.steps import InstallRestored, StartJob, StopEtcd
+from e2d.cluster.steps import Wait
+from e2d.model import DataKind, RecoveryRecord, RestoreClaim, RestorePhase
+from tests.cluster.builders import (
+    HOLDS,
+    NOW,
+    PAUSE,
+    PENDING,
+    code,
+    holder,
+    lasting,
+    node,
+    says,
+    step,
+    with_node,
+    without_node,
+)
+from tests.cluster.restores import (
+    POLICY,
+    PROPOSAL,
+    REQUEST,
+    lost,
+    prepared,
+    store,
+    survivor,
+    with_empty,
+    with_job,
+)
+
+IN_PLACE = store(1, 2, 3)
+CLAIM = RestoreClaim.of(PROPOSAL)
+PROMISED = prepared(IN_PLACE, promises=(PROPOSAL,))
+
+
+class StepTests(SynchronousTestCase):
+    """Three empty nodes are at the addresses of the three old voters."""
+
+    def test_prepares(self):
+        """The lowest node builds the data, above the highest revision known."""
+        start = step(lost(IN_PLACE), POLICY)
+        self.assertEqual((start, start.request.above_revision), (StartJob(REQUEST), 9))
+
+    def test_proposes(self):
+        """It proposes the next generation, and waits for each promise."""
+        self.assertEqual(step(prepared(IN_PLACE), POLICY).record.promises, (PROPOSAL,))
+        self.assertIn(
+            "not promised yet: n3", step(with_empty(PROMISED, 3), POLICY).reason
+        )
+
+    def test_claims_and_commits(self):
+        """It commits when it has the claim, and has read the store since."""
+        self.assertEqual(step(PROMISED, POLICY), StartJob(CLAIM))
+        claimed = with_job(PROMISED, CLAIM, result=True)
+        before = evolve(claimed, store=evolve(IN_PLACE, asked_at=NOW - 1))
+        self.assertEqual(code(before, POLICY), Code.RESTORING)
+        record = RecoveryRecord(committed=PROPOSAL, phase=RestorePhase.INSTALL)
+        self.assertEqual(step(claimed, POLICY).record, record)
+
+    def test_claim_lost(self):
+        """It commits nothing if another node has the claim."""
+        self.assertIsInstance(
+            step(with_job(PROMISED, CLAIM, result=False), POLICY), Wait
+        )
+
+    def test_killed(self):
+        """A restore is undone before its commit, and finished after it."""
+        undone = step(evolve(PROMISED, jobs={}), POLICY).record
+        self.assertEqual(undone, RecoveryRecord(withdrawn=(PROPOSAL.proposal_id,)))
+        committed = lost(None, committed=PROPOSAL, phase=RestorePhase.INSTALL)
+        self.assertEqual(step(committed, POLICY), InstallRestored(PROPOSAL))
+
+    def test_data_is_back(self):
+        """A node with data ends it, even after the claim."""
+        seen = with_node(with_job(PROMISED, CLAIM, result=True), holder(4))
+        self.assertEqual(step(seen, POLICY).record.withdrawn, (PROPOSAL.proposal_id,))
+
+
+class FenceTests(SynchronousTestCase):
+    """Not all old voters were replaced."""
+
+    def test_silence_is_not_enough(self):
+        """However long it lasts, a person has to name a missing majority."""
+        halt = step(
+            lasting(prepared(store(1, 5, 6, still_for=1e6)), 1e6, POLICY), POLICY
+        )
+        self.assertEqual(halt.code, Code.STORE_HOLDS)
+        self.assertIn("e2d recover --gone n5,n6", halt.remedy)
+
+    def test_announced(self):
+        """With a majority replaced, the heartbeat is watched for three intervals."""
+        self.assertEqual(
+            step(prepared(store(1, 2, 6, still_for=50)), POLICY).reason,
+            "n1 restores in 2 m 10 s unless n6 is heard, or the old cluster writes to"
+            " the store: snapshot 0badf00d (revision 7, 5 m old); n1 was replaced by an"
+            " empty node, n2 was replaced by an empty node, n6 is not heard",
+        )
+        proposed = step(prepared(store(1, 2, 6, still_for=180)), POLICY)
+        self.assertEqual(proposed.record.promises, (PROPOSAL,))
+
+    def test_recovery_after(self):
+        """Silence counts once it has lasted both in the ring and in the store."""
+        policy = evolve(POLICY, recovery_after=600.0)
+
+        def after(ring, still_for):
+            seen = prepared(store(4, 5, 6, still_for=still_for))
+            return step(lasting(seen, ring, policy), policy)
+
+        self.assertEqual(after(599, 600).code, Code.RESTORE_DUE)
+        self.assertEqual(after(600, 599).code, Code.RESTORE_DUE)
+        self.assertEqual(
+            after(600, 600).record.promises, (evolve(PROPOSAL, assumed=True),)
+        )
+
+    def test_heartbeat_moves(self):
+        """Nothing is even fetched while the old cluster writes."""
+        self.assertEqual(
+            code(lost(store(1, 2, 3, moved=True)), POLICY), Code.RESTORE_DUE
+        )
+
+    def test_growing(self):
+        """The free seats of a cluster may have been taken since its heartbeat."""
+        halt = step(prepared(store(1, size=3, still_for=1e6)), POLICY)
+        self.assertIn("--gone unknown-1,unknown-2", halt.remedy)
+
+    def test_single(self):
+        """A single node always watches: its address proves little."""
+        seen = without_node(without_node(prepared(store(1)), 2), 3)
+        self.assertEqual(code(seen, evolve(POLICY, required_size=1)), Code.RESTORE_DUE)
+
+
+class RefusalTests(SynchronousTestCase):
+    """The old cluster is fenced, and something else is against a restore."""
+
+    def halts(self, words, answer=IN_PLACE, **policy):
+        """A person is called."""
+        halt = step(lost(answer), evolve(POLICY, **policy))
+        self.assertEqual(halt.code, Code.STORE_HOLDS)
+        self.assertIn(words, halt.reason)
+
+    def test_configured(self):
+        """The mode and the highest age hold."""
+        self.halts("recovery.mode is manual", restores_snapshots=False)
+        self.halts("recovery.maxAge", max_backup_age=299.0)
+
+    def test_store(self):
+        """The backup must surely be the newest, and of this cluster's name."""
+        self.halts(
+            "one is missing", evolve(IN_PLACE, newest=None, doubt="one is missing")
+        )
+        other = evolve(IN_PLACE.newest, cluster_name="staging")
+        self.halts("'staging'", evolve(IN_PLACE, newest=other))
+
+    def test_nodes(self):
+        """All nodes must be there, empty and not paused."""
+        seen = lost(IN_PLACE)
+        unmounted = with_node(seen, node(3), says(DataKind.LONG_MISSING))
+        self.assertEqual(code(unmounted, POLICY), Code.DATA_UNCLEAR)
+        self.assertEqual(code(without_node(seen, 3), POLICY), Code.RESTORE_DUE)
+        self.assertEqual(code(evolve(seen, pause=PAUSE), POLICY), Code.PAUSED)
+
+
+class OldMemberTests(SynchronousTestCase):
+    """A member of the old cluster is back."""
+
+    def test_promised(self):
+        """It does not start while it has promised, or cannot read whether it has."""
+        seen = evolve(PENDING, data=HOLDS)
+        promise = evolve(PROPOSAL, nodes=PROPOSAL.nodes[::-1])
+        promised = evolve(seen, recovery_record=RecoveryRecord(promises=(promise,)))
+        self.assertEqual(code(promised, POLICY), Code.RESTORING)
+        self.assertEqual(
+            code(evolve(seen, recovery_problem="EIO"), POLICY), Code.UNREADABLE
+        )
+
+    def test_stopped(self):
+        """
+        It stops when a node knows of the commit, or the store of an assumed fence.
+        """
+        claim = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+        told = with_empty(survivor(), 4, committed=PROPOSAL)
+        self.assertIsInstance(step(told, POLICY), StopEtcd)
+        self.assertIsInstance(
+            step(survivor(evolve(IN_PLACE, claims=(claim,))), POLICY), StopEtcd
+        )
+        withdrawn = evolve(IN_PLACE, claims=(evolve(claim, withdrawn=True),))
+        self.assertEqual(code(survivor(withdrawn), POLICY), Code.NO_QUORUM)
+
+    def test_starts_at_once(self):
+        """With ``recovery.after``, etcd starts closed until the store has answered."""
+        policy, seen = evolve(POLICY, recovery_after=600.0), evolve(PENDING, data=HOLDS)
+        self.assertTrue(step(lasting(seen, 0, policy), policy).quarantined)
+        self.assertFalse(step(lasting(seen, 10, policy), policy).quarantined)
+        self.assertFalse(step(lasting(seen, 0, POLICY), POLICY).quarantined)

@@ -1,0 +1,131 @@
+"""What a look at the store finds: the newest backup, heartbeats and claims."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.interfaces import JobFailed, StoreError
+from e2d.model import FoundingClaim, RestoreClaim
+from e2d.snapshots.claims import (
+    StoreClaims,
+    decode_founding_claim,
+    decode_restore_claim,
+)
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.store_check import StoreCheck
+from simulation.snapshot_store import MemorySnapshotStore
+from tests.cluster.builders import LINEAGE
+from tests.cluster.restores import PROPOSAL
+from tests.snapshots.saved import INTERVAL, Saving
+
+RELEASED = Path(__file__).parents[1] / "fixtures/released"
+KEYS = SnapshotKeys(signing_keys=(b"k",), trusted_keys=(b"k",))
+CLAIM = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+CLAIM_NAME = f"{LINEAGE}/000002.json"
+FIRST = FoundingClaim(number=1, proposal_id=PROPOSAL.proposal_id)
+
+
+async def keys():
+    """The keys of a node that signs."""
+    return KEYS
+
+
+class SurveyTests(SynchronousTestCase):
+    """A cluster has taken two snapshots."""
+
+    def setUp(self):
+        """Let it."""
+        saving = self.saving = Saving()
+        saving.founded()
+        for each in (saving.heartbeats, saving.service):
+            each.startService()
+            self.addCleanup(each.stopService)
+        saving.pass_seconds(1)
+        saving.put()
+        saving.pass_seconds(INTERVAL)
+        self.content = saving.store.content
+        _, self.newest = sorted(n[:-5] for n in self.content if n.endswith(".snap"))
+        self.check = StoreCheck(clock=saving.clock, store=saving.store, on_change=tuple)
+
+    def look(self, seconds=0.0):
+        """The answer after some time."""
+        self.saving.pass_seconds(seconds)
+        return self.check.current_answer(0.0)
+
+    def test_newest(self):
+        """It finds the newest backup and the voters."""
+        answer = self.look()
+        self.assertEqual(answer.newest.source.name, self.newest)
+        self.assertEqual([each.name for each in answer.clusters[0].voters], ["n1"])
+
+    def test_newest_missing(self):
+        """An older backup does not take the place of one that the heartbeat names."""
+        del self.content[f"{self.newest}.json"]
+        answer = self.look()
+        self.assertIsNone(answer.newest)
+        self.assertIn(
+            f"was {self.newest[-8:]}, and the store does not list it", answer.doubt
+        )
+
+    def test_two_lineages(self):
+        """
+        The heartbeat of another cluster is enough to leave the choice to a person.
+        """
+        self.content[f"{'a' * 16}/000001-{'b' * 16}/head.json"] = b"{}"
+        self.assertIn("more than one cluster", self.look().doubt)
+
+    def test_watched(self):
+        """A heartbeat stands still only while it is the same and the store answers."""
+        self.look()
+        (moving,) = self.look(INTERVAL).clusters
+        self.assertEqual((moving.moved, moving.still_for), (True, 0.0))
+        self.saving.appointed = False
+        self.assertEqual(self.look(100).clusters[0].still_for, 100)
+        self.saving.store.refusal = StoreError("503")
+        self.look(100)
+        self.saving.store.refusal = None
+        self.assertEqual(self.look(100).clusters[0].still_for, 0)
+
+
+class ClaimTests(SynchronousTestCase):
+    """`StoreClaims`."""
+
+    def setUp(self):
+        """An empty store."""
+        self.store = MemorySnapshotStore()
+        self.claims = StoreClaims(self.store, keys)
+
+    def test_one_wins(self):
+        """The first claim wins, also when it is repeated."""
+        rival = RestoreClaim.of(evolve(PROPOSAL, proposal_id="0" * 32))
+        made = (CLAIM, rival, CLAIM, FIRST, evolve(FIRST, proposal_id="0" * 32))
+        won = [self.successResultOf(self.claims.claim(each)) for each in made]
+        self.assertEqual(won, [True, False, True, True, False])
+
+    def test_refused(self):
+        """A failure is neither won nor lost."""
+        self.store.refusal = StoreError("403")
+        self.failureResultOf(self.claims.claim(CLAIM), JobFailed)
+
+    def test_released(self):
+        """Claims of format 1 are read."""
+        restore = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.assertEqual(decode_restore_claim(CLAIM_NAME, restore, KEYS), CLAIM)
+        first = (RELEASED / "founding-claim-1.json").read_bytes()
+        self.assertEqual(decode_founding_claim(FIRST.name, first), FIRST)
+
+    def test_edited(self):
+        """
+        An edited claim stops no member, and a damaged one still has its generation.
+        """
+        content = (RELEASED / "restore-claim-1.json").read_bytes()
+        edited = decode_restore_claim(
+            CLAIM_NAME, content.replace(b'"c1"', b'"c7"'), KEYS
+        )
+        self.assertFalse(edited.proposal.assumed)
+        damaged = decode_restore_claim(CLAIM_NAME, content[:40], KEYS)
+        self.assertEqual(damaged, evolve(CLAIM, proposal=None))
