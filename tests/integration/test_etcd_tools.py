@@ -13,7 +13,8 @@ from e2d.etcd.client.etcd_client import ClientTLS, EtcdClient
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import EtcdUnavailable, JobFailed
 from e2d.model import Address
-from tests.integration.etcds import EtcdLine
+from tests.integration.clusters import long
+from tests.integration.etcds import EtcdLine, Security
 from tests.integration.lines import line_at_hand, on_each_line, on_newest_line
 from tests.integration.scratch import REACTOR, ScratchTestCase, processes_in
 from tests.integration.watching import arguments_of, until
@@ -67,6 +68,21 @@ class BootTests(ScratchTestCase):
             with self.assertRaises(EtcdUnavailable):
                 await other.get(b"colour")
             await other.close()
+
+    @long
+    async def test_foreign_certificate(self, etcd: EtcdLine) -> None:
+        """A client certificate that etcd refuses is not taken for a slow start."""
+        self.configure(etcd, secure=True)
+        await self.found()
+        place = await self.restored()
+        leaf = Security.make(self.root / "data").root
+        self.settings["certs"]["client"] = {
+            "cert": str(leaf.cert),
+            "key": str(leaf.key),
+        }
+        with self.assertRaisesRegex(JobFailed, "the scratch etcd in .* failed: "):
+            async with self.tools().boot(place):
+                pass
 
     async def test_password(self, etcd: EtcdLine) -> None:
         """Data with users needs ``etcd.auth``, and the failure says so."""

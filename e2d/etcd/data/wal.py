@@ -37,6 +37,7 @@ __all__ = [
     "Block",
     "CachedLogReader",
     "Record",
+    "RecordTooLarge",
     "WalError",
     "WalHead",
     "bytes_value",
@@ -108,6 +109,10 @@ _T = TypeVar("_T")
 
 class WalError(Exception):
     """The log is damaged, or is not a log of etcd; the message is one line."""
+
+
+class RecordTooLarge(WalError):
+    """A record may be whole, but is larger than `MAXIMUM_RECORD_BYTES`."""
 
 
 def is_log_file(name: str) -> bool:
@@ -311,7 +316,9 @@ def read_record_at(descriptor: int, offset: int) -> Record:
     head = os.pread(descriptor, _RECORD_LENGTH, offset)
     size = int.from_bytes(head, "little") & _RECORD_LENGTH_MASK
     if size > MAXIMUM_RECORD_BYTES:
-        raise WalError("a record is too large to be looked at")
+        if offset + size > os.fstat(descriptor).st_size:
+            raise WalError("the last record is cut off")
+        raise RecordTooLarge("a record is too large to be looked at")
     message = os.pread(descriptor, size, offset + _RECORD_LENGTH)
     if len(message) < size:
         raise WalError("the last record is cut off")

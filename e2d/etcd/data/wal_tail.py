@@ -24,6 +24,7 @@ from e2d.etcd.data.wal import (
     ENTRY_RECORD,
     SNAPSHOT_RECORD,
     Record,
+    RecordTooLarge,
     WalError,
     crc32c,
     integer_field,
@@ -118,6 +119,8 @@ def _verified_backwards(
     for position in range(len(offsets) - 1, -1, -1):
         try:
             record = read_record_at(descriptor, offsets[position])
+        except RecordTooLarge:
+            raise
         except WalError:
             if not newest or position < len(offsets) - 1:
                 raise
