@@ -13,6 +13,7 @@ from e2d.interfaces import ORIGINAL, EtcdRefused, JobFailed
 from e2d.model import GIVEN_FILE, JobProgress, SnapshotSource
 from e2d.tap.restoring import make_restorer
 from tests.etcd.original import FIXTURES
+from tests.integration.clusters import long
 from tests.integration.etcds import EtcdLine
 from tests.integration.lines import newest, on_newest_line
 from tests.integration.scratch import REACTOR, ScratchTestCase, eventually, processes_in
@@ -96,10 +97,12 @@ class OtherSnapshotTests(ScratchTestCase):
                 [each.member_id for each in await client.members()], [data.member_id]
             )
 
+    @long
     async def test_original_raw(self, etcd: EtcdLine) -> None:
         """A bare database."""
         await self.original(etcd, (FIXTURES / "snapshot-raw").read_bytes())
 
+    @long
     async def test_original_gzip(self, etcd: EtcdLine) -> None:
         """A compressed one."""
         await self.original(
