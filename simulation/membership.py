@@ -399,11 +399,11 @@ class MemoryMembership:
             self._shown = shown
             self._call_listeners()
 
-    def read(self, sender: NodeName, letter: bytes) -> None:
-        """A letter."""
+    def read(self, sender: NodeName, message: bytes) -> None:
+        """A message."""
         known = sender if sender in self._sights else None
         for reader in tuple(self._readers):
-            reader(known, letter)
+            reader(known, message)
 
     def claim(self) -> GossipMember:
         """What it announces now."""

@@ -160,7 +160,7 @@ class _Node:
             log=context.log,
         )
         self.service.subscribe(self.heard)
-        self.service.subscribe_to_messages(lambda _sender, _letter: self.heard())
+        self.service.subscribe_to_messages(lambda _sender, _message: self.heard())
         self.service.startService()
         self.joiner.startService()
 

@@ -172,7 +172,7 @@ class EtcdDataDirectoryContract(_TestCase):
 
     def test_lost(self) -> None:
         """
-        Once etcd was seen to run here, missing data is Lost, never Empty or Unborn.
+        Once etcd was seen to run here, missing data is Lost, never Empty or NeverWritten.
         """
         self.done(self.directory.record_bootstrap(STARTED))
         holds = self.etcd_lives()
@@ -206,7 +206,7 @@ class EtcdDataDirectoryContract(_TestCase):
         self.assertEqual(self.state(), lost(holds))
 
     def test_never_seen_to_live(self) -> None:
-        """An etcd that was recorded as running ends the state Unborn for good."""
+        """An etcd that was recorded as running ends the state NeverWritten for good."""
         self.done(self.directory.record_bootstrap(STARTED))
         holds = HoldsMember(member_id=MemberID(1), cluster_id=ClusterID(2), name=None)
         self.done(self.directory.record_member(holds))
@@ -307,7 +307,7 @@ class EtcdStartsContract(EtcdDataDirectoryContract):
         self.refused(self.directory.record_bootstrap(BootstrapRecord(withdrawn=ids)))
         self.assertEqual(self.done(self.directory.bootstrap_record()), most)
 
-    def test_unborn(self) -> None:
+    def test_never_written(self) -> None:
         """A founding that was started without any data may be started again."""
         self.done(self.directory.record_bootstrap(STARTED))
         self.assertEqual(self.state(), NeverWritten(start=FOUNDING))
@@ -324,7 +324,7 @@ class EtcdStartsContract(EtcdDataDirectoryContract):
         self.assertEqual(self.done(self.directory.bootstrap_record()), STARTED)
         self.assertEqual(self.state(), NeverWritten(start=FOUNDING))
 
-    def test_abandon_unborn(self) -> None:
+    def test_abandon_never_written(self) -> None:
         """An abandoned founding is withdrawn, and the directory is Empty."""
         self.done(self.directory.record_bootstrap(STARTED))
         self.assertEqual(self.state(), NeverWritten(start=FOUNDING))

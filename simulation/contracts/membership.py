@@ -30,10 +30,10 @@ from simulation.contracts.driving import DrivenTests, driven
 __all__ = [
     "A_WHILE_SECONDS",
     "MembershipContract",
+    "PeerStateTests",
     "RingTests",
-    "StandingTests",
     "announcement",
-    "standing",
+    "peer_state",
 ]
 
 STEP_SECONDS = 0.05
@@ -60,7 +60,7 @@ def announcement(
     )
 
 
-def standing(data: DataKind = DataKind.EMPTY) -> PeerState:
+def peer_state(data: DataKind = DataKind.EMPTY) -> PeerState:
     """
     What a node that has agreed to nothing so far reports to the nodes of its cluster.
     """
@@ -157,7 +157,7 @@ class RingTests(DrivenTests):
         return None if found is None else found.gossip_state
 
 
-class StandingTests(RingTests):
+class PeerStateTests(RingTests):
     """Reports to the nodes of the cluster arrive soon and in order."""
 
     soon_seconds = 1.0
@@ -167,7 +167,7 @@ class StandingTests(RingTests):
         self, node: IGossipRing, name: str, number: int, data: DataKind
     ) -> PeerState:
         """Let a node report another state of its data directory, and nothing else."""
-        said = standing(data)
+        said = peer_state(data)
         node.announce(evolve(announcement(name, number=number), state=said))
         return said
 
@@ -177,7 +177,7 @@ class StandingTests(RingTests):
         found = [each for each in node.view().reports if each.node_id == node_id]
         return found[0] if found else None
 
-    def standing(self, node: IGossipRing, number: int) -> PeerState | None:
+    def peer_state(self, node: IGossipRing, number: int) -> PeerState | None:
         """The state in that report."""
         report = self.report(node, number)
         return None if report is None else report.state
@@ -185,13 +185,13 @@ class StandingTests(RingTests):
     async def hears(self, node: IGossipRing, number: int, said: PeerState) -> None:
         """Wait until a node has this state of another."""
         waited = 0.0
-        while self.standing(node, number) != said:
+        while self.peer_state(node, number) != said:
             self.assertLess(waited, self.soon_seconds, "it is not told")
             await self.advance(STEP_SECONDS)
             waited += STEP_SECONDS
 
     @driven
-    async def test_standing(self) -> None:
+    async def test_peer_state(self) -> None:
         """Each node of the cluster soon has each change that a node reports."""
         one, other = await self.two()
         for data in (DataKind.EMPTY, DataKind.NEVER_WRITTEN, DataKind.HOLDS):
@@ -202,7 +202,7 @@ class StandingTests(RingTests):
         self.assertEqual((report.name, report.cluster_name), ("other", "e2d"))
 
     @driven
-    async def test_standing_costs_nothing(self) -> None:
+    async def test_peer_state_costs_nothing(self) -> None:
         """A report needs no new incarnation, and other nodes are not told."""
         one, other = await self.two()
         await self.advance(A_WHILE_SECONDS)
@@ -213,14 +213,14 @@ class StandingTests(RingTests):
         self.assertEqual(self.seen(other, "other").incarnation, before.incarnation)
 
     @driven
-    async def test_standing_of_each(self) -> None:
+    async def test_peer_state_of_each(self) -> None:
         """
         A node that enters later soon has all reports, and the others have its own.
         """
         one, other = await self.two()
         first = self.say(one, "one", 1, DataKind.HOLDS)
         second = self.say(other, "other", 2, DataKind.LOST)
-        third = standing(DataKind.NEVER_WRITTEN)
+        third = peer_state(DataKind.NEVER_WRITTEN)
         late = self.make_node()
         late.announce(evolve(announcement("late", number=3), state=third))
         await self.until(lambda: late.view().members is not None, "it gossips")
@@ -237,33 +237,33 @@ class StandingTests(RingTests):
         self.assertIsNone(self.report(late, 3))
 
     @driven
-    async def test_standing_withdrawn(self) -> None:
+    async def test_peer_state_withdrawn(self) -> None:
         """A node may withdraw its report."""
         one, other = await self.two()
         await self.hears(one, 2, self.say(other, "other", 2, DataKind.HOLDS))
         other.announce(announcement("other", number=2))
-        await self.until(lambda: self.standing(one, 2) is None, "it is told")
+        await self.until(lambda: self.peer_state(one, 2) is None, "it is told")
         self.assertIsNotNone(self.report(one, 2))
 
     @driven
-    async def test_listener_of_standing(self) -> None:
+    async def test_listener_of_peer_state(self) -> None:
         """Listeners are called when a report has changed."""
         one, other = await self.two()
         await self.advance(A_WHILE_SECONDS)
         told: list[PeerState | None] = []
-        one.subscribe(lambda: told.append(self.standing(one, 2)))
+        one.subscribe(lambda: told.append(self.peer_state(one, 2)))
         said = self.say(other, "other", 2, DataKind.UNREADABLE)
         await self.until(lambda: told == [said], "it is called, once")
 
     @driven
-    async def test_standing_forgotten(self) -> None:
+    async def test_peer_state_forgotten(self) -> None:
         """A report is kept as long as the ring remembers its node, and no longer."""
         one, other = await self.two()
         said = self.say(other, "other", 2, DataKind.HOLDS)
         await self.hears(one, 2, said)
         await self.stop(other)
         await self.until(lambda: self.rank(one, "other") is GossipState.LEFT, "it left")
-        self.assertEqual(self.standing(one, 2), said)
+        self.assertEqual(self.peer_state(one, 2), said)
         await self.until(lambda: self.rank(one, "other") is None, "it is forgotten")
         self.assertIsNone(self.report(one, 2))
 
@@ -271,13 +271,13 @@ class StandingTests(RingTests):
 _GONE = {GossipState.SUSPECT, GossipState.DEAD}
 
 
-class MembershipContract(StandingTests):
+class MembershipContract(PeerStateTests):
     """The whole contract; see `RingTests` for what a test case provides."""
 
     async def refusal(self, node: IGossipRing, to: str) -> MessageUndelivered:
         """Why a direct message can't be delivered."""
         try:
-            await self.finish(node.send_message(NodeName(to), b"a letter"))
+            await self.finish(node.send_message(NodeName(to), b"a message"))
         except MessageUndelivered as error:
             return error
         raise self.failureException(f"delivered to {to}")
@@ -471,31 +471,31 @@ class MembershipContract(StandingTests):
         await self.until(lambda: self.rank(one, "other") is GossipState.LEFT, "it left")
         self.assertGreater(self.seen(one, "other").since, alive)
 
-    # -- letters --------------------------------------------------------------------
+    # -- messages --------------------------------------------------------------------
 
     @driven
-    async def test_letter(self) -> None:
-        """A letter arrives as it was sent, with the name of who sent it, once."""
+    async def test_message(self) -> None:
+        """A message arrives as it was sent, with the name of who sent it, once."""
         one, other = await self.two()
-        letters: list[tuple[NodeName | None, bytes]] = []
+        messages: list[tuple[NodeName | None, bytes]] = []
         other.subscribe_to_messages(
-            lambda sender, letter: letters.append((sender, letter))
+            lambda sender, message: messages.append((sender, message))
         )
         await self.finish(one.send_message(NodeName("other"), b"\x00hello\xff"))
-        await self.until(lambda: bool(letters), "it arrives")
+        await self.until(lambda: bool(messages), "it arrives")
         await self.finish(one.send_message(NodeName("other"), b""))
-        await self.until(lambda: len(letters) > 1, "an empty one arrives")
-        self.assertEqual(letters, [("one", b"\x00hello\xff"), ("one", b"")])
+        await self.until(lambda: len(messages) > 1, "an empty one arrives")
+        self.assertEqual(messages, [("one", b"\x00hello\xff"), ("one", b"")])
 
     @driven
-    async def test_letter_to_unknown(self) -> None:
+    async def test_message_to_unknown(self) -> None:
         """There must be such a node."""
         one = await self.enter("one")
         error = await self.refusal(one, "nobody")
         self.assertEqual(error.name, "nobody")
 
     @driven
-    async def test_letter_to_dead(self) -> None:
+    async def test_message_to_dead(self) -> None:
         """It must be alive: a dead one is not even tried."""
         one, other = await self.two()
         await self.kill(other)
@@ -505,14 +505,14 @@ class MembershipContract(StandingTests):
         await self.refusal(one, "other")
 
     @driven
-    async def test_letter_to_gone(self) -> None:
+    async def test_message_to_gone(self) -> None:
         """Who is gone cannot be reached, even if the ring does not know it yet."""
         one, other = await self.two()
         await self.kill(other)
         await self.refusal(one, "other")
 
     @driven
-    async def test_letter_to_left(self) -> None:
+    async def test_message_to_left(self) -> None:
         """Nor is one who left."""
         one, other = await self.two()
         await self.stop(other)
@@ -520,12 +520,12 @@ class MembershipContract(StandingTests):
         await self.refusal(one, "other")
 
     @driven
-    async def test_letter_to_itself(self) -> None:
-        """A letter is for another node."""
+    async def test_message_to_itself(self) -> None:
+        """A message is for another node."""
         one = await self.enter("one")
         await self.refusal(one, "one")
 
     @driven
-    async def test_letter_before_it_gossips(self) -> None:
+    async def test_message_before_it_gossips(self) -> None:
         """Who is not in the ring sends nothing in it."""
         await self.refusal(self.make_node(), "one")

@@ -145,7 +145,7 @@ class AnnouncementTests(SynchronousTestCase):
         self.assertEqual(health_conditions(WELL), ())
         self.assertEqual(health_conditions(LOOK), ())
 
-    def test_lineage_and_standing(self) -> None:
+    def test_lineage_and_peer_state(self) -> None:
         """They are told with it."""
         announced = announcement(
             WELL, etcd_version=None, before=None, state=says(), lineage=LINEAGE

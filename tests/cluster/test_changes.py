@@ -825,7 +825,7 @@ class CloserLookTests(SynchronousTestCase):
             needs_closer_look(Situation(with_keys(cluster(3), asked={3: True}), THREE))
         )
 
-    def test_an_heir(self) -> None:
+    def test_a_replacement(self) -> None:
         """If a node without data has the place of a member."""
         seen = with_node(cluster(3), node(7, called=name(3)), says())
         self.assertTrue(needs_closer_look(Situation(seen, THREE)))

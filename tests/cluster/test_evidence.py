@@ -184,8 +184,8 @@ class ConditionsTests(SynchronousTestCase):
 
     def test_this_node(self) -> None:
         """A node has no evidence against its own member."""
-        heir = with_node(cluster(3, leader=2), node(7, peer_url=url(1)), says())
-        silent = evolve(heir, silent_since={member_id(1): 0.0})
+        replacement = with_node(cluster(3, leader=2), node(7, peer_url=url(1)), says())
+        silent = evolve(replacement, silent_since={member_id(1): 0.0})
         self.assertEqual(removal_conditions(Situation(silent, THREE)), [])
         nameless = with_member(cluster(3), member(1, started=False))
         self.assertEqual(removal_conditions(Situation(nameless, THREE)), [])

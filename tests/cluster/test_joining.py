@@ -176,9 +176,11 @@ class CandidatesTests(SynchronousTestCase):
         often = in_vain(once, 3)
         self.assertEqual(self.found(lasting(often, 239.9)), [])
         self.assertEqual(self.found(lasting(often, 240.0)), ["n3"])
-        unborn = with_node(once, node(3), says(DataKind.NEVER_WRITTEN, member_ref(3)))
-        self.assertEqual(self.found(lasting(unborn, 59.9)), [])
-        self.assertEqual(self.found(lasting(unborn, 60.0)), ["n3"])
+        never_written = with_node(
+            once, node(3), says(DataKind.NEVER_WRITTEN, member_ref(3))
+        )
+        self.assertEqual(self.found(lasting(never_written, 59.9)), [])
+        self.assertEqual(self.found(lasting(never_written, 60.0)), ["n3"])
 
     def test_who_lost_what_it_had(self) -> None:
         """A node that took its seat and lost its data does not wait."""

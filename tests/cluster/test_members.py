@@ -221,7 +221,7 @@ class CoordinatorTests(SynchronousTestCase):
 class HolderTests(SynchronousTestCase):
     """`replacement_of` and `may_be_held`."""
 
-    def test_an_heir(self) -> None:
+    def test_a_replacement(self) -> None:
         """
         A replacement has the address, the name or the history of the member, and no
         data.
@@ -231,17 +231,17 @@ class HolderTests(SynchronousTestCase):
             (node(7, called=name(3)), says()),
             (node(7), says(DataKind.LOST, member_ref(3))),
         ):
-            heir = at(with_node(cluster(3), other, said), 3).replacement
-            assert heir is not None
-            self.assertEqual(heir.node_id, "0000000000000007")
+            replacement = at(with_node(cluster(3), other, said), 3).replacement
+            assert replacement is not None
+            self.assertEqual(replacement.node_id, "0000000000000007")
 
-    def test_no_heir(self) -> None:
+    def test_no_replacement(self) -> None:
         """Other nodes are no replacement."""
         self.assertIsNone(at(cluster(3), 3).replacement)
         seen = with_node(cluster(3), node(7), says())
         self.assertIsNone(at(seen, 3).replacement)
 
-    def test_no_heir_of_the_nameless(self) -> None:
+    def test_no_replacement_of_the_nameless(self) -> None:
         """An unstarted member has no name that a node could share."""
         seen = with_member(cluster(3), member(3, started=False))
         nameless = node(7, called=NodeName(""))

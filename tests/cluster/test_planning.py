@@ -530,7 +530,7 @@ class PropertyTests(SynchronousTestCase):
 
     @QUICK
     @given(SEEN)
-    def test_only_empty_or_unborn_founds(
+    def test_only_empty_or_never_written_founds(
         self, given: tuple[Observation, Policy]
     ) -> None:
         """Nothing is founded over anything that is, was, or may be data."""

@@ -441,7 +441,7 @@ class OthersTests(PreconditionTests):
         seen = with_node(pending(2, 3), node(4), says(DataKind.SWAPPING))
         self.assertIn("n4", self.refused(Code.LISTENING, seen, THREE))
 
-    def test_unborn(self) -> None:
+    def test_never_written(self) -> None:
         """A node that never wrote data forbids nothing."""
         seen = with_node(PENDING, node(2), says(DataKind.NEVER_WRITTEN))
         self.allowed(seen, THREE)

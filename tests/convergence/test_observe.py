@@ -33,7 +33,7 @@ from e2d.model import (
     Serving,
     Unreadable,
 )
-from simulation.contracts.membership import announcement, standing
+from simulation.contracts.membership import announcement, peer_state
 from simulation.etcd.data_directory import (
     FakeDataDirectory,
     FakeDisk,
@@ -489,7 +489,7 @@ class RememberingTests(LookingCase):
     def test_who_was_heard(self) -> None:
         """It was of this cluster, and knew of data."""
         other = self.ring.make_node()
-        known = evolve(standing(), data_holders=(NodeName("n9"),))
+        known = evolve(peer_state(), data_holders=(NodeName("n9"),))
         other.announce(evolve(announcement("there", number=8), state=known))
         seen = self.look()
         self.assertEqual(

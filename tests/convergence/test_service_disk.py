@@ -53,7 +53,7 @@ class DiskTests(NodeCase):
         self.assertIsNone(node.disk.last_member)
         self.assertIn("another etcd", node.service.report().plan.reason)
 
-    def test_an_unborn_founding_keeps_its_id(self) -> None:
+    def test_a_never_written_founding_keeps_its_id(self) -> None:
         """A start that never wrote a log goes on under the same token, as NEW."""
         node = self.node()
         founding = evolve(FOUNDING, proposal_id="cafe")

@@ -29,7 +29,7 @@ from simulation.contracts.driving import driven
 from simulation.contracts.membership import (
     MembershipContract,
     announcement,
-    standing,
+    peer_state,
 )
 from simulation.etcd.data_directory import FakeDisk
 from simulation.swim.network import CALM, Quality
@@ -279,12 +279,12 @@ class RingContract(MembershipContract):
         one, two, three = await self.three()
         self.machines.crash(self.run_of(three))
         again = self.machines.start(3).membership
-        said = standing(DataKind.LOST)
+        said = peer_state(DataKind.LOST)
         again.announce(evolve(announcement("n3", number=3), state=said))
         await self.settle()
         for node in (one, two):
             self.assertEqual(self.alive(node), ["n1", "n2", "n3"])
-            self.assertEqual(self.standing(node, 3), said)
+            self.assertEqual(self.peer_state(node, 3), said)
         self.assertEqual(self.alive(again), ["n1", "n2", "n3"])
 
     @driven

@@ -75,7 +75,7 @@ class DiskTests(WorldCase):
         self.assertTrue(verifyObject(IEtcdDataDirectory, self.directory))
 
     def test_born(self) -> None:
-        """The state is Unborn until etcd writes."""
+        """The state is NeverWritten until etcd writes."""
         self.assertEqual(self.state(), NeverWritten(start=self.founding))
         holds = self.live()
         self.assertEqual(holds.member_id, founder_id("n1"))
@@ -84,7 +84,7 @@ class DiskTests(WorldCase):
         self.assertEqual(member.client_urls, ("http://n1:2379",))
 
     def test_killed_before_it_wrote(self) -> None:
-        """The state stays Unborn if etcd is killed right after its start."""
+        """The state stays NeverWritten if etcd is killed right after its start."""
         self.start(founding("n1", "n1"))
         self.world.kill("n1")
         self.assertEqual(self.state(), NeverWritten(start=self.founding))
@@ -100,8 +100,8 @@ class DiskTests(WorldCase):
         self.assertEqual(self.done(after.node_name()), "n1")
         self.assertEqual(self.done(after.node_id()), self.founding.proposer)
 
-    def test_joiner_is_unborn_until_it_hears(self) -> None:
-        """A member that joins is Unborn until its log has an entry."""
+    def test_joiner_is_never_written_until_it_hears(self) -> None:
+        """A member that joins is NeverWritten until its log has an entry."""
         self.live()
         member_id = self.add_learner("n2", "n1")
         cluster_id = self.done(self.world.client("n1").status()).cluster_id

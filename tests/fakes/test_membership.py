@@ -13,7 +13,7 @@ from e2d.model import GossipState, NodeMeta, NodeName, NodeStatus, mark_cluster
 from simulation.contracts.membership import (
     MembershipContract,
     announcement,
-    standing,
+    peer_state,
 )
 from simulation.membership import (
     MEMORY_SECONDS,
@@ -170,12 +170,12 @@ class MemoryRingTests(SynchronousTestCase):
     def test_reports_take_no_detour(self) -> None:
         """Reports take the direct link only, as direct messages do."""
         self.ring.cut(self.one, self.three)
-        said = evolve(announcement("n3", number=2), state=standing())
+        said = evolve(announcement("n3", number=2), state=peer_state())
         self.three.announce(said)
         self.assertEqual([each.state for each in self.one.view().reports], [None] * 2)
-        self.assertIn(standing(), [each.state for each in self.two.view().reports])
+        self.assertIn(peer_state(), [each.state for each in self.two.view().reports])
         self.ring.heal()
-        self.assertIn(standing(), [each.state for each in self.one.view().reports])
+        self.assertIn(peer_state(), [each.state for each in self.one.view().reports])
 
     def test_forgotten(self) -> None:
         """A node that is dead for long is forgotten with its report."""

@@ -11,7 +11,7 @@ from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.gossip.local_node import LocalNode
 from e2d.gossip.payloads import Payloads
 from e2d.model import NodeStatus, PeerReport, mark_cluster
-from simulation.contracts.membership import announcement, standing
+from simulation.contracts.membership import announcement, peer_state
 from tests.gossip.rings import ring_settings
 
 SAID = announcement("n1", NodeStatus.RUNNING)
@@ -56,11 +56,11 @@ class LocalNodeTests(SynchronousTestCase):
             ),
         )
 
-    def test_standing(self) -> None:
+    def test_peer_state(self) -> None:
         """The peer state is in the report, and does not change the metadata."""
-        said = evolve(SAID, state=standing())
+        said = evolve(SAID, state=peer_state())
         local_node = LocalNode(ring_settings("10.0.0.1"), said)
-        self.assertEqual(local_node.report(7, 3).state, standing())
+        self.assertEqual(local_node.report(7, 3).state, peer_state())
         self.assertEqual(
             local_node.metadata(self.payloads), self.local_node.metadata(self.payloads)
         )

@@ -36,7 +36,7 @@ class ReportMessageTests(SynchronousTestCase):
             self.assertEqual(unpack_report_message(packed), message)
 
     @given(texts(300), st.binary(max_size=100))
-    def test_letter(self, sender: str, content: bytes) -> None:
+    def test_message(self, sender: str, content: bytes) -> None:
         """Other direct messages are no reports, whatever the sender's name."""
         self.assertFalse(
             is_report_message(pack_direct_message(NodeName(sender), content))

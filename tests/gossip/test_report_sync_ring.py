@@ -18,7 +18,7 @@ from e2d.swim.messages import Alive, Dead, UserMessage, Versions
 from e2d.swim.packets import Framing, pack
 from e2d.swim.streams import encode_stream
 from e2d.swim.wire import encode
-from simulation.contracts.membership import announcement, standing
+from simulation.contracts.membership import announcement, peer_state
 from tests.gossip.rings import PORT, QUICK, Node, RingTestCase
 from tests.gossip.samples import REPORT
 from tests.gossip.streams import Raw
@@ -35,7 +35,7 @@ class ReportRingTestCase(RingTestCase):
     def say(self, node: Node, data: DataKind) -> PeerState:
         """Announce this state, without any other change."""
         number = 1 + self.nodes.index(node)
-        said = standing(data)
+        said = peer_state(data)
         node.service.announce(
             evolve(announcement(f"n{number}", number=number), state=said)
         )
@@ -279,7 +279,7 @@ class ChangeTests(ReportRingTestCase):
 
     def test_renamed(self) -> None:
         """A report under a new name is kept when the old name is forgotten."""
-        said = standing(DataKind.HOLDS)
+        said = peer_state(DataKind.HOLDS)
         self.two.service.announce(evolve(announcement("renamed", number=2), state=said))
         self.eventually(lambda: self.two.alive() == ["renamed"])
         self.two.service.join([self.one.address])
@@ -326,7 +326,9 @@ class ForgedTests(ReportRingTestCase):
         self.eventually(lambda: self.all_hold(self.one, self.two))
         held = self.report(self.two, 1)
         assert held is not None
-        self.forged = evolve(held, sequence=1 << 63, state=standing(DataKind.SWAPPING))
+        self.forged = evolve(
+            held, sequence=1 << 63, state=peer_state(DataKind.SWAPPING)
+        )
 
     def payload(self, report: PeerReport) -> bytes:
         """To be sent."""

@@ -51,13 +51,13 @@ class FormatTests(SynchronousTestCase):
         self.assertEqual(_GOLDEN, encode_report(REPORT).hex())
         self.assertEqual(REPORT, decode_report(bytes.fromhex(_GOLDEN)))
 
-    def test_golden_standing(self) -> None:
+    def test_golden_peer_state(self) -> None:
         """The same for a report with a peer state."""
         report = evolve(REPORT, state=PEER_STATE)
         self.assertEqual(_GOLDEN_STANDING, encode_report(report).hex())
         self.assertEqual(report, decode_report(bytes.fromhex(_GOLDEN_STANDING)))
 
-    def test_older_standing(self) -> None:
+    def test_older_peer_state(self) -> None:
         """The peer state of an older version is read."""
         last = evolve(PEER_STATE, max_learners=1)
         report = evolve(REPORT, state=last)

@@ -53,7 +53,7 @@ class DirectMessageTests(RingTestCase):
         self.network.advance(0.05)
         return raw
 
-    def test_letter(self) -> None:
+    def test_message(self) -> None:
         """A message arrives with its sender."""
         self.result_of(self.one.service.send_message(NodeName("n2"), b"hello"))
         self.network.advance(0.05)
@@ -128,7 +128,7 @@ class DirectMessageTests(RingTestCase):
 
     def test_reader_raises(self) -> None:
         """A reader that raises hides nothing from the others, nor the error."""
-        self.two.service.subscribe_to_messages(lambda _sender, _letter: 1 // 0)
+        self.two.service.subscribe_to_messages(lambda _sender, _message: 1 // 0)
         more: list[bytes] = []
         self.two.service.subscribe_to_messages(
             lambda _sender, content: more.append(content)

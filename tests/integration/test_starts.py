@@ -254,7 +254,7 @@ class KilledAtEveryStepTests(OnOneDisk):
         self.assertGreater(self.every_kill(given, work, then), 10)
 
     def test_record_the_same_joining(self) -> None:
-        """Killed while a seat is to be taken again, it is Unborn all the time."""
+        """Killed while a seat is to be taken again, it is NeverWritten all the time."""
 
         def given() -> None:
             self.done(self.make().record_joining(JOINING))

@@ -69,7 +69,7 @@ class DataTests(SynchronousTestCase):
         """What etcd runs on is not looked into."""
         self.assertEqual(describe_data(None), "in use by etcd")
 
-    def test_unborn(self) -> None:
+    def test_never_written(self) -> None:
         """Which of the two starts it was."""
         joining = Joining(
             cluster_id=ClusterID(0xC1), member_id=MemberID(0xA1), lineage=None, peers=()
