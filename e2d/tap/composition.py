@@ -5,17 +5,13 @@ from __future__ import annotations
 import gc
 import os
 import secrets
-from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Sequence
 from functools import cached_property
-from random import SystemRandom
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
 
 from twisted.application.service import IService
-from twisted.internet.threads import deferToThreadPool
-from twisted.python.threadpool import ThreadPool
 
 from e2d import __version__
 from e2d.api.listen_addresses import SocketLocation, exposure_warning, socket_location
@@ -32,22 +28,10 @@ from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
 from e2d.etcd.client.access import (
-    client_tls,
-    etcd_login,
-    own_etcd_address,
-    own_etcd_tls,
     password_file_warnings,
 )
-from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
-from e2d.etcd.client.session import ClusterSessions
-from e2d.etcd.data.directory import DataDirectory
-from e2d.etcd.data.lock import DataDirectoryLock
-from e2d.etcd.data.record_store import RecordStore
-from e2d.etcd.process.command_line import EtcdSettings
-from e2d.etcd.process.supervisor import EtcdSupervisor, SupervisionLimits
-from e2d.etcd.process.upgrades import PeerEtcd
+from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import (
     IClusterControl,
@@ -58,9 +42,10 @@ from e2d.interfaces import (
     ISnapshotControl,
 )
 from e2d.jobs import JobRunner
-from e2d.model import Address, NodeKeys, NodeMeta, NodeName, mark_cluster
+from e2d.model import NodeKeys, NodeName
 from e2d.services import DelayedStart, OrderedServices, ResourceService
 from e2d.tap.configuration import default_name, etcd_url, policy_of
+from e2d.tap.etcd import EtcdParts, etcd_parts, released, wall_clock
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
@@ -68,15 +53,7 @@ if TYPE_CHECKING:
     from e2d.tap.backups import BackupParts
     from e2d.tap.ring import RingParts
 
-__all__ = ["Composition", "CompositionError", "DaemonParts", "neighbouring_etcds"]
-
-
-_T = TypeVar("_T")
-
-
-def wall_clock() -> datetime:
-    """The time of day, which an operator's pause ends by."""
-    return datetime.now(tz=UTC)
+__all__ = ["Composition", "CompositionError", "DaemonParts"]
 
 
 class CompositionError(Exception):
@@ -96,9 +73,7 @@ class DaemonParts:
     gossip_keys: Callable[[], NodeKeys | None]
     observer: Observer
     recovery: RecoveryRunner
-    _server: EtcdSupervisor
-    _client: EtcdClient
-    _peers: EtcdPeers
+    _etcd: EtcdParts
     _restorer: LazyRestorer
 
     @cached_property
@@ -113,13 +88,8 @@ class DaemonParts:
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
-        data_dir = os.path.abspath(configuration.data_dir)
-        self._server.reconfigure(
-            EtcdSettings.from_configuration(configuration, data_dir)
-        )
+        self._etcd.reconfigure(configuration)
         self._restorer.reconfigure(configuration)
-        self._client.log_in_as(etcd_login(configuration))
-        self._peers.log_in_as(etcd_login(configuration))
 
 
 @define(eq=False, kw_only=True)
@@ -156,111 +126,43 @@ class Composition:
         """
         configuration = self._loaded.configuration
         reactor = self._reactor
-        data_dir = os.path.abspath(configuration.data_dir)
-        disk = ThreadPool(minthreads=0, maxthreads=4, name="disk")
-        network = ThreadPool(minthreads=0, maxthreads=8, name="etcd")
-        lock = DataDirectoryLock(data_dir)
-
-        async def on_disk(function: Callable[[], _T]) -> _T:
-            return await deferToThreadPool(reactor, disk, function)
-
-        def quarantine_address() -> Address | None:
-            return server.quarantine_address()
-
-        sessions = ClusterSessions()
-        client = EtcdClient(
-            reactor,
-            network,
-            own_etcd_address(configuration),
-            tls=own_etcd_tls(configuration),
-            login=etcd_login(configuration),
-            sessions=sessions,
-            redirect=quarantine_address,
-        )
-        directory = DataDirectory(
-            run_in_pool=on_disk,
-            path=data_dir,
-            state_directory=os.environ.get("STATE_DIRECTORY"),
-            peer_url=etcd_url(configuration, configuration.peer.advertise),
-            nonce=secrets.token_bytes,
-            utc_now=wall_clock,
-            lock=lock,
-        )
         ring_parts = self._make_ring()
         ring = None if ring_parts is None else ring_parts.gossip
-        server = EtcdSupervisor(
-            reactor,
-            client.status,
-            RecordStore(os.path.join(data_dir, "e2d"), on_disk),
-            on_disk,
-            EtcdSettings.from_configuration(configuration, data_dir),
-            random=SystemRandom(),
-            environment=os.environ,
-            make_id=lambda: secrets.token_hex(16),
-            peers=lambda: neighbouring_etcds(ring, configuration.cluster_name),
-            expected_member=lambda: directory.member_id,
-            limits=SupervisionLimits(
-                health_check_seconds=configuration.health_check_interval
-            ),
-        )
-        peers = EtcdPeers(
-            reactor,
-            network,
-            tls=client_tls(configuration),
-            login=etcd_login(configuration),
-            sessions=sessions,
-            own=OwnEtcd(
-                configuration.client.advertise,
-                own_etcd_address(configuration),
-                own_etcd_tls(configuration),
-                quarantine_address,
-            ),
-        )
-        certificates = CertificateMonitor(
-            configuration, on_disk, wall_clock, lambda: client.tls_error
-        )
-        backups = self._make_backups(client, lambda: loop)
+        etcd = etcd_parts(reactor, configuration, ring)
+        backups = self._make_backups(etcd.client, lambda: loop)
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
-            server=server,
-            directory=directory,
-            client=client,
-            peers=peers,
+            server=etcd.server,
+            directory=etcd.directory,
+            client=etcd.client,
+            peers=etcd.peers,
             jobs=self._jobs,
             restorer=restorer,
             claims=None if backups is None else backups.claims,
         )
-        observer = self._make_observer(
-            directory, server, client, peers, ring, certificates, backups
-        )
-        loop = self._make_loop(
-            directory, server, client, peers, ring, observer, backups, recovery
-        )
+        observer = self._make_observer(etcd, ring, backups)
+        loop = self._make_loop(etcd, ring, observer, backups, recovery)
         self._jobs.subscribe(loop.wake)
         orders = RecoveryOrders(
             situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
         )
         requests = OperatorRequests(
-            client=client,
+            client=etcd.client,
             report=loop.report,
             configured_size=configuration.required_cluster_size,
             wake=loop.wake,
         )
         services: list[IService] = [
-            ResourceService(lock.acquire, lock.release),
-            ResourceService(disk.start, disk.stop),
-            ResourceService(network.start, network.stop),
-            ResourceService(_nothing_to_acquire, client.close),
-            ResourceService(_nothing_to_acquire, peers.close),
+            *etcd.services,
             # Stopped after etcd, so that the ring hears of that first.
             *(() if ring_parts is None else ring_parts.services),
-            ResourceService(_nothing_to_acquire, server.stop),
-            ResourceService(_nothing_to_acquire, self._jobs.stop),
+            released(etcd.server.stop),
+            released(self._jobs.stop),
             loop,
             *(() if backups is None else backups.services),
             *self._reporting_services(
                 loop,
-                server,
+                etcd.server,
                 lambda: self._make_api(
                     loop,
                     None if ring_parts is None else ring_parts.keys,
@@ -271,9 +173,7 @@ class Composition:
             ),
         ]
         gossip_keys = (lambda: None) if ring_parts is None else ring_parts.current_keys
-        return DaemonParts(
-            services, gossip_keys, observer, recovery, server, client, peers, restorer
-        )
+        return DaemonParts(services, gossip_keys, observer, recovery, etcd, restorer)
 
     def _make_backups(
         self, client: EtcdClient, loop: Callable[[], ConvergenceService]
@@ -313,12 +213,8 @@ class Composition:
 
     def _make_observer(
         self,
-        directory: DataDirectory,
-        server: EtcdSupervisor,
-        client: EtcdClient,
-        peers: EtcdPeers,
+        etcd: EtcdParts,
         ring: IGossipRing | None,
-        certificates: CertificateMonitor,
         backups: BackupParts | None,
     ) -> Observer:
         configuration = self._loaded.configuration
@@ -328,24 +224,23 @@ class Composition:
             clock=self._reactor,
             wall_clock=wall_clock,
             policy=policy,
-            server=server,
-            directory=directory,
-            queries=EtcdQueries(clock=self._reactor, client=client, peers=peers),
+            server=etcd.server,
+            directory=etcd.directory,
+            queries=EtcdQueries(
+                clock=self._reactor, client=etcd.client, peers=etcd.peers
+            ),
             override=None if override is None else NodeName(override),
             fresh_name=default_name(self._loaded.configuration),
             nonce=secrets.token_bytes,
             ring=ring,
-            certificates=certificates.findings,
+            certificates=etcd.certificates.findings,
             store=_no_store if backups is None else backups.store_check.current_answer,
             jobs=self._jobs.jobs,
         )
 
     def _make_loop(
         self,
-        directory: DataDirectory,
-        server: EtcdSupervisor,
-        client: EtcdClient,
-        peers: EtcdPeers,
+        etcd: EtcdParts,
         ring: IGossipRing | None,
         observer: Observer,
         backups: BackupParts | None,
@@ -360,13 +255,13 @@ class Composition:
             observer=observer,
             step_runner=StepRunner(
                 clock=self._reactor,
-                server=server,
-                directory=directory,
-                client=client,
+                server=etcd.server,
+                directory=etcd.directory,
+                client=etcd.client,
                 changer=MembershipChanger(
                     clock=self._reactor,
-                    client=client,
-                    peers=peers,
+                    client=etcd.client,
+                    peers=etcd.peers,
                     node_id=observer.node_id,
                     skipped_seconds=self._skipped_seconds,
                 ),
@@ -374,13 +269,13 @@ class Composition:
                 stop_with_failure=self._stop_with_failure,
                 recovery=recovery,
             ),
-            handover=Handover(clock=self._reactor, client=client),
-            server=server,
-            directory=directory,
+            handover=Handover(clock=self._reactor, client=etcd.client),
+            server=etcd.server,
+            directory=etcd.directory,
             binary=lambda: self._loaded.configuration.etcd.binary or "etcd",
             extra_warnings=lambda: (
                 *self.warnings(),
-                *directory.warnings,
+                *etcd.directory.warnings,
                 *(() if backups is None else backups.warnings()),
                 *self._api_warnings(),
             ),
@@ -500,36 +395,9 @@ def _absolute_source(source: str) -> str:
     return os.path.abspath(source) if os.path.isfile(source) else source
 
 
-def neighbouring_etcds(
-    ring: IGossipRing | None, cluster_name: str
-) -> Iterator[PeerEtcd]:
-    """
-    The etcds of the cluster's other nodes that are alive in the ring.
-
-    :param ring: None where this node does not gossip.
-    """
-    if ring is None:
-        return
-    view, own_cluster = ring.view(), mark_cluster(cluster_name, None).name
-    for member in view.members or ():
-        meta = member.meta
-        if (
-            member.name != view.local
-            and member.gossip_state.live
-            and isinstance(meta, NodeMeta)
-            and meta.cluster.name == own_cluster
-            and meta.etcd_version is not None
-        ):
-            yield PeerEtcd(meta.name, meta.etcd_version, meta.data is not None)
-
-
 def _no_store(_max_age: float) -> None:
     """The answer of the store where none is configured."""
 
 
 def _no_snapshots() -> None:
     """The report on snapshots where no store is configured."""
-
-
-def _nothing_to_acquire() -> None:
-    """For a resource that only has to be released."""

@@ -172,7 +172,7 @@ class EtcdDataDirectoryContract(_TestCase):
 
     def test_lost(self) -> None:
         """
-        Once etcd was seen to run here, missing data is Lost, never Empty or NeverWritten.
+        Once etcd has run here, missing data is Lost, never Empty or NeverWritten.
         """
         self.done(self.directory.record_bootstrap(STARTED))
         holds = self.etcd_lives()

@@ -1,0 +1,177 @@
+"""Makes the parts around this node's etcd: its directory, its process, its clients."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from datetime import UTC, datetime
+from random import SystemRandom
+from typing import TypeVar
+
+from attrs import frozen
+
+from twisted.application.service import IService
+from twisted.internet.threads import deferToThreadPool
+from twisted.python.threadpool import ThreadPool
+
+from e2d.config.configuration import Configuration
+from e2d.etcd.client.access import (
+    client_tls,
+    etcd_login,
+    own_etcd_address,
+    own_etcd_tls,
+)
+from e2d.etcd.client.certificate_monitor import CertificateMonitor
+from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
+from e2d.etcd.client.session import ClusterSessions
+from e2d.etcd.data.directory import DataDirectory
+from e2d.etcd.data.lock import DataDirectoryLock
+from e2d.etcd.data.record_store import RecordStore
+from e2d.etcd.process.command_line import EtcdSettings
+from e2d.etcd.process.supervisor import EtcdSupervisor, SupervisionLimits
+from e2d.etcd.process.upgrades import PeerEtcd
+from e2d.interfaces import (
+    IDaemonReactor,
+    IGossipRing,
+)
+from e2d.model import Address, NodeMeta, mark_cluster
+from e2d.services import ResourceService
+from e2d.tap.configuration import etcd_url
+
+__all__ = ["EtcdParts", "etcd_parts", "neighbouring_etcds", "released", "wall_clock"]
+
+_T = TypeVar("_T")
+
+
+def wall_clock() -> datetime:
+    """The time of day, which an operator's pause ends by."""
+    return datetime.now(tz=UTC)
+
+
+def released(release: Callable[[], Awaitable[None]]) -> IService:
+    """The service of a resource that only has to be released."""
+    return ResourceService(lambda: None, release)
+
+
+@frozen
+class EtcdParts:
+    """
+    This node's etcd.
+
+    :param services: the lock, the threads and the connections, in that order.
+    """
+
+    services: Sequence[IService]
+    directory: DataDirectory
+    server: EtcdSupervisor
+    client: EtcdClient
+    peers: EtcdPeers
+    certificates: CertificateMonitor
+
+    def reconfigure(self, configuration: Configuration) -> None:
+        """Change etcd's settings from its next start on, and e2d's login at once."""
+        self.server.reconfigure(
+            EtcdSettings.from_configuration(configuration, self.directory.path)
+        )
+        self.client.log_in_as(etcd_login(configuration))
+        self.peers.log_in_as(etcd_login(configuration))
+
+
+def etcd_parts(
+    reactor: IDaemonReactor, configuration: Configuration, ring: IGossipRing | None
+) -> EtcdParts:
+    """Make the parts; ``ring`` is None where this node does not gossip."""
+    data_dir = os.path.abspath(configuration.data_dir)
+    disk = ThreadPool(minthreads=0, maxthreads=4, name="disk")
+    network = ThreadPool(minthreads=0, maxthreads=8, name="etcd")
+    lock = DataDirectoryLock(data_dir)
+
+    async def on_disk(function: Callable[[], _T]) -> _T:
+        return await deferToThreadPool(reactor, disk, function)
+
+    def quarantine_address() -> Address | None:
+        return server.quarantine_address()
+
+    sessions = ClusterSessions()
+    client = EtcdClient(
+        reactor,
+        network,
+        own_etcd_address(configuration),
+        tls=own_etcd_tls(configuration),
+        login=etcd_login(configuration),
+        sessions=sessions,
+        redirect=quarantine_address,
+    )
+    directory = DataDirectory(
+        run_in_pool=on_disk,
+        path=data_dir,
+        state_directory=os.environ.get("STATE_DIRECTORY"),
+        peer_url=etcd_url(configuration, configuration.peer.advertise),
+        nonce=secrets.token_bytes,
+        utc_now=wall_clock,
+        lock=lock,
+    )
+    server = EtcdSupervisor(
+        reactor,
+        client.status,
+        RecordStore(os.path.join(data_dir, "e2d"), on_disk),
+        on_disk,
+        EtcdSettings.from_configuration(configuration, data_dir),
+        random=SystemRandom(),
+        environment=os.environ,
+        make_id=lambda: secrets.token_hex(16),
+        peers=lambda: neighbouring_etcds(ring, configuration.cluster_name),
+        expected_member=lambda: directory.member_id,
+        limits=SupervisionLimits(
+            health_check_seconds=configuration.health_check_interval
+        ),
+    )
+    peers = EtcdPeers(
+        reactor,
+        network,
+        tls=client_tls(configuration),
+        login=etcd_login(configuration),
+        sessions=sessions,
+        own=OwnEtcd(
+            configuration.client.advertise,
+            own_etcd_address(configuration),
+            own_etcd_tls(configuration),
+            quarantine_address,
+        ),
+    )
+    certificates = CertificateMonitor(
+        configuration, on_disk, wall_clock, lambda: client.tls_error
+    )
+    services = (
+        ResourceService(lock.acquire, lock.release),
+        ResourceService(disk.start, disk.stop),
+        ResourceService(network.start, network.stop),
+        released(client.close),
+        released(peers.close),
+    )
+    return EtcdParts(services, directory, server, client, peers, certificates)
+
+
+def neighbouring_etcds(
+    ring: IGossipRing | None, cluster_name: str
+) -> Iterator[PeerEtcd]:
+    """
+    The etcds of the cluster's other nodes that are alive in the ring.
+
+    :param ring: None where this node does not gossip.
+    """
+    if ring is None:
+        return
+    view, own_cluster = ring.view(), mark_cluster(cluster_name, None).name
+    for member in view.members or ():
+        meta = member.meta
+        if (
+            member.name != view.local
+            and member.gossip_state.live
+            and isinstance(meta, NodeMeta)
+            and meta.cluster.name == own_cluster
+            and meta.etcd_version is not None
+        ):
+            yield PeerEtcd(meta.name, meta.etcd_version, meta.data is not None)
