@@ -156,12 +156,15 @@ def own_state(
     *,
     before: PeerState | None,
     invitation: Invitation | None,
+    store_fails: bool = False,
 ) -> PeerState:
     """
     What the nodes of this cluster hear now.
 
     :param before: what they heard last.
     :param invitation: the seat that this node offers; None if it offers none.
+    :param store_fails: whether it cannot write the heartbeat. It then reports no store,
+        so that another node does: a cluster without a heartbeat looks lost.
     """
     observation = situation.observation
     data, member = own_data(observation, situation.policy)
@@ -174,7 +177,7 @@ def own_state(
         member=member,
         required_size=situation.policy.required_size,
         bootstrap_record=observation.bootstrap_record,
-        store=situation.policy.store,
+        store=None if store_fails and observation.quorum else situation.policy.store,
         paused=situation.pause is not None,
         unanswered=tuple(
             sorted(

@@ -116,6 +116,7 @@ class ConvergenceService(Service):
         Raises `ConfigurationRefused`.
     :param ring: None where this node does not gossip.
     :param snapshots: returns what this node does about snapshots; None: no store.
+    :param store_fails: whether the last heartbeat could not be written.
     :param jobs: returns the last job of each kind.
     """
 
@@ -133,6 +134,7 @@ class ConvergenceService(Service):
     _reload_configuration: Callable[[], Sequence[str]] = tuple
     _ring: IGossipRing | None = None
     _snapshots: Callable[[], SnapshotReport | None] = lambda: None
+    _store_fails: Callable[[], bool] = lambda: False
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _log: Logger = field(factory=Logger)
     _waiting_for_turn: list[Deferred[Situation]] = field(factory=list, init=False)
@@ -283,6 +285,7 @@ class ConvergenceService(Service):
                 situation,
                 before=None if before is None else before.state,
                 invitation=invitation(situation.membership),
+                store_fails=self._store_fails(),
             ),
             lineage=own_lineage(situation.observation),
         )

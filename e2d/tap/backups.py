@@ -121,6 +121,10 @@ class BackupParts:
         """The status of snapshots and drills."""
         return evolve(self.snapshots.report(), drill=self._drills.report())
 
+    def store_fails(self) -> bool:
+        """Whether the last heartbeat could not be written."""
+        return self._heartbeats.problem is not None
+
     def warnings(self) -> list[str]:
         """Warnings about drills and heartbeats, a line each."""
         report, problem = self.report(), self._heartbeats.problem

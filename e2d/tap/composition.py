@@ -282,6 +282,7 @@ class Composition:
             reload_configuration=self._reload_configuration,
             ring=ring,
             snapshots=_no_snapshots if backups is None else backups.report,
+            store_fails=lambda: backups is not None and backups.store_fails(),
             jobs=self._jobs.jobs,
         )
 

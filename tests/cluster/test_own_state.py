@@ -65,6 +65,12 @@ def said(
 class OwnStateTests(SynchronousTestCase):
     """`own_state`."""
 
+    def test_store_fails(self) -> None:
+        """A member that cannot write the heartbeat leaves it to the next one."""
+        situation = Situation(cluster(), evolve(THREE, store="s3"))
+        state = own_state(situation, before=None, invitation=None, store_fails=True)
+        self.assertIsNone(state.store)
+
     def test_whole(self) -> None:
         """Everything that decisions of others need."""
         offer = Invitation(node_id=disk(4), joining=JOINING)
