@@ -63,7 +63,7 @@ from e2d.etcd.client.errors import (
 from e2d.etcd.client.methods import Fields, Method, Reply
 from e2d.etcd.client.session import ClusterSessions, Login, Session
 from e2d.etcd.client.streams import PullStream
-from e2d.interfaces import EtcdRefused, EtcdUnavailable, IDaemonReactor
+from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
 
 if TYPE_CHECKING:
@@ -213,7 +213,10 @@ class Connection:
         try:
             return await self._call_once(method, fields, seconds, session.metadata)
         except EtcdRefused as refusal:
-            if not is_token_refusal(refusal.message):
+            # If auth was enabled meanwhile, etcd takes a call without a token for one
+            # of the user whom the client certificate names.
+            needs_login = used is None and isinstance(refusal, EtcdDenied)
+            if not (needs_login or is_token_refusal(refusal.message)):
                 raise
         # Etcd checks the token before anything else, so it is safe to repeat the call.
         await session.renew(used)
