@@ -75,6 +75,12 @@ class TestAuthority:
         """The CA's certificate in PEM format."""
         return self.directory / "ca.crt"
 
+    def write_key(self) -> Path:
+        """Write the CA's key beside its certificate."""
+        path = self.directory / "ca.key"
+        _write_key(path, self._key)
+        return path
+
     def issue(
         self,
         common_name: str,

@@ -11,6 +11,7 @@ ROOT = Path(__file__).parents[1]
 
 ADVICE = "integration.test_advice"
 ANEW = "clusters.test_made_anew"
+BY_HAND = "integration.test_restore_by_hand.WithDaemonTests"
 
 FOLLOWED = {
     "E2D-H01": f"{ADVICE}.DataTests.test_damaged",
@@ -24,7 +25,7 @@ FOLLOWED = {
     "E2D-H10": f"{ADVICE}.DataTests.test_vanished_for_good",
     "E2D-H11": "clusters.test_remedies.DamagedTests.test_a_new_seat",
     "E2D-H12": "integration.test_addresses.ChangedAddressTests.test_clients",
-    "E2D-H13": f"{ANEW}.LostQuorumTests.test_a_new_cluster",
+    "E2D-H13": "clusters.test_survivors.ByHandTests.test_one_is_left",
     "E2D-H14": f"{ANEW}.TwoClustersTests.test_one_has_old_data",
     "E2D-H15": f"{ANEW}.FoundingTests.test_one_after_the_other",
     "E2D-H16": f"{ANEW}.FoundingTests.test_one_after_the_other",
@@ -35,6 +36,9 @@ FOLLOWED = {
     "E2D-H21": "clusters.test_operators.AddressTests.test_all_addresses_change",
     "E2D-H22": "integration.test_upgrades.AloneTests.test_way_back",
     "E2D-H23": f"{ADVICE}.ConfigurationTests.test_snapshots_and_no_data",
+    "E2D-H24": f"{BY_HAND}.test_newest_is_damaged",
+    "E2D-H25": "clusters.test_old_nodes.AfterwardsTests"
+    ".test_majority_and_the_new_is_kept",
     "E2D-W01": "clusters.test_losses.ColdStartTests.test_stopped",
     "E2D-W03": f"{ADVICE}.DataTests.test_damaged",
     "E2D-W04": f"{ADVICE}.DataTests.test_no_answer",
@@ -53,6 +57,9 @@ FOLLOWED = {
     "E2D-W18": f"{ANEW}.FoundingTests.test_one_after_the_other",
     "E2D-W20": "clusters.test_operators.WishTests.test_replace_and_remove",
     "E2D-W21": "clusters.test_operators.WishTests.test_one_becomes_three",
+    "E2D-W23": f"{BY_HAND}.test_now",
+    "E2D-W24": f"{BY_HAND}.test_stopped",
+    "E2D-W25": "clusters.test_survivors.ByHandTests.test_one_is_left",
     "E2D-W30": "clusters.test_certificates.CertificateTests"
     ".test_a_node_at_another_address",
     "E2D-W31": "clusters.test_certificates.CertificateTests"

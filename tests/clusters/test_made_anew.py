@@ -1,18 +1,16 @@
-"""Clusters are founded or rebuilt as the runbook advises."""
+"""Clusters are founded as the runbook advises."""
 
 from __future__ import annotations
 
 import shutil
-import subprocess
 from collections.abc import Container
 from pathlib import Path
 
-from tests.integration.advice import change, code_of, follow, move_away, restore, words
+from tests.integration.advice import change, code_of, move_away
 from tests.integration.cluster_node import Node
 from tests.integration.clusters import (
     FORMING,
     POLL,
-    RESEATING,
     Cluster,
     ClusterTestCase,
     long,
@@ -98,58 +96,3 @@ class TwoClustersTests(ClusterTestCase):
         self.until_code(second, "E2D-W21")
         self.until_code(first, None)
         cluster.check(first)
-
-
-class LostQuorumTests(ClusterTestCase):
-    """Two of three nodes are lost with their disks."""
-
-    def test_a_new_cluster(self) -> None:
-        """The advice for E2D-H13 makes a new cluster from the data of the third."""
-        cluster = self.cluster(evictAfter="10m")
-        node, *gone = cluster.found()
-        cluster.write(node)
-        for each in gone:
-            each.crash()
-            each.lose_volume()
-        until("it says so", lambda: code_of(node) == "E2D-W05", 60.0, POLL)
-        node.stop()
-        follow(node, "E2D-H13", "cp -a <dataDir> <dataDir>.copy")
-        saved = str(node.root / "saved.db")
-        self.save(node, saved)
-        restore(node, "E2D-H13", saved, aside="member.before")
-        for each in (node, *gone):
-            each.start()
-        for each in (node, *gone):
-            until(f"{each.name} serves", each.ready, RESEATING, POLL)
-        cluster.check(*cluster.nodes.values())
-
-    def save(self, node: Node, saved: str) -> None:
-        """Save a snapshot with an etcd that runs on a copy of the data."""
-        by_hand = subprocess.Popen(
-            words(
-                node,
-                "E2D-H13",
-                "etcd --force-new-cluster --data-dir <dataDir>.copy"
-                " --listen-client-urls http://127.0.0.1:12379"
-                " --advertise-client-urls http://127.0.0.1:12379"
-                " --listen-peer-urls http://127.0.0.1:12380",
-            ),
-            env=node.environment(),
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        place = ("--endpoints", "http://127.0.0.1:12379")
-        try:
-            until(
-                "it answers",
-                lambda: node.run("etcdctl", *place, "endpoint", "health").code == 0,
-            )
-            follow(
-                node,
-                "E2D-H13",
-                "etcdctl --endpoints http://127.0.0.1:12379 snapshot save FILE",
-                FILE=saved,
-            )
-        finally:
-            by_hand.terminate()
-            by_hand.wait()

@@ -10,7 +10,8 @@ from typing import Any
 
 from e2d.cli.explain import page_text, read_pages
 from tests.integration.cluster_node import Node
-from tests.integration.daemon import Daemon, Outcome
+from tests.integration.clusters import FORMING
+from tests.integration.daemon import E2D, Daemon, Outcome
 
 __all__ = ["change", "code_of", "follow", "move_away", "restore", "words"]
 
@@ -42,7 +43,10 @@ def follow(node: Daemon, code: str, command: str, **blanks: str) -> Outcome:
             done = node.run(*typed)
         case ["etcdctl", *arguments]:
             done = node.etcdctl(*arguments)
-        case ["e2d", "restart"] | ["e2d", "snapshot", "restore", *_]:
+        case ["e2d", "recover", *_] | ["e2d", "snapshot", "restore", *_]:
+            options = ("--yes", "-c", str(node.config))
+            done = node.run(*E2D, *typed[1:], *options, seconds=FORMING)
+        case ["e2d", "restart"]:
             done = node.e2d(*typed[1:], "--yes")
         case ["e2d", *arguments]:
             done = node.e2d(*arguments)

@@ -46,6 +46,7 @@ class Cluster:
     :param line: the etcd that all of them run.
     :param keys: of everybody's configuration.
     :ivar options: what etcdctl needs to be let in, for nodes that are added.
+    :ivar variables: of the environment of those nodes.
     :ivar nodes: by name, those that were given up too.
     :ivar written: what was written, and has to be there for ever.
     """
@@ -66,6 +67,7 @@ class Cluster:
             **(tls.keys() if tls is not None else {}),
             **keys,
         }
+        self.variables: dict[str, str] = {}
         self.nodes: dict[str, Node] = {}
         self.written: dict[str, str] = {}
 
@@ -95,7 +97,7 @@ class Cluster:
             places or Places(),
             **{"discovery": _discovery(known), **self.keys, **keys},
         )
-        node.options = self.options
+        node.options, node.variables = self.options, self.variables
         self.nodes[name] = node
         return node
 

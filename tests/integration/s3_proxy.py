@@ -21,9 +21,11 @@ __all__ = [
     "forward",
     "hang",
     "lose_answer",
+    "only_for",
     "redirect",
     "refuse",
     "spoil",
+    "unlist",
 ]
 
 _KINDS = [
@@ -147,6 +149,28 @@ def cut(asked: _Handler) -> None:
         response.status, _headers(response, content), content[: len(content) // 2]
     )
     asked.close_connection = True
+
+
+def unlist(pattern: str) -> Fault:
+    """A listing looks complete, and lacks the objects whose names match."""
+
+    def kept(entry: re.Match[str]) -> str:
+        return "" if re.search(pattern, unquote(entry[1])) else entry[0]
+
+    def fault(asked: _Handler) -> None:
+        response, content = asked.ask()
+        entries = r"(?s)<Contents>.*?<Key>(.*?)</Key>.*?</Contents>"
+        listing = re.sub(entries, kept, content.decode())
+        count = f"<KeyCount>{listing.count('<Contents>')}"
+        listing = re.sub(r"<KeyCount>\d+", count, listing)
+        answer(response.status, listing.encode())(asked)
+
+    return fault
+
+
+def only_for(part: str, fault: Fault) -> Fault:
+    """A fault for the objects that have this in their names."""
+    return lambda asked: (fault if part in asked.path else forward)(asked)
 
 
 def spoil(spoiling: Callable[[str], object]) -> Fault:

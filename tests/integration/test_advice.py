@@ -163,9 +163,11 @@ class ConfigurationTests(AdviceTestCase):
 
     def test_snapshots_and_no_data(self) -> None:
         """E2D-H23: the newest snapshot is fetched and restored."""
-        node = self.daemon(newest())
+        node = self.daemon(newest(), recovery={"mode": "manual"})
         (node.root / "backups").mkdir()
-        node.configure(snapshot={"file": f"file://{node.root}/backups/"})
+        node.configure(
+            snapshot={"file": f"file://{node.root}/backups/", "interval": "1s"}
+        )
         node.serve()
         self.assertEqual(node.etcdctl("put", "kept", "yes").code, 0)
         self.assertEqual(node.e2d("snapshot", "save").code, 0)

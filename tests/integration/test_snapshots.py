@@ -50,54 +50,16 @@ class DirectoryTests(SavingTestCase):
         (node.root / "backups").mkdir()
         node.configure(snapshot={"file": f"file://{node.root}/backups/"})
         self.and_back(node)
+        node.stop()
         refused = node.e2d("snapshot", "restore", "--yes")
         self.assertEqual(refused.code, 1)
         self.assertIn("holds data of member", refused.err)
-        node.stop()
         for lost in (node.data, node.root / "state"):
             shutil.rmtree(lost, ignore_errors=True)
-        restored = node.e2d("snapshot", "restore", "--yes")
+        restored = node.e2d("snapshot", "restore", "--now", "--yes")
         self.assertEqual(restored.code, 0, restored.err)
         node.serve()
         self.assertEqual(node.etcdctl("get", "colour").out, "colour\nblue\n")
-
-
-STILL_SERVING = """#!/bin/sh
-case "$*" in *--data-dir*) sed -i 's/"beat": "/&1/' {heartbeat} ;; esac
-exec {tool} "$@"
-"""
-"""A tool that restores as etcd's does, while the old cluster writes its heartbeat."""
-
-
-class LivingClusterTests(DaemonTestCase):
-    """The cluster of the snapshot is not lost."""
-
-    def test_heartbeat(self) -> None:
-        """Nothing is restored beside a cluster that still has quorum."""
-        node, programs = self.serving(newest()), newest()
-        store, tools = node.root / "backups", node.root / "tools"
-        store.mkdir()
-        tools.mkdir()
-        node.configure(snapshot={"file": f"file://{store}/"})
-        node.stop()
-        node.serve()
-        until("a heartbeat", lambda: list(store.rglob("head.json")))
-        node.e2d("snapshot", "save")
-        node.stop()
-        for lost in (node.data, node.root / "state"):
-            shutil.rmtree(lost, ignore_errors=True)
-        (heartbeat,) = store.rglob("head.json")
-        (tools / "etcd").symlink_to(programs.binary("etcd"))
-        text = STILL_SERVING.format(
-            heartbeat=heartbeat, tool=programs.binary("etcdutl")
-        )
-        (tools / "etcdutl").write_text(text)
-        (tools / "etcdutl").chmod(0o755)
-        node.configure(etcd={"binary": str(tools / "etcd")})
-        refused = node.e2d("snapshot", "restore", "--yes")
-        self.assertEqual(refused.code, 1)
-        self.assertIn("still has quorum", refused.err)
-        self.assertFalse((node.data / "member").exists())
 
 
 class BucketTests(SavingTestCase):

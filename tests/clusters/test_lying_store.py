@@ -1,0 +1,72 @@
+"""Empty nodes ask an S3 store whose answers are old, incomplete or cut off."""
+
+from __future__ import annotations
+
+from itertools import repeat
+
+from tests.integration.advice import code_of
+from tests.integration.clusters import FORMING, POLL, Cluster, long
+from tests.integration.restores import (
+    RestoreTestCase,
+    lose,
+    newest_version,
+    save,
+    start,
+)
+from tests.integration.s3_proxy import FaultyProxy, cut, only_for, refuse, unlist
+from tests.integration.s3_server import CREDENTIALS
+from tests.integration.watching import until
+
+
+@long
+class LyingStoreTests(RestoreTestCase):
+    """No empty or older cluster is made, and the true answer is restored."""
+
+    def lied_to(self, size: int) -> None:
+        """New nodes meet each lie, and the last ones then get the truth."""
+        snapshot = self.bucket()
+        proxy = FaultyProxy.to(snapshot["s3"]["endpoint"])
+        self.addCleanup(proxy.stop)
+        snapshot["s3"]["endpoint"] = proxy.endpoint
+        alone = {"discovery": None} if size == 1 else {}
+        cluster = self.backed_up(snapshot=snapshot, requiredClusterSize=size, **alone)
+        cluster.variables = CREDENTIALS
+        nodes = cluster.found(size)
+        for _ in range(2):
+            save(cluster, nodes[0])
+        written = proxy.seen.count("write")
+        until("a heartbeat names it", lambda: proxy.seen.count("write") > written + 2)
+        newest = newest_version(nodes[0])
+        missing = refuse(404, "NoSuchKey")
+        lies = [
+            ("list", unlist(newest), "E2D-H23"),
+            ("list", unlist(f"{newest}|head"), "E2D-H23"),
+            ("list", unlist(r"\.snap"), "E2D-H23"),
+            ("list", unlist("/[0-9a-f]{16}/"), "E2D-H23"),
+            ("list", cut, "E2D-H07"),
+            ("read", only_for(f"{newest}.snap", missing), "E2D-H24"),
+            ("read", only_for(f"{newest}.snap", cut), "E2D-H24"),
+            ("list", unlist(""), "E2D-H23"),
+        ]
+        for kind, lie, code in lies:
+            lose(*nodes)
+            proxy.faults = {kind: repeat(lie)}
+            start(*nodes)
+            self.assert_held(cluster, code)
+        proxy.faults = {}
+        self.assert_restored(cluster, *nodes)
+
+    def assert_held(self, cluster: Cluster, code: str) -> None:
+        """A node calls for a person with this code, and none gets data."""
+        nodes = cluster.running()
+        until(f"one says {code}", lambda: code in map(code_of, nodes), FORMING, POLL)
+        cluster.await_looks(3, *nodes)
+        self.assertEqual([n.name for n in nodes if (n.data / "member").exists()], [])
+
+    def test_one(self) -> None:
+        """A single node."""
+        self.lied_to(1)
+
+    def test_three(self) -> None:
+        """Three nodes."""
+        self.lied_to(3)
