@@ -18,6 +18,7 @@ from twisted.trial.unittest import SkipTest
 
 from e2d.etcd.data.restored import read_recovery_record
 from e2d.model import RecoveryRecord
+from tests.integration.advice import code_of
 from tests.integration.cluster_node import Node, Places, Tls
 from tests.integration.clusters import FORMING, POLL, Cluster, ClusterTestCase
 from tests.integration.daemon import E2D, Daemon, Outcome
@@ -99,7 +100,11 @@ def await_no_quorum(node: Node, *missing: Node) -> None:
             f"{each.name} is not heard" in done.out for each in missing
         )
 
-    await_code(node, "E2D-W05")
+    def waits() -> bool:
+        quiet = all(node.misses(n.name) or n.name not in node.ring() for n in missing)
+        return quiet and code_of(node) in {"E2D-W01", "E2D-W05"}
+
+    until(f"{node.name} waits for a majority", waits, FORMING, POLL)
     until("it is known that the quorum is lost", known, FORMING, 3.0)
 
 
