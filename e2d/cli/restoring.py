@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.api.documents import Document, preview_document
 from e2d.cli.daemon_access import DaemonLocation, save_snapshot_first, socket_candidates
@@ -106,6 +106,13 @@ class RestoreByHand:
         self._work.give_to_owner(path)
 
     async def _through(self, daemon: DaemonClient) -> Document:
+        store = ((await daemon.status())["snapshots"] or {}).get("store")
+        if (
+            not self._fetches_itself
+            and store != self._loaded.configuration.snapshot.file
+        ):
+            # The configuration has changed since the daemon read it.
+            return await evolve(self, fetches_itself=True)._through(daemon)  # noqa: SLF001 - of the same class
         body = {**self._options.body, "snapshot": self._source.name}
         body |= {} if self._lineage is None else {"lineage": self._lineage}
         preview = await daemon.recover("recover/preview", body)

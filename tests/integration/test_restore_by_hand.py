@@ -169,6 +169,17 @@ class WithDaemonTests(RestoreTestCase):
         self.assertEqual(node.all("scene/"), written)
 
     @long
+    def test_from_another_store(self) -> None:
+        """The command fetches from a store that the running daemon does not know."""
+        cluster, old = self.alone()
+        old.stop()
+        node = cluster.add("n2", snapshot=None)
+        node.serve()
+        node.configure(snapshot=old.keys["snapshot"])
+        command(node, "snapshot", "restore", "--yes")
+        self.assert_restored(cluster, node)
+
+    @long
     def test_member_is_gone(self) -> None:
         """E2D-H03: a directory that has only lost ``member/`` waits for a person."""
         cluster, node = self.alone()
