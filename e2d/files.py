@@ -7,11 +7,13 @@ import json
 import os
 import stat
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Protocol, TypeVar
 
 __all__ = [
     "RunInPool",
     "explain_error",
+    "hand_over",
     "make_directory",
     "read_file",
     "read_json",
@@ -92,6 +94,20 @@ def make_directory(path: str) -> None:
             raise
         return
     sync_directory(os.path.dirname(path))
+
+
+def hand_over(path: str, data_directory: str | None) -> None:
+    """
+    Give what root has just made to the owner of the data directory, as whom e2d runs.
+
+    Nothing happens without that directory, or on a file system that refuses.
+    """
+    if data_directory is None or os.geteuid() != 0:
+        return
+    with suppress(OSError):
+        owner = os.stat(data_directory)
+        if owner.st_uid != 0:
+            os.lchown(path, owner.st_uid, owner.st_gid)
 
 
 def read_file(path: str, limit: int) -> bytes | None:

@@ -16,6 +16,7 @@ from zope.interface import implementer
 from e2d.files import (
     RunInPool,
     explain_error,
+    hand_over,
     remove_file,
     sync_directory,
 )
@@ -63,12 +64,14 @@ class DirectoryStore:
     :param original: the file that the original e2d would have written. If it is set,
         ``root`` is a directory beside it that the store makes, and only the parent of
         both must exist. None if there can be no such file.
+    :param data_directory: its owner gets what root writes; see `hand_over`.
     """
 
     url: str
     _root: str
     _original: str | None
     _run_in_pool: RunInPool
+    _data_directory: str | None = None
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """List all files, except those that are being written."""
@@ -130,8 +133,9 @@ class DirectoryStore:
         directory, base = os.path.split(path)
 
         def create() -> tuple[BinaryIO, str]:
-            _make_directories(directory, self._existing_directory)
+            _make_directories(directory, self._existing_directory, self._data_directory)
             descriptor, temporary = mkstemp(_TEMPORARY, f".{base}.", directory)
+            hand_over(temporary, self._data_directory)
             _remove_abandoned(
                 directory, os.fstat(descriptor).st_mtime - _ABANDONED_SECONDS
             )
@@ -310,7 +314,7 @@ def _remove_abandoned(directory: str, before: float) -> None:
                     os.unlink(entry)
 
 
-def _make_directories(path: str, existing: str) -> None:
+def _make_directories(path: str, existing: str, data_directory: str | None) -> None:
     """
     Make directories, and sync each before anything is put into it.
 
@@ -319,9 +323,10 @@ def _make_directories(path: str, existing: str) -> None:
     if path == existing or os.path.isdir(path):
         return
     parent = os.path.dirname(path)
-    _make_directories(parent, existing)
+    _make_directories(parent, existing, data_directory)
     with suppress(FileExistsError):  # another node may just have made it
         os.mkdir(path, 0o700)
+        hand_over(path, data_directory)
     sync_directory(parent)
 
 

@@ -241,7 +241,9 @@ def make_store(configuration: Configuration, run_in_pool: RunInPool) -> ISnapsho
     assert url is not None
     if url.startswith("file://"):
         return LazyStore(
-            url, run_in_pool, partial(_open_directory_store, url, run_in_pool)
+            url,
+            run_in_pool,
+            partial(_open_directory_store, url, configuration.data_dir, run_in_pool),
         )
     if other_scheme(url) is not None:
         return LazyStore(url, run_in_pool, partial(open_plugin, url, run_in_pool))
@@ -255,15 +257,17 @@ def make_store(configuration: Configuration, run_in_pool: RunInPool) -> ISnapsho
     return LazyStore(url, run_in_pool, open_s3)
 
 
-def _open_directory_store(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
+def _open_directory_store(
+    url: str, data_dir: str, run_in_pool: RunInPool
+) -> ISnapshotStore:
     """Blocks."""
     rest = url.removeprefix("file://")
     path = os.path.abspath(rest)
     beside = f"{path}.e2d"
     if rest.endswith("/") or (os.path.isdir(path) and not os.path.isdir(beside)):
-        return DirectoryStore(url, path, None, run_in_pool)
+        return DirectoryStore(url, path, None, run_in_pool, data_dir)
     # The original e2d writes its snapshot to a file with the configured name.
-    return DirectoryStore(url, beside, path, run_in_pool)
+    return DirectoryStore(url, beside, path, run_in_pool, data_dir)
 
 
 def store_of_file(path: str, run_in_pool: RunInPool) -> ISnapshotStore:

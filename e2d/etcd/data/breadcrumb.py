@@ -28,7 +28,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from e2d.etcd.data.records import required_value
-from e2d.files import make_directory, read_file, write_file
+from e2d.files import hand_over, make_directory, read_file, write_file
 from e2d.interfaces import DataDirectoryError
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
 
@@ -76,6 +76,7 @@ def write_breadcrumb(
                 continue
             make_directory(os.path.dirname(path))
             write_file(path, content)
+            hand_over(path, breadcrumb.data_directory)
         except (OSError, ValueError) as error:
             problems.append(_problem(error, path))
     return problems
