@@ -54,7 +54,8 @@ class FormatTests(RestoreTestCase):
         )
         node.serve()
         keys = node.ctl("get", "--prefix", "/app/", "--keys-only").split()
-        self.assertEqual(keys, [f"/app/key{number:03}" for number in range(40)])
+        # The fixture has a tombstone for the sixth.
+        self.assertEqual(keys, [f"/app/key{n:03}" for n in range(40) if n != 5])
         cluster.write(node, 1)
         self.assert_restored(cluster, node)
         save(cluster, node)
