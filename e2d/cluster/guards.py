@@ -226,7 +226,17 @@ def _missing(membership: Membership) -> tuple[str, ...]:
         for view in membership.members
         if not view.local and not view.peer
     ]
-    return (*members, *silent, *map(str, membership.observation.unreached_seeds))
+    return (*members, *silent, *_awaited_seeds(membership))
+
+
+def _awaited_seeds(membership: Membership) -> tuple[str, ...]:
+    """A restorer has listened for them before it restored, and does not wait twice."""
+    observation, since = membership.observation, membership.observation.listening_since
+    patience = membership.policy.listen_patience
+    listened = since is not None and observation.now - since >= patience
+    if listened and observation.recovery_record.phase is not None:
+        return ()
+    return tuple(map(str, observation.unreached_seeds))
 
 
 # -- restores -----------------------------------------------------------------------

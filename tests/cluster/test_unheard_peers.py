@@ -11,9 +11,10 @@ from e2d.cluster.membership.changes import new_peer_url
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import PromoteLearner, Step, UpdatePeerURL, Wait
-from e2d.model import Address
+from e2d.model import Address, RecoveryRecord, RestorePhase
 from tests.cluster.builders import (
     MEMBER,
+    NOW,
     THREE,
     change,
     cluster,
@@ -72,6 +73,18 @@ class HearingTests(SynchronousTestCase):
         """It waits for seeds that were not reached."""
         at = Address("10.0.0.7", 7980)
         self.waits_for(evolve(CAUGHT_UP, unreached_seeds=(at,)), "10.0.0.7:7980")
+
+    def test_restorer_has_listened(self) -> None:
+        """A restorer waits for seeds only if it has not listened long enough."""
+        restorer = evolve(
+            CAUGHT_UP,
+            unreached_seeds=(Address("10.0.0.7", 7980),),
+            recovery_record=RecoveryRecord(phase=RestorePhase.QUARANTINE),
+            listening_since=NOW - 15.0,
+        )
+        self.assertIsInstance(decided(restorer), PromoteLearner)
+        self.waits_for(evolve(restorer, listening_since=NOW - 14.9), "10.0.0.7:7980")
+        self.waits_for(without_node(restorer, 2), "n2 (a2)")
 
     def test_its_address(self) -> None:
         """The correction of its own peer URL waits as well."""
