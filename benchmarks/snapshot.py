@@ -88,9 +88,9 @@ def objects(size: int) -> Iterator[tuple[str, str]]:
         size -= len(value)
 
 
-def fill(size: int) -> None:
+def fill(size: int, port: int = PORTS[0]) -> None:
     """Have so many bytes in etcd."""
-    client = etcd3.client(port=PORTS[0], timeout=60)
+    client = etcd3.client(port=port, timeout=60)
     puts = []
     for key, value in objects(size):
         puts.append(client.transactions.put(key, value))
@@ -101,16 +101,16 @@ def fill(size: int) -> None:
     client.close()
 
 
-def resident(name: str) -> float:
+def resident(name: str, pid: int | str = "self") -> float:
     """
-    Memory of this process, in megabytes.
+    Memory of a process, in megabytes.
 
     :param name: ``VmRSS`` for now, ``VmHWM`` for the most since `forget_the_most`.
     """
-    for line in Path("/proc/self/status").read_text().splitlines():
+    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
         if line.startswith(f"{name}:"):
             return int(line.split()[1]) * 1024 / 1e6
-    raise SystemExit(f"/proc/self/status has no {name}")
+    raise SystemExit(f"/proc/{pid}/status has no {name}")
 
 
 def forget_the_most() -> None:

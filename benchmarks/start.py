@@ -31,6 +31,7 @@ import e2d
 
 __all__ = [
     "PORTS",
+    "PUT",
     "argument",
     "command_line",
     "configuration",

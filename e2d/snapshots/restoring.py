@@ -179,6 +179,7 @@ class Restorer:
             raise JobFailed("; ".join([str(error), *keys.missing[:1]])) from None
         except StoreError as error:
             raise JobFailed(str(error)) from None
+        self._log.info("Fetched snapshot {version}", version=source.version)
 
     async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
         """Save the snapshot of a scratch etcd; see Note [Old alarms]."""
