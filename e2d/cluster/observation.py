@@ -89,6 +89,8 @@ class Observation:
     :param lineage: the lineage of this disk's cluster, as recorded on the disk.
     :param data_at_start: the data that etcd was last started on, as it was then. If
         there was none: the member that etcd writes, as far as its log says.
+    :param published_in_snapshot: whether etcd has installed a snapshot that has its own
+        name already. None unless it is starting, and was started without data.
     :param voter_list: the newest list of voters that this node knows by itself: from
         the data that etcd was started on, or from a list that was proved since.
     :param had_quorum: whether a member was recorded here since the proposal on record
@@ -147,6 +149,7 @@ class Observation:
     bootstrap_record: BootstrapRecord | None = None
     lineage: str | None = None
     data_at_start: HoldsMember | None = None
+    published_in_snapshot: bool | None = None
     voter_list: VoterList | None = None
     had_quorum: bool = False
     fresh_id: str | None = None

@@ -28,6 +28,7 @@ from e2d.cluster.guards import forbidden, hearing_conditions
 from e2d.cluster.membership.addresses import moved_conditions
 from e2d.cluster.membership.evidence import removal_conditions
 from e2d.cluster.membership.joining import joining_conditions
+from e2d.cluster.recovery.learners import restart_stalled_learner
 from e2d.cluster.recovery.quarantine import end_quarantine, finish_restore
 from e2d.cluster.recovery.rules import (
     advance_recovery,
@@ -98,6 +99,7 @@ WHILE_STARTING: tuple[Rule, ...] = (
     clients_elsewhere,
     set_aside_removed,
     adopted_etcd_hangs,
+    restart_stalled_learner,
     no_quorum,
     wait_for_start,
 )

@@ -116,6 +116,7 @@ class Observer:
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
+    _started_empty: bool = field(default=False, init=False)
     _last_node_id: NodeID | None = field(default=None, init=False)
     _timers: ConditionTimers = field(factory=ConditionTimers, init=False)
     _forgotten_holders: ForgottenHolders = field(factory=ForgottenHolders, init=False)
@@ -146,6 +147,8 @@ class Observer:
         self._data_at_start = await self._find_data_at_start(
             child, data, in_place=in_place
         )
+        if data is not None:
+            self._started_empty = not isinstance(data, HoldsMember)
         # A name stays while this e2d runs, even if its record is lost meanwhile.
         local = self._last_name = await self._member_name(data)
         pause = await self.pause()
@@ -180,6 +183,7 @@ class Observer:
             bootstrap_record=bootstrap_record,
             lineage=await self._lineage(),
             data_at_start=self._data_at_start,
+            published_in_snapshot=await self._published_in_snapshot(child),
             voter_list=self._own_voters.update(
                 data=data,
                 held=self._data_at_start,
@@ -303,6 +307,14 @@ class Observer:
             return None
         # The end of the log moves while etcd runs, so it says nothing about the start.
         return evolve(data, last_entry=None) if isinstance(data, HoldsMember) else data
+
+    async def _published_in_snapshot(self, child: ChildState) -> bool | None:
+        if not (isinstance(child, Starting) and self._started_empty):
+            return None
+        data = self._data_at_start
+        return data is not None and await self._directory.published_in_snapshot(
+            data.member_id
+        )
 
     async def _member_name(self, data: DataState | None) -> NodeName:
         """``overrideName``, else the name in etcd's data or e2d's record, else new."""

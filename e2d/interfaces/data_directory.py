@@ -9,6 +9,7 @@ from e2d.model import (
     DataState,
     HoldsMember,
     Joining,
+    MemberID,
     NodeID,
     NodeName,
     Pause,
@@ -60,6 +61,13 @@ class IEtcdDataDirectory(Interface):
         Whether etcd's log still exists, while etcd runs on it.
 
         False only if it certainly does not.
+        """
+
+    async def published_in_snapshot(member_id: MemberID) -> bool:
+        """
+        Whether etcd has installed a snapshot in which this learner has a name.
+
+        False if that can't be read. Etcd may be running.
         """
 
     async def node_id() -> NodeID:

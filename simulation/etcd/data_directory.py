@@ -211,6 +211,10 @@ class FakeDataDirectory:
         """`IEtcdDataDirectory.wal_is_in_place`."""
         return self._readable().etcd is not None
 
+    async def published_in_snapshot(self, member_id: MemberID) -> bool:
+        """`IEtcdDataDirectory.published_in_snapshot`: fakes send no snapshots."""
+        return False
+
     async def node_id(self) -> NodeID:
         """`IEtcdDataDirectory.node_id`."""
         return self._readable().node_id

@@ -30,7 +30,7 @@ from e2d.etcd.data.first_start import (
     record_joining,
 )
 from e2d.etcd.data.lock import DataDirectoryLock
-from e2d.etcd.data.member_files import START_MARK, WAL
+from e2d.etcd.data.member_files import START_MARK, WAL, published_in_snapshot
 from e2d.etcd.data.record_store import RecordStore, read_record, write_record
 from e2d.etcd.data.records import (
     MEMBER,
@@ -202,6 +202,11 @@ class DataDirectory:
         # The file of the lock may be missing, with all of e2d/: then it is made anew.
         self._lock.lock_current_directory()
         return True
+
+    async def published_in_snapshot(self, member_id: MemberID) -> bool:
+        """`IEtcdDataDirectory.published_in_snapshot`."""
+        path = os.path.join(self._member_directory, "snap")
+        return await self._run_in_pool(lambda: published_in_snapshot(path, member_id))
 
     async def node_id(self) -> NodeID:
         """`IEtcdDataDirectory.node_id`."""

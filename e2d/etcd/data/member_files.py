@@ -21,9 +21,10 @@ from attrs import frozen
 
 from e2d.etcd.data.bbolt import BboltError
 from e2d.etcd.data.database import members_in_database, open_unused_database
+from e2d.etcd.data.membership import newest_snapshot_membership
 from e2d.etcd.data.wal import HEAD_BYTES, WalError, WalHead, newest_log_file, read_head
 from e2d.files import read_file
-from e2d.model import EtcdMember
+from e2d.model import EtcdMember, EtcdRole, MemberID
 
 __all__ = [
     "E2D_FILES",
@@ -31,6 +32,7 @@ __all__ = [
     "WAL",
     "WAL_TMP",
     "MemberFiles",
+    "published_in_snapshot",
     "read_member_files",
     "read_wal_head",
 ]
@@ -162,6 +164,26 @@ def _raft_snapshot(path: str) -> str | None:
     return min(
         (f"snap/{name}" for name in names if name.endswith(".snap")), default=None
     )
+
+
+def published_in_snapshot(path: str, member_id: MemberID) -> bool:
+    """
+    `IEtcdDataDirectory.published_in_snapshot`. Blocks.
+
+    Etcd receives the leader's database as ``*.snap.db``, then writes ``*.snap`` and its
+    log, and last renames the database. So the names are listed after the snapshot is
+    read.
+
+    :param path: the path of ``member/snap``.
+    """
+    try:
+        saved = newest_snapshot_membership(path)
+        if saved is None or any(name.endswith(".snap.db") for name in _names(path)):
+            return False
+    except (OSError, WalError, ValueError, RecursionError):
+        return False
+    member = saved.members.get(member_id)
+    return member is not None and member.started and member.role is EtcdRole.LEARNER
 
 
 def read_wal_head(path: str) -> WalHead | None:

@@ -1,0 +1,63 @@
+"""Tests of `e2d.cluster.recovery.learners`."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.observation import Observation
+from e2d.cluster.planning import plan
+from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.situation import Situation
+from e2d.cluster.steps import Wait
+from e2d.model import RecoveryRecord, Starting
+from tests.cluster.builders import HOLDS, NOW, PAUSE, PENDING, THREE
+from tests.cluster.restores import NEW_CLUSTER, PROPOSAL
+
+STALLED = evolve(
+    PENDING,
+    child=Starting(pid=77, since=NOW - 1.0),
+    data=None,
+    data_at_start=evolve(HOLDS, cluster_id=NEW_CLUSTER),
+    published_in_snapshot=True,
+    recovery_record=RecoveryRecord(committed=PROPOSAL),
+)
+
+
+def decided(observation: Observation) -> tuple[type, float]:
+    """The kind of the step, and the seconds until the next turn."""
+    made = plan(Situation(observation, THREE))
+    return type(made.steps[0]), made.look_again
+
+
+class StalledLearnerTests(SynchronousTestCase):
+    """A new learner does not serve yet."""
+
+    def test_restarted(self) -> None:
+        """It is stopped if the snapshot has its name."""
+        self.assertIs(decided(STALLED)[0], StopEtcd)
+
+    def test_no_snapshot_yet(self) -> None:
+        """Until then the turns are frequent."""
+        waiting = evolve(STALLED, published_in_snapshot=False)
+        self.assertEqual(decided(waiting), (Wait, 0.2))
+
+    def test_only_once(self) -> None:
+        """An etcd that was started on data is left alone."""
+        again = evolve(STALLED, published_in_snapshot=None)
+        self.assertEqual(decided(again), (Wait, 5.0))
+
+    def test_late(self) -> None:
+        """So is one that is about to publish itself again."""
+        late = evolve(STALLED, child=Starting(pid=77, since=NOW - 5.0))
+        self.assertEqual(decided(late), (Wait, 5.0))
+
+    def test_paused(self) -> None:
+        """A paused node does not stop etcd."""
+        self.assertIs(decided(evolve(STALLED, pause=PAUSE))[0], Wait)
+
+    def test_never_restored(self) -> None:
+        """In other clusters no client waits for a learner."""
+        usual = evolve(STALLED, recovery_record=RecoveryRecord())
+        self.assertEqual(decided(usual), (Wait, 5.0))
