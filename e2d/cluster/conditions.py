@@ -28,6 +28,7 @@ __all__ = [
     "NoTCPGossip",
     "PeerSilent",
     "PeersUnheard",
+    "PromisesAwaited",
     "ProposerSilent",
     "RemovalEvidence",
     "SameCandidates",
@@ -173,6 +174,13 @@ class StoreUnanswered:
     """The store has not said whether this node's cluster was replaced."""
 
 
+@frozen
+class PromisesAwaited:
+    """This node has proposed a restore, and not committed it."""
+
+    proposal_id: str
+
+
 Condition = (
     RemovalEvidence
     | CaughtUp
@@ -194,5 +202,6 @@ Condition = (
     | LogOlder
     | VoterUnheard
     | SuccessorRuns
+    | PromisesAwaited
     | StoreUnanswered
 )

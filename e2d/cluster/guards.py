@@ -267,8 +267,9 @@ def must_not_run(
         )
     assert successor is not None
     old, new = format_id(cluster_id), format_id(successor.cluster_id)
+    has = "has" if view.committed_generation >= successor.generation else "may have"
     reason = (
-        f"{successor.restorer.name} has restored cluster {new} (generation"
+        f"{successor.restorer.name} {has} restored cluster {new} (generation"
         f" {successor.generation}) in place of this node's, {old}"
     )
     restorer_works = any(each.state.record.phase for each in view.others)

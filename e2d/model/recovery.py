@@ -164,6 +164,7 @@ class RecoveryOrder:
     :param replaces: the clusters whose data the person agreed to give up.
     :param gone: the voters that the person says are gone for good, by name.
     :param now: whether not to wait for the old cluster's heartbeat.
+    :param chosen: whether the person named that cluster, whatever backup is newer.
     :param problem: why the order before was given up, for `OrderKind.STOP`.
     """
 
@@ -179,6 +180,7 @@ class RecoveryOrder:
     replaces: tuple[ClusterID, ...] = ()
     gone: tuple[str, ...] = ()
     now: bool = False
+    chosen: bool = False
     problem: str | None = None
 
 
@@ -218,6 +220,7 @@ class RecoveryState:
     """
     What a node reports about recoveries.
 
+    :param willing: whether it has heard an order for a restore, and can promise.
     :param lineage: the lineage on its disk; None if there is none.
     :param last_entry: the end of its member's log; None unless etcd is stopped for a
         recovery.
@@ -229,6 +232,7 @@ class RecoveryState:
     """
 
     record: RecoveryRecord = RecoveryRecord()
+    willing: bool = False
     lineage: str | None = None
     last_entry: LogPosition | None = None
     newest_backup: str | None = None

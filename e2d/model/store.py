@@ -52,6 +52,8 @@ class StoredCluster:
     :param voters: none if there is no heartbeat that can be read.
     :param size: its size in force; None if it is not known.
     :param revision: the highest of its heartbeat and its backups.
+    :param backup_revision: that its newest backup has at least; 0 if it has none.
+    :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
     :param moved: whether this e2d has seen the heartbeat change.
     :param still_for: for how many seconds it has seen it unchanged, with no failure of
@@ -64,6 +66,8 @@ class StoredCluster:
     voters: tuple[EtcdMember, ...] = ()
     size: int | None = None
     revision: int = field(default=0, eq=False)
+    backup_revision: int = 0
+    cluster_name: str | None = None
     interval: float | None = None
     moved: bool = False
     still_for: float = field(default=0.0, eq=False)
@@ -113,7 +117,7 @@ class StoreAnswer:
     """
     The last answer of the store.
 
-    While the store is unclear, clusters and claims are those that it had last.
+    While the store is unclear, its clusters, claims and time are the last it gave.
 
     :param words: what it holds, or why that is not known, in one line.
     :param newest: None if there is none, or if only a person can choose one.

@@ -102,7 +102,7 @@ def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> Resto
         if keys.signing_keys:
             check_signature(document, keys.trusted_keys)
     except ArchiveError:
-        return RestoreClaim.of(evolve(proposal, assumed=False))
+        proposal = evolve(proposal, assumed=False)
     return evolve(
         RestoreClaim.of(proposal), withdrawn=document.get("withdrawn") is True
     )

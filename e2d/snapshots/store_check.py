@@ -38,12 +38,13 @@ async def _no_keys() -> SnapshotKeys:
 @define(eq=False)
 class _Watch:
     """
-    The heartbeats since the store last failed, on this node's own clock.
+    The heartbeats over time, on this node's own clock.
 
+    :ivar since: since when the store answers; None if it has just failed.
     :ivar changed_at: when each was first seen as it is now.
     """
 
-    since: float
+    since: float | None = None
     changed_at: dict[ClusterFolder, float] = field(factory=dict)
     moved: set[ClusterFolder] = field(factory=set)
     _last: Heartbeats = field(factory=dict)
@@ -53,6 +54,9 @@ class _Watch:
         known = beats.keys() & self._last.keys()
         same = {each for each in known if beats[each] == self._last[each]}
         self.moved = (self.moved & known) | (known - same)
+        if self.since is None:
+            # The old cluster may not have reached the store either.
+            self.since, same = now, set()
         self.changed_at = {f: self.changed_at[f] if f in same else now for f in beats}
         self._last = beats
 
@@ -71,7 +75,7 @@ class StoreCheck:
     _on_change: Callable[[], None]
     _keys: Callable[[], Awaitable[SnapshotKeys]] = _no_keys
     _log: Logger = field(factory=Logger)
-    _watch: _Watch | None = field(default=None, init=False)
+    _watch: _Watch = field(factory=_Watch, init=False)
     _answer: StoreAnswer | None = field(default=None, init=False)
     _answered_at: float = field(default=0.0, init=False)
     _asked_at: float | None = field(default=None, init=False)
@@ -111,14 +115,14 @@ class StoreCheck:
 
     async def _check_store(self) -> StoreAnswer:
         asked_at = self._clock.seconds()
-        watch, self._watch = self._watch, None
+        watch = self._watch
         try:
             answer, beats = await StoreSurvey(self._store, await self._keys()).run()
         except (StoreError, ArchiveError) as error:
-            # The watch begins anew: the old cluster may not reach the store either.
+            watch.since = None
             return _unclear(str(error), self._answer)
-        watch = self._watch = watch or _Watch(self._clock.seconds())
         watch.update(beats, self._clock.seconds())
+        assert watch.since is not None
         clusters = (
             evolve(
                 each,
@@ -138,7 +142,10 @@ class StoreCheck:
 def _unclear(why: str, last: StoreAnswer | None) -> StoreAnswer:
     if last is None:
         return StoreAnswer(StoreState.UNCLEAR, why)
-    clusters = (evolve(each, moved=False, still_for=0.0) for each in last.clusters)
     return StoreAnswer(
-        StoreState.UNCLEAR, why, clusters=tuple(clusters), claims=last.claims
+        StoreState.UNCLEAR,
+        why,
+        clusters=last.clusters,
+        claims=last.claims,
+        asked_at=last.asked_at,
     )

@@ -191,6 +191,8 @@ def _cluster(
         voters=() if beat is None else tuple(beat.members),
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, newest.revision if newest else 0),
+        backup_revision=0 if newest is None else newest.revision,
+        cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
     )
 

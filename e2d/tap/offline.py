@@ -59,7 +59,12 @@ async def offline_node(
     ).build()
     # Nobody is heard here, so no silence counts, and the person need not resume.
     policy = evolve(
-        policy_of(alone), discovery_keys=(), recovery_after=None, starts_paused=False
+        policy_of(alone),
+        discovery_keys=(),
+        recovery_after=None,
+        starts_paused=False,
+        restores_snapshots=False,
+        restores_from_survivors=False,
     )
     resources = OrderedServices(parts.resources)
     resources.startService()
@@ -111,14 +116,42 @@ class OfflineNode:
         finally:
             view = (await self._observe()).recovery
             await runner.record(view.record, evolve(view.record, order=None))
-            if view.record.phase is not RestorePhase.INSTALL:
-                await self._discard()
+            await self._clean_up(tell)
         return view.committed_generation
 
-    async def _discard(self) -> None:
+    async def _clean_up(self, tell: Callable[[str], None]) -> None:
+        """Withdraw what is not committed, in the store too, and delete what is left."""
+        await self._settle()
         await self._parts.recovery.perform(StartJob(DiscardRestore()))
-        while (await self._observe()).observation.jobs[JobKind.RESTORE].running:
-            await deferLater(self._reactor, _LOOK_SECONDS)
+        claim = (await self._settle()).observation.jobs.get(JobKind.CLAIM)
+        if (
+            claim is not None
+            and claim.result is None
+            and not self._parts.recovery.restores
+        ):
+            tell(
+                "warning: the store may still have this restore's claim, which stops"
+                " the old members: start e2d here, which takes it back"
+            )
+
+    async def _settle(self) -> Situation:
+        """Take steps until none is left and the jobs have ended."""
+        deadline = self._reactor.seconds() + _STORE_SECONDS
+        while True:
+            situation = await self._observe()
+            step, jobs = (
+                advance_recovery(situation),
+                situation.observation.jobs.values(),
+            )
+            if isinstance(step, RecoveryStep):
+                await self._parts.recovery.perform(step)
+            elif (
+                any(each.running for each in jobs)
+                and self._reactor.seconds() < deadline
+            ):
+                await deferLater(self._reactor, _LOOK_SECONDS)
+            else:
+                return situation
 
     async def _turn(self, situation: Situation, tell: Callable[[str], None]) -> None:
         problem = _problem(situation)

@@ -77,6 +77,7 @@ def store(*voters, still_for=0.0, **cluster):
         voters=tuple(map(member, voters)),
         size=len(voters),
         revision=9,
+        backup_revision=7,
         interval=60.0,
         still_for=still_for,
     )

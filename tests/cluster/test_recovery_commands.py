@@ -9,10 +9,21 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.recovery.commands import RecoveryCommand, preview
+from e2d.cluster.recovery.rules import advance_recovery
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
-from e2d.model import GossipState, OrderKind
+from e2d.cluster.steps import RestartMember, Wait
+from e2d.model import (
+    Absent,
+    DataKind,
+    GossipState,
+    LogPosition,
+    OrderKind,
+    RecoveryState,
+)
 from tests.cluster.builders import (
+    HOLDS,
+    LINEAGE,
     MISSING,
     NOON,
     PAUSE,
@@ -20,13 +31,25 @@ from tests.cluster.builders import (
     STATUS,
     cluster,
     holder,
+    lasting,
+    member_ref,
+    says,
     step,
     voter_list,
     with_gossip_state,
     with_node,
     without_node,
 )
-from tests.cluster.restores import POLICY, SOURCE, lost, store, survivor, with_job
+from tests.cluster.restores import (
+    DATA,
+    POLICY,
+    SOURCE,
+    lost,
+    store,
+    survivor,
+    with_empty,
+    with_job,
+)
 
 HEALTHY = evolve(cluster(), voter_list=voter_list(1, 2, 3), store=store(1, 2, 3))
 
@@ -41,6 +64,25 @@ def typed(observation, **command):
 def ordered(observation, **command):
     """The observation once the command is taken."""
     return evolve(observation, recovery_record=typed(observation, **command).record)
+
+
+def with_holder(observation, number, **state):
+    """Let a member report about recoveries."""
+    said = evolve(
+        says(DataKind.HOLDS, member_ref(number)), recovery=RecoveryState(**state)
+    )
+    return with_node(observation, holder(number), said)
+
+
+def stopped(observation):
+    """Let this node's etcd be stopped."""
+    data = evolve(HOLDS, last_entry=LogPosition(term=2, index=20))
+    return evolve(observation, child=Absent(), status=None, members=None, data=data)
+
+
+def built(observation, data=DATA):
+    """Let the job that is due have ended."""
+    return with_job(observation, step(observation, POLICY).request, result=data)
 
 
 class PreviewTests(SynchronousTestCase):
@@ -130,3 +172,55 @@ class OrderTests(SynchronousTestCase):
         """It holds a restore that e2d would make by itself."""
         seen = ordered(lost(store(1, 2, 3)), stop=True)
         self.assertIn("uid 0 stopped it", step(seen, POLICY).reason)
+
+    def test_stale(self):
+        """An order for survivors that comes back stops no member with a quorum."""
+        record = typed(survivor()).record
+        self.assertIn(
+            "quorum again", self.given_up(with_holder(HEALTHY, 3, record=record))
+        )
+
+    def test_cut_off(self):
+        """A node that loses touch does not set a serving cluster back later."""
+        seen = without_node(ordered(HEALTHY, snapshot=SOURCE), 2)
+        self.assertIn("lost touch with n2", self.given_up(seen))
+
+    def test_no_promise(self):
+        """Nobody stops for a node that is not willing, or for long for any other."""
+        seen = with_holder(built(ordered(HEALTHY, snapshot=SOURCE)), 2, willing=True)
+        self.assertIsNone(advance_recovery(Situation(seen, POLICY)))
+        seen = with_holder(seen, 3, willing=True)
+        seen = evolve(stopped(seen), recovery_record=step(seen, POLICY).record)
+        self.assertIn("no promise came", self.given_up(lasting(seen, 45, POLICY)))
+
+    def test_older_survivor(self):
+        """Data that is older than a backup is used only if the person names it."""
+        seen, old = survivor(store(1, 2, 3)), evolve(DATA, revision=3)
+        refused = built(stopped(ordered(seen, now=True)), old)
+        self.assertIn("--keep n1", self.given_up(refused))
+        kept = built(stopped(ordered(seen, now=True, keep="n1")), old)
+        self.assertEqual(len(step(kept, POLICY).record.promises), 1)
+
+    def test_other_name(self):
+        """A restore under another name replaces no cluster of the store."""
+        seen = evolve(PENDING, store=store(4, 5, 6, cluster_name="production"))
+        seen = built(ordered(seen, snapshot=SOURCE, lineage=LINEAGE, now=True))
+        (proposal,) = step(seen, POLICY).record.promises
+        self.assertEqual((proposal.replaces, proposal.lineage == LINEAGE), ((), False))
+
+    def test_by_itself(self):
+        """Mode survivor names nobody as gone whom the heartbeat lists."""
+        policy = evolve(POLICY, restores_from_survivors=True)
+
+        def planned(*voters):
+            seen = with_empty(with_empty(survivor(store(*voters)), 2), 3)
+            return step(lasting(seen, 30, policy), policy)
+
+        self.assertEqual(planned(1, 2, 3).record.order.kind, OrderKind.SURVIVORS)
+        self.assertIsInstance(planned(4, 5, 6), Wait)
+
+    def test_etcd_first(self):
+        """A record that a full disk would refuse does not come before etcd's start."""
+        record = typed(lost(store(1, 2, 3)), stop=True).record
+        seen = with_holder(stopped(HEALTHY), 2, record=record)
+        self.assertIsInstance(step(seen, POLICY), RestartMember)

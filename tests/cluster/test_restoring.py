@@ -18,6 +18,7 @@ from tests.cluster.builders import (
     code,
     holder,
     lasting,
+    name,
     node,
     says,
     step,
@@ -119,6 +120,11 @@ class FenceTests(SynchronousTestCase):
         self.assertEqual(
             after(600, 600).record.promises, (evolve(PROPOSAL, assumed=True),)
         )
+
+    def test_heard_with_data(self):
+        """The last survivor is not given up because its e2d restarts."""
+        seen = evolve(prepared(store(1, 2, 6, still_for=1e6)), data_holders=(name(6),))
+        self.assertIn("e2d recover --gone n6", step(seen, POLICY).remedy)
 
     def test_heartbeat_moves(self):
         """Nothing is even fetched while the old cluster writes."""

@@ -101,8 +101,8 @@ class BootTests(ScratchTestCase):
         """It comes last, knows no secret, is not the node's etcd, and is cancelled."""
         self.configure(etcd)
         await self.found()
-        os.environ["E2D_TEST_SECRET"] = "secret"
-        self.addCleanup(os.environ.pop, "E2D_TEST_SECRET")
+        os.environ["PLANTED_SECRET"] = "secret"
+        self.addCleanup(os.environ.pop, "PLANTED_SECRET")
         place, serves = await self.restored(), Deferred[None]()
 
         async def run() -> None:

@@ -88,7 +88,8 @@ class SurveyTests(SynchronousTestCase):
         self.saving.store.refusal = StoreError("503")
         self.look(100)
         self.saving.store.refusal = None
-        self.assertEqual(self.look(100).clusters[0].still_for, 0)
+        (again,) = self.look(100).clusters
+        self.assertEqual((again.moved, again.still_for), (True, 0.0))
 
 
 class ClaimTests(SynchronousTestCase):

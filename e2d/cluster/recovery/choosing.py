@@ -72,7 +72,8 @@ def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
         return Wait(
             code=Code.RESTORING,
             reason="the survivors stop etcd and compare their logs; not so far:"
-            f" {names or 'any'}",
+            f" {names or 'any'}; if that lasts, update e2d there, or stop it and name"
+            " it with --gone",
         )
     last_entry, _, winner = max(logs, key=lambda each: each[:2])
     return Choice(winner, SurvivorSource(order.cluster_id, last_entry))

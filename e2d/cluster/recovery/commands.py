@@ -25,6 +25,7 @@ from e2d.cluster.wording import duration_text, list_names
 from e2d.model import (
     ClusterID,
     GossipState,
+    Lost,
     Missing,
     OrderKind,
     RecoveryOrder,
@@ -219,9 +220,10 @@ def _keep(
         return Refusal(
             f"no node that is heard has data of {word!a}; {_held(situation)}"
         )
-    if view.successor(kept) or not any(each.running for each in view.holders(kept)):
-        return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=kept)
     others = tuple(each for each in view.held if each != kept)
+    serves = any(n.running if others else n.has_quorum for n in view.holders(kept))
+    if view.successor(kept) or not serves:
+        return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=kept, chosen=True)
     if not others:
         return Refusal(
             "no node that is heard has another generation of this cluster; for data of"
@@ -321,6 +323,9 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         known = view.highest_revision
         seen = f"; the highest revision known is {known}" if known else ""
         yield f"Lost: every write after that snapshot{seen}."
+        data = situation.observation.data
+        if isinstance(data, Lost) and data.aside is not None:
+            yield f"Not used, unless it is moved back to member/: {data.aside}."
         if view.store.doubt is not None:
             yield f"The store is in doubt: {view.store.doubt}."
     elif order.cluster_id is not None and order.kind is OrderKind.SURVIVORS:
@@ -337,7 +342,10 @@ def _who_is_fenced(situation: Situation) -> Iterator[str]:
     yield f"The new cluster has a size of {size}; its keys below /_e2d/ are cleared."
     yield f"Old voters: {describe_fences(found)}."
     if not found or not all(each.holds(PROVED) for each in found):
-        yield "If a majority of them still runs somewhere, there are two clusters."
+        yield (
+            "If they still run somewhere, they stop when they learn of this from the"
+            " store or the ring. Until then there are two clusters."
+        )
     if situation.policy.store is not None and view.store.state is StoreState.UNCLEAR:
         yield f"The store cannot show whether they serve: {view.store.words}."
     elif seconds := seconds_to_watch(situation, found):

@@ -144,6 +144,7 @@ def state_to_json(state: RecoveryState) -> _Document:
         "lineage": state.lineage,
         "last_entry": _optional(state.last_entry, _position_to_json),
         "newest_backup": state.newest_backup,
+        "willing": state.willing,
         "has_backups": state.has_backups,
         "failures": state.failures,
         "problem": state.problem,
@@ -162,6 +163,7 @@ def state_from_json(value: object) -> RecoveryState:
         lineage=_optional(get("lineage"), _short_id),
         last_entry=_optional(get("last_entry"), _position),
         newest_backup=_optional(get("newest_backup"), _text),
+        willing=get("willing") is True,
         has_backups=_typed(get("has_backups"), bool),
         failures=_number(get("failures")),
         problem=_optional(get("problem"), _text),
@@ -181,6 +183,7 @@ def _order_to_json(order: RecoveryOrder) -> _Document:
         "replaces": [format_id(each) for each in order.replaces],
         "gone": list(order.gone),
         "now": order.now,
+        "chosen": order.chosen,
         "lineage": order.lineage,
         "problem": order.problem,
     }
@@ -200,6 +203,7 @@ def _order(value: object) -> RecoveryOrder:
         replaces=_list(get("replaces"), _cluster_id),
         gone=_list(get("gone"), _text),
         now=_typed(get("now"), bool),
+        chosen=get("chosen") is True,
         lineage=_optional(get("lineage"), _short_id),
         problem=_optional(get("problem"), _text),
     )

@@ -62,6 +62,7 @@ HURRIED_INTERVALS = 1.5
 """For a heartbeat that was seen to move, even if a person does not want to wait."""
 
 _FIRST_HEARTBEAT_SECONDS = 60.0
+_ANSWER_SECONDS = 10.0
 
 
 class Account(Enum):
@@ -320,7 +321,10 @@ def seconds_to_watch(situation: Situation, found: Sequence[Fence]) -> float | No
     if view.has_work and unaccounted(found):
         return None
     open_fences = [each for each in found if not each.holds()]
-    silences = [_silence_left(situation, each) for each in unaccounted(open_fences)]
+    # A voter that was heard with its data has newer writes than any snapshot.
+    survivors = _heard_with_data(situation).intersection(unaccounted(found))
+    awaited = survivors.union(unaccounted(open_fences))
+    silences = [_silence_left(situation, each) for each in awaited]
     if None in silences:
         return None
     return max((0.0, *filter(None, silences), *_heartbeats_left(situation, found)))
@@ -331,14 +335,15 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
     if policy.store is None:
         return
     hurried = view.order is not None and view.order.now
+    # The store may have been lost with the cluster.
+    store_down = situation.observation.now - view.store.asked_at - _ANSWER_SECONDS
     doubted = {each.cluster_id for each in found if _is_in_doubt(situation, each)}
     for each in view.stored:
         interval = each.interval or policy.snapshot_interval
         suspect = each.cluster_id in doubted or not view.holders(each.cluster_id)
-        if each.moved and suspect:
-            intervals = HURRIED_INTERVALS if hurried else WATCHED_INTERVALS
-            yield intervals * interval - each.still_for
-        elif each.cluster_id in doubted and not hurried:
+        if each.moved and suspect and hurried:
+            yield HURRIED_INTERVALS * interval - each.still_for - max(0.0, store_down)
+        elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
             yield WATCHED_INTERVALS * interval - each.still_for
     if not hurried and doubted - {each.cluster_id for each in view.stored}:
         # Its first heartbeat may still come.
@@ -348,14 +353,19 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
 
 def _is_in_doubt(situation: Situation, fence: Fence) -> bool:
     """Whether the heartbeat has to confirm that a cluster does not serve."""
-    observation, order = situation.observation, situation.recovery.order
+    order = situation.recovery.order
     accounts = [each.account for each in fence.voters]
     if accounts == [Account.REPLACED]:
         return True  # 127.0.0.1 or 172.17.0.2 is the address of many single nodes
     if order is not None and order.by is not None:
         return not fence.holds(PROVED)
-    heard_once = {*observation.data_holders}.union(
-        *observation.reported_holders.values()
-    )
+    heard_once = _heard_with_data(situation)
     known = {each.name for each in fence.voters}
     return not PROVED.issuperset(accounts) or not known.issuperset(heard_once)
+
+
+def _heard_with_data(situation: Situation) -> set[str]:
+    observation = situation.observation
+    return set[str](observation.data_holders).union(
+        *observation.reported_holders.values()
+    )

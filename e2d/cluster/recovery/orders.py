@@ -16,6 +16,7 @@ from attrs import evolve
 
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
+from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.recovery.documents import as_text
 from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
 from e2d.cluster.recovery.steps import RecordRecovery
@@ -70,9 +71,23 @@ def update_order(situation: Situation) -> RecordRecovery | None:
         return None if why is None else give_up(situation, own, why)
     if order is None:
         return _order_by_itself(situation)
+    if _is_needless(situation, order):
+        return give_up(situation, order, _QUORUM_IS_BACK)
     if order.kind is OrderKind.STOP and not _has_quorum(situation):
         return _record(situation, order, "note that the recovery was stopped")
     return None
+
+
+_QUORUM_IS_BACK = "the cluster has a quorum again"
+
+
+def _is_needless(situation: Situation, order: RecoveryOrder) -> bool:
+    """Whether it is for the survivors of a cluster that has proved its quorum here."""
+    view = situation.recovery
+    ours = (order.kind, order.cluster_id) == (OrderKind.SURVIVORS, view.local.holds)
+    return (
+        ours and situation.observation.quorum and not view.successor(order.cluster_id)
+    )
 
 
 def _has_quorum(situation: Situation) -> bool:
@@ -95,18 +110,29 @@ def _is_over(situation: Situation, order: RecoveryOrder) -> bool:
 
 def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
     """Why an order for a new generation no longer counts; None if it does."""
-    observation, view = situation.observation, situation.recovery
+    view = situation.recovery
     if not view.has_work:
         return None
+    if _is_needless(situation, order):
+        return _QUORUM_IS_BACK
     for node in view.nodes:
         if node.holds and node.holds not in order.replaces:
             return f"{node.name} has come with data of cluster {format_id(node.holds)}"
     for voter in (v for each in fences(situation) for v in each.voters):
         if voter.account is Account.PRESENT and voter.name in order.gone:
             return f"{voter.name} was said to be gone, and is back with its data"
+    return _overdue(situation, order) if order == view.record.order else None
+
+
+def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
+    """What only the node that took an order can judge."""
+    observation, unheard = situation.observation, unaccounted(fences(situation))
+    if order.kind is OrderKind.SNAPSHOT and order.replaces and unheard:
+        # They may serve on, and must not be set back whenever this node returns.
+        return f"e2d was restarted, or lost touch with {', '.join(unheard)}"
     job = observation.jobs.get(JobKind.RESTORE)
     busy = job is not None and (job.running or observation.now - job.since < _BUSY)
-    if order == view.record.order and observation.now_at >= order.until_at and not busy:
+    if observation.now_at >= order.until_at and not busy:
         return "it was not carried out within an hour"
     return None
 
@@ -134,7 +160,6 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         new_order(situation, OrderKind.SURVIVORS, None),
         cluster_id=cluster_id,
         replaces=(cluster_id,),
-        gone=unaccounted(found),
     )
     what = "recover from the survivors: the old voters can never have a quorum again"
     return _record(situation, order, what)
@@ -145,8 +170,9 @@ def _is_quorum_lost_for_good(
 ) -> bool:
     """Whether no majority is left, or all voters are here and none reaches another."""
     fence = None if cluster_id is None else fence_by_data(situation, cluster_id)
-    if fence is None:
-        return False
+    unclear = any(each.data in UNCLEAR for each in situation.recovery.nodes)
+    if fence is None or unclear or unaccounted(fences(situation)):
+        return False  # only a person says that a voter is gone
     gone = {Account.REPLACED, Account.SILENT}
     left = [each for each in fence.voters if each.account not in gone]
     all_moved = fence.size > 1 and all(each.moved for each in left)

@@ -16,6 +16,7 @@ from math import ceil
 from attrs import evolve
 
 from e2d.cluster.codes import Code
+from e2d.cluster.conditions import PromisesAwaited
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.recovery.choosing import (
     Choice,
@@ -63,6 +64,9 @@ CLAIM_SECONDS = 8.0
 Between claim and commit, if old voters only count as gone. One that came back just
 before the claim has by then seen the claim, or its cluster has written a heartbeat.
 """
+
+PROMISE_SECONDS = 45.0
+"""For all promises to an order, while the others are stopped: a stop may take 24 s."""
 
 STORE_PATIENCE = 30.0
 """Seconds after which a person's order goes on without a store that hangs."""
@@ -254,17 +258,18 @@ def _backup_is_newer(
     situation: Situation, choice: Choice, data: RestoredData | None
 ) -> str | None:
     """A survivor may have been down for long before the others were lost."""
-    newest, source = situation.recovery.store.newest, choice.source
-    if data is None or newest is None or not isinstance(source, SurvivorSource):
+    view, source = situation.recovery, choice.source
+    if data is None or not isinstance(source, SurvivorSource):
         return None
-    if (
-        newest.cluster_id != source.cluster_id
-        or (newest.revision or 0) <= data.revision
-    ):
+    saved = (
+        c.backup_revision for c in view.stored if c.cluster_id == source.cluster_id
+    )
+    newest = max(saved, default=0)
+    if newest <= data.revision or (view.order is not None and view.order.chosen):
         return None
     return (
-        f"the surviving data ends at revision {data.revision}, and snapshot"
-        f" {newest.source.version} has {newest.revision}: use e2d snapshot restore"
+        f"the surviving data ends at revision {data.revision}, and a snapshot has"
+        f" {newest}: use e2d snapshot restore, or e2d recover --keep {view.local.name}"
     )
 
 
@@ -321,6 +326,15 @@ def _proposal(
         ordered=view.has_work,
         assumed=not found or not all(each.holds(PROVED) for each in found),
     )
+    unwilling = [
+        n.name for n in view.others if proposal.names(n.node_id) and not n.state.willing
+    ]
+    if own is None and proposal.ordered and unwilling:
+        return Wait(
+            code=Code.RESTORING,
+            reason=f"not ready for the order: {list_names(unwilling)}; if that lasts,"
+            " update or stop e2d there",
+        )
     rivals = list_names(each.name for each in view.others if each.proposal)
     if own is None and (rivals or not may_promise(situation, proposal)):
         who = rivals or "this node"
@@ -336,7 +350,7 @@ def _announce(situation: Situation, proposal: RestoreProposal) -> str:
     )
 
 
-def _await_promises(situation: Situation, proposal: RestoreProposal) -> Wait | None:
+def _await_promises(situation: Situation, proposal: RestoreProposal) -> Step | None:
     missing = [
         each.name
         for each in situation.recovery.others
@@ -344,6 +358,11 @@ def _await_promises(situation: Situation, proposal: RestoreProposal) -> Wait | N
     ]
     if not missing:
         return None
+    order = situation.recovery.order if proposal.ordered else None
+    waited = situation.observation.lasted(PromisesAwaited(proposal.proposal_id)) or 0.0
+    if order is not None and waited >= PROMISE_SECONDS:
+        why = f"no promise came from {list_names(missing)}: see e2d why there"
+        return give_up(situation, order, why)
     return Wait(
         code=Code.RESTORING,
         reason="this node has proposed a restore, and these have not promised yet:"
@@ -385,8 +404,12 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
 
 def _take_claim_back(situation: Situation) -> Step | None:
     """Mark the claim of a withdrawn proposal, which would keep old members stopped."""
-    view = situation.recovery
-    for each in view.store.claims:
+    view, job = situation.recovery, situation.observation.jobs.get(JobKind.CLAIM)
+    made = job.request if job is not None and job.result is True else None
+    for each in (
+        *([made] if isinstance(made, RestoreClaim) else ()),
+        *view.store.claims,
+    ):
         known = each.proposal and each.proposal.proposal_id in view.record.withdrawn
         if known and not each.withdrawn:
             return start_when_due(situation.observation, evolve(each, withdrawn=True))

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.cluster.conditions import Condition
+from e2d.cluster.conditions import Condition, PromisesAwaited
 from e2d.cluster.guards import forbidden
 from e2d.cluster.recovery.fencing import fencing_conditions
 from e2d.cluster.recovery.old_members import (
@@ -25,7 +25,7 @@ from e2d.cluster.recovery.quarantine import install, quarantine_conditions
 from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
-from e2d.model import DataKind, Serving
+from e2d.model import Absent, ChildFailed, DataKind, OrderKind, Serving
 
 __all__ = [
     "advance_recovery",
@@ -43,7 +43,7 @@ def advance_recovery(situation: Situation) -> Step | None:
     if situation.recovery.is_idle:
         return None
     first = install(situation) or stop_etcd(situation)
-    if first is not None or not _can_record(situation):
+    if first is not None or not _can_record(situation) or _starts_first(situation):
         return first
     for action in _ACTIONS:
         step = action(situation)
@@ -51,6 +51,19 @@ def advance_recovery(situation: Situation) -> Step | None:
         if acts and step is not None and forbidden(step, situation) is None:
             return step
     return None
+
+
+def _starts_first(situation: Situation) -> bool:
+    """Whether etcd is due to start: no record comes before that, on a full disk too."""
+    observation, child = situation.observation, situation.observation.child
+    retries = isinstance(child, ChildFailed) and child.retry_at <= observation.now
+    view = situation.recovery
+    return (
+        (retries or isinstance(child, Absent))
+        and view.local.holds is not None
+        and (view.order is None or view.order.kind is OrderKind.STOP)
+        and why_stopped(situation) is None
+    )
 
 
 def _can_record(situation: Situation) -> bool:
@@ -84,7 +97,9 @@ def recovery_conditions(situation: Situation) -> Sequence[Condition]:
     """The timed conditions of recoveries."""
     if situation.recovery.is_idle:
         return quarantine_conditions(situation)
+    own = situation.recovery.local.proposal
     return (
+        *(() if own is None else (PromisesAwaited(own.proposal_id),)),
         *fencing_conditions(situation),
         *old_member_conditions(situation),
         *quarantine_conditions(situation),

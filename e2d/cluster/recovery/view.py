@@ -152,6 +152,7 @@ class RecoveryView:
         last_entry = data.last_entry if isinstance(data, HoldsMember) else None
         return RecoveryState(
             record=self.record,
+            willing=self.has_work and self._observation.recovery_problem is None,
             lineage=own_lineage(self._observation) if self.has_work else None,
             last_entry=last_entry if self.has_work else None,
             newest_backup=None if newest is None else newest.source.name,
@@ -225,7 +226,7 @@ class RecoveryView:
             for each in self._records
             if each.order and each.order.generation >= self.committed_generation
         ]
-        return max(orders, key=lambda each: (each.serial, each.order_id), default=None)
+        return max(orders, key=_precedence, default=None)
 
     @property
     def has_work(self) -> bool:
@@ -262,6 +263,7 @@ class RecoveryView:
         The lineage of the next generation.
 
         A cluster whose nodes are still there keeps its own, whichever backup it gets.
+        That of another cluster name is never taken, so its cluster is never replaced.
         Where none is known, all who use one store derive the same, so that their claims
         meet.
         """
@@ -275,10 +277,16 @@ class RecoveryView:
         yield own_lineage(self._observation)
         yield from (each.state.lineage for each in self.others)
         yield from (c.lineage for c in self.store.clusters if c.cluster_id in self.held)
-        stored = {each.lineage for each in self.store.clusters}
+        names = {each.lineage: each.cluster_name for each in self.store.clusters}
+        foreign = {
+            k for k in names if names[k] not in (None, self._policy.cluster_name)
+        }
+        stored = names.keys() - foreign
         yield stored.pop() if len(stored) == 1 else None
-        yield None if self.order is None else self.order.lineage
-        yield None if self.store.newest is None else self.store.newest.lineage
+        for source in (self.order, self.store.newest):
+            yield (
+                None if source is None or source.lineage in foreign else source.lineage
+            )
         yield None if self.committed is None else self.committed.lineage
 
     @property
@@ -313,6 +321,10 @@ class RecoveryView:
                 *(each.first_revision for each in self.proposals),
             )
         )
+
+
+def _precedence(order: RecoveryOrder) -> tuple[int, bool, str]:
+    return order.serial, order.kind is OrderKind.STOP, order.order_id
 
 
 def _node_of(peer: Peer) -> RecoveryNode:
