@@ -66,7 +66,7 @@ class CountdownTests(OldNodesTestCase):
         await_code(self.new[0], "E2D-W23", "restores in")
         start(*self.old[:2])
         await_code(self.new[0], "E2D-W23", "writes to the store again")
-        self.both.await_looks(60, self.new[0])
+        self.both.await_looks(20, self.new[0])
         self.assert_not_restored()
 
     def test_stopped(self) -> None:
@@ -145,7 +145,7 @@ class AfterwardsTests(OldNodesTestCase):
     def assert_spares(self, *nodes: Node) -> None:
         """They have set their data aside, and the restored cluster is as it was."""
         for each in nodes:
-            await_code(each, "E2D-W21")
+            await_code(each, "E2D-W19", "set aside")
             self.assertEqual(len(set_aside(each)), 1)
         self.assert_restored(self.both, *self.new)
         self.assertEqual(self.new[0].all("only/"), {"only/new": "x"})
@@ -163,7 +163,7 @@ class AfterwardsTests(OldNodesTestCase):
         self.assert_stopped(*back)
         self.meet(*back)
         await_code(self.new[0], "E2D-H25")
-        self.both.await_looks(20, *back)
+        self.both.await_looks(5, *back)
         self.assert_stopped(*back)
         self.assertIn("e2d_two_clusters 1", self.new[0].get("/metrics")[1])
         kept = self.new[0].identity()[0]

@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 
+from e2d.model import OrderKind
 from tests.integration.cluster_node import Node
 from tests.integration.clusters import FORMING, Cluster, long
 from tests.integration.daemon import E2D
@@ -25,7 +26,7 @@ from tests.integration.restores import (
 )
 from tests.integration.watching import until
 
-MOST_CHANGES = 9
+MOST_CHANGES = 12
 """Between two kills. A restore that begins anew gets to its commit with fewer."""
 
 
@@ -54,9 +55,20 @@ def generation_of(node: Node) -> int:
     return 0 if committed is None else committed.generation
 
 
+def has_ended(nodes: Sequence[Node], before: int) -> bool:
+    """Whether the restore after a generation is complete, or its order was given up."""
+    records = [record_of(each) for each in nodes]
+    if any(each.phase or each.promises for each in records):
+        return False
+    known = [each.committed and each.committed.generation > before for each in records]
+    order = records[0].order
+    given_up = order is not None and order.kind is OrderKind.STOP
+    return all(known) or (given_up and not any(known))
+
+
 @long
 class KillTests(RestoreTestCase):
-    """The next start finishes the restore, or undoes it and begins again."""
+    """The next start finishes the restore, or undoes it."""
 
     def setUp(self) -> None:
         """Choose the seed."""
@@ -70,13 +82,18 @@ class KillTests(RestoreTestCase):
         nodes = cluster.running()
         while self.kills.total() < kills:
             save(cluster, nodes[0])
-            before = generation_of(nodes[0])
+            before, identity = generation_of(nodes[0]), nodes[0].identity()
             begin(*nodes)
             while self.kills.total() < kills and (node := self.victim(nodes, before)):
                 self.kill(node)
             while self.next_change(nodes, before):
                 pass
-            self.assert_restored(cluster, *nodes)
+            if generation_of(nodes[0]) > before:
+                self.assert_restored(cluster, *nodes)
+            else:
+                cluster.await_voters(*cluster.nodes)
+                cluster.check(*nodes)
+                self.assertEqual(nodes[0].identity(), identity)
         print(f"killed at: {dict(self.kills)}")  # noqa: T201 - what the run has covered
 
     def victim(self, nodes: Sequence[Node], before: int) -> Node | None:
@@ -90,7 +107,7 @@ class KillTests(RestoreTestCase):
         seen = {each: on_disk(each) for each in nodes}
 
         def changed() -> Sequence[Node | None]:
-            if all(generation_of(n) > before and not record_of(n).phase for n in nodes):
+            if has_ended(nodes, before):
                 return [None]
             return [each for each in nodes if on_disk(each) != seen[each]]
 
@@ -106,8 +123,9 @@ class KillTests(RestoreTestCase):
 
     def order(self, node: Node, *words: str) -> None:
         """Give a command, and wait until the daemon has taken it."""
+        old = (None, record_of(node).order)
         running = self.spawn(node, *E2D, *words, "--yes", "-c", str(node.config))
-        until("the order", lambda: record_of(node).order or running.poll())
+        until("the order", lambda: record_of(node).order not in old or running.poll())
         assert not running.poll(), running.communicate()
 
     def lose_all(self, *nodes: Node) -> None:

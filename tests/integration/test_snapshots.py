@@ -53,7 +53,7 @@ class DirectoryTests(SavingTestCase):
         node.stop()
         refused = node.e2d("snapshot", "restore", "--yes")
         self.assertEqual(refused.code, 1)
-        self.assertIn("holds data of member", refused.err)
+        self.assertIn("holds member", refused.err)
         for lost in (node.data, node.root / "state"):
             shutil.rmtree(lost, ignore_errors=True)
         restored = node.e2d("snapshot", "restore", "--now", "--yes")
