@@ -21,6 +21,7 @@ another.
 
 from __future__ import annotations
 
+from e2d.cluster.bootstrap.preconditions import no_free_seat
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, missing_voters
@@ -285,12 +286,22 @@ def _may_come_back(data: Missing, situation: Situation) -> bool:
     return situation.observation.now - data.since < situation.policy.missing_patience
 
 
+def _spare_after_restore(situation: Situation) -> Wait | None:
+    """Old and new nodes together may be more than a restored cluster has seats."""
+    view = situation.recovery
+    if view.committed is None:
+        return None
+    seated = {each.node_id for each in view.holders(view.committed.cluster_id)}
+    holders = [each for each in situation.peers if each.node_id in seated]
+    return no_free_seat(situation.policy, holders)
+
+
 def _lost(situation: Situation, data: Lost) -> Wait | Halt:
     peers = situation.peers
     aside = data.aside
     if any(each.alive and each.member_id is not None for each in peers):
         what = "is gone" if aside is None else f"was set aside in {aside}"
-        return Wait(
+        return _spare_after_restore(situation) or Wait(
             code=Code.NOT_INVITED,
             reason=f"the data that etcd had here {what}: this node waits for a new seat"
             " in its cluster",

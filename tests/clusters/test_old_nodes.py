@@ -145,7 +145,7 @@ class AfterwardsTests(OldNodesTestCase):
     def assert_spares(self, *nodes: Node) -> None:
         """They have set their data aside, and the restored cluster is as it was."""
         for each in nodes:
-            await_code(each, "E2D-W19", "set aside")
+            await_code(each, "E2D-W21")
             self.assertEqual(len(set_aside(each)), 1)
         self.assert_restored(self.both, *self.new)
         self.assertEqual(self.new[0].all("only/"), {"only/new": "x"})
