@@ -26,7 +26,7 @@ from e2d.cluster.membership.changes import (
 )
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
-from e2d.cluster.recovery.learners import awaits_snapshot
+from e2d.cluster.recovery.learners import awaits_learner
 from e2d.cluster.recovery.quarantine import tell_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import ClearLeaving, Halt, Plan, RecordMember, Step, Wait
@@ -51,7 +51,7 @@ CLOSE_LOOK_SECONDS = 1.0
 """Between two turns while something is going on: evidence is counted in seconds."""
 
 COMMIT_LOOK_SECONDS = 0.2
-"""Between two turns of a restorer that has proposed, or of its learner: all wait."""
+"""Between two turns of a restore that waits for promises or for a learner."""
 
 _RECOVERING = frozenset({Code.RESTORE_DUE, Code.RESTORING, Code.QUARANTINED})
 
@@ -75,7 +75,7 @@ def look_again_after(step: Step | None, situation: Situation) -> float:
     """Seconds until the next turn, unless there is news before."""
     interval, child = situation.policy.turn_interval, situation.observation.child
     view = situation.recovery
-    if not view.is_idle and (view.local.proposal or awaits_snapshot(situation)):
+    if not view.is_idle and (view.local.proposal or awaits_learner(situation)):
         return min(interval, COMMIT_LOOK_SECONDS)
     if (isinstance(step, Wait) and step.code in _RECOVERING) or (
         not view.is_idle and view.has_work

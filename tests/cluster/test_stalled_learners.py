@@ -8,11 +8,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
+from e2d.cluster.recovery.learners import awaits_learner
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
-from e2d.model import RecoveryRecord, Starting
-from tests.cluster.builders import HOLDS, NOW, PAUSE, PENDING, THREE
+from e2d.model import RecoveryRecord, RestorePhase, Serving, Starting
+from tests.cluster.builders import (
+    HOLDS,
+    NOW,
+    PAUSE,
+    PENDING,
+    THREE,
+    cluster,
+    with_learner,
+)
 from tests.cluster.restores import NEW_CLUSTER, PROPOSAL
 
 STALLED = evolve(
@@ -61,3 +70,26 @@ class StalledLearnerTests(SynchronousTestCase):
         """In other clusters no client waits for a learner."""
         usual = evolve(STALLED, recovery_record=RecoveryRecord())
         self.assertEqual(decided(usual), (Wait, 5.0))
+
+
+class RestorerTests(SynchronousTestCase):
+    """A restorer waits for its second voter."""
+
+    def hurries(self, observation: Observation, seconds: float) -> bool:
+        """Whether turns are frequent when etcd has served so long in quarantine."""
+        restorer = evolve(
+            observation,
+            child=Serving(pid=77, since=NOW - seconds, quarantined=True),
+            recovery_record=RecoveryRecord(phase=RestorePhase.QUARANTINE),
+        )
+        return awaits_learner(Situation(restorer, THREE))
+
+    def test_learner(self) -> None:
+        """It looks often at a learner, but not for ever."""
+        joining = with_learner(cluster(3, voters=1), 2, behind=5000)
+        self.assertTrue(self.hurries(joining, 29.9))
+        self.assertFalse(self.hurries(joining, 30.0))
+
+    def test_alone(self) -> None:
+        """Without a learner there is nothing to look at."""
+        self.assertFalse(self.hurries(cluster(3, voters=1), 1.0))

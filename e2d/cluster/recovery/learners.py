@@ -1,5 +1,5 @@
 """
-Restarts a learner of a restored cluster that would wait for a timeout.
+Shortens the time that the learners of a restored cluster take to join.
 
 See "A snapshot delays a new member" in docs/hazards.rst. The log of a restored cluster
 begins with a snapshot, so each new member gets one, and clients wait for the first.
@@ -9,15 +9,34 @@ from __future__ import annotations
 
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
-from e2d.model import Starting
+from e2d.model import RestorePhase, Serving, Starting
 
-__all__ = ["awaits_snapshot", "restart_stalled_learner"]
+__all__ = ["awaits_learner", "restart_stalled_learner"]
 
 WATCH_SECONDS = 5.0
 """Later a restart gains nothing: by default etcd publishes again after 7 seconds."""
 
+PROMOTION_SECONDS = 30.0
+"""For how long a restorer looks often at its learner: later a second matters little."""
 
-def awaits_snapshot(situation: Situation) -> bool:
+
+def awaits_learner(situation: Situation) -> bool:
+    """Whether this node waits for news of a learner, which does not wake the loop."""
+    return _awaits_snapshot(situation) or _awaits_promotion(situation)
+
+
+def _awaits_promotion(situation: Situation) -> bool:
+    observation, child = situation.observation, situation.observation.child
+    return (
+        observation.recovery_record.phase is RestorePhase.QUARANTINE
+        and isinstance(child, Serving)
+        and observation.now - child.since < PROMOTION_SECONDS
+        and situation.membership is not None
+        and any(each.member.started for each in situation.membership.learners)
+    )
+
+
+def _awaits_snapshot(situation: Situation) -> bool:
     """Whether etcd was just started without data, to join a restored cluster."""
     observation, child = situation.observation, situation.observation.child
     return (
@@ -30,8 +49,8 @@ def awaits_snapshot(situation: Situation) -> bool:
 
 def restart_stalled_learner(situation: Situation) -> StopEtcd | None:
     """Stop etcd. The next turn starts it on its data, so this happens only once."""
-    stalled = situation.observation.published_in_snapshot and awaits_snapshot(situation)
-    if not stalled or situation.pause is not None:
+    stalled = situation.observation.published_in_snapshot
+    if not stalled or not _awaits_snapshot(situation) or situation.pause is not None:
         return None
     return StopEtcd(
         because="it has the leader's snapshot, and serves sooner if it is started again"
