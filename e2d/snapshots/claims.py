@@ -22,7 +22,12 @@ from e2d.model import FoundingClaim, RestoreClaim
 from e2d.snapshots.fetching import read_document
 from e2d.snapshots.keys import SnapshotKeys
 
-__all__ = ["StoreClaims", "decode_founding_claim", "decode_restore_claim"]
+__all__ = [
+    "StoreClaims",
+    "decode_founding_claim",
+    "decode_restore_claim",
+    "mark_as_used",
+]
 
 FORMAT = 1
 
@@ -54,6 +59,18 @@ class StoreClaims:
         except (StoreError, ArchiveError) as error:
             raise JobFailed(str(error)) from None
         return found.get("id") == document["id"]
+
+
+async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:
+    """
+    Take the claim of the first founding, for a cluster that got its store later.
+
+    Then no cluster is founded beside the backups, even if a listing shows nothing.
+
+    :raises StoreError: the store failed.
+    """
+    name, document = _encode(FoundingClaim(number=1, proposal_id=""))
+    await store.create(name, encode_signed(document, keys.signing_key))
 
 
 def _encode(claim: FoundingClaim | RestoreClaim) -> tuple[str, dict[str, object]]:

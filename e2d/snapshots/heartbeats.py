@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 
-from attrs import define, field, frozen
+from attrs import define, field
 
 from twisted.application.service import Service
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
@@ -18,6 +18,7 @@ from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_p
 from e2d.files import RunInPool
 from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
 from e2d.services import Repeater
+from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.taking import ClusterState, NotReady
 
@@ -40,7 +41,7 @@ def heartbeat_interval(snapshot_interval: float) -> float:
     return min(snapshot_interval, MAX_INTERVAL_SECONDS)
 
 
-@frozen(kw_only=True)
+@define(eq=False, kw_only=True)
 class HeartbeatWriter:
     """
     Writes one heartbeat.
@@ -59,6 +60,7 @@ class HeartbeatWriter:
     _nonce: Callable[[int], bytes]
     _cluster_name: str
     interval: float
+    _has_marked: bool = field(default=False, init=False)
 
     async def write(self) -> None:
         """
@@ -86,6 +88,10 @@ class HeartbeatWriter:
             await self._store.write(heartbeat_path(state.folder), written)
         except (StoreError, ArchiveError) as error:
             raise SnapshotFailed(str(error)) from None
+        if not self._has_marked:
+            with suppress(StoreError):  # it is tried again with the next heartbeat
+                await mark_as_used(self._store, keys)
+                self._has_marked = True
 
 
 @define(eq=False, kw_only=True)

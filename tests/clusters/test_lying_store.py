@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from itertools import repeat
+from typing import Any
 
-from tests.integration.advice import code_of
+from tests.integration.advice import change, code_of
 from tests.integration.clusters import FORMING, POLL, Cluster, long
 from tests.integration.restores import (
     RestoreTestCase,
@@ -22,12 +23,17 @@ from tests.integration.watching import until
 class LyingStoreTests(RestoreTestCase):
     """No empty or older cluster is made, and the true answer is restored."""
 
-    def lied_to(self, size: int) -> None:
-        """New nodes meet each lie, and the last ones then get the truth."""
+    def behind_proxy(self) -> tuple[dict[str, Any], FaultyProxy]:
+        """The section ``snapshot`` for a new bucket, and the proxy in front of it."""
         snapshot = self.bucket()
         proxy = FaultyProxy.to(snapshot["s3"]["endpoint"])
         self.addCleanup(proxy.stop)
         snapshot["s3"]["endpoint"] = proxy.endpoint
+        return snapshot, proxy
+
+    def lied_to(self, size: int) -> None:
+        """New nodes meet each lie, and the last ones then get the truth."""
+        snapshot, proxy = self.behind_proxy()
         alone = {"discovery": None} if size == 1 else {}
         cluster = self.backed_up(snapshot=snapshot, requiredClusterSize=size, **alone)
         cluster.variables = CREDENTIALS
@@ -70,3 +76,18 @@ class LyingStoreTests(RestoreTestCase):
     def test_three(self) -> None:
         """Three nodes."""
         self.lied_to(3)
+
+    def test_store_added_later(self) -> None:
+        """An empty listing is found out, though no founding has claimed the store."""
+        snapshot, proxy = self.behind_proxy()
+        cluster = self.cluster(requiredClusterSize=1, discovery=None)
+        cluster.variables = CREDENTIALS
+        (node,) = cluster.found(1)
+        change(node, snapshot=snapshot)
+        node.wait_ready()
+        for _ in range(2):
+            save(cluster, node)
+        lose(node)
+        proxy.faults = {"list": repeat(unlist(""))}
+        node.start()
+        self.assert_held(cluster, "E2D-H23")

@@ -46,6 +46,11 @@ class HeartbeatTests(SavingCase):
         head, (name,) = self.head(), self.saving.names()
         self.assertEqual((head.size, head.interval, head.snapshot), (3, 60, str(name)))
 
+    def test_marks_the_store(self) -> None:
+        """A store that no founding has claimed is claimed with the first heartbeat."""
+        self.start()
+        self.assertIn("founding-000001.json", self.store.content)
+
     def test_long_snapshot(self) -> None:
         """Heartbeats go on while a snapshot is being taken."""
         self.saving.etcd.lasts = 5 * INTERVAL
