@@ -188,3 +188,18 @@ class AfterwardsTests(OldNodesTestCase):
         self.assertEqual(ready[0].all("only/"), {})
         self.assertEqual([len(set_aside(each)) for each in nodes], [1] * 6)
         self.assertEqual(len(self.writes), 3)
+
+
+@long
+class NamedTests(OldNodesTestCase):
+    """Without ``recovery.after``, a person has said that they are gone."""
+
+    after = "never"
+
+    def test_all_come_back(self) -> None:
+        """The store stops them."""
+        await_code(self.new[0], "E2D-H23")
+        follow(self.new[0], "E2D-H23", "e2d recover --gone NAMES", NAMES="n1,n2,n3")
+        self.assert_restored(self.both, *self.new)
+        start(*self.old)
+        self.assert_stopped(*self.old)

@@ -21,6 +21,7 @@ from tests.integration.restores import (
     newest_version,
     record_of,
     save,
+    start,
 )
 from tests.integration.watching import until
 
@@ -82,6 +83,35 @@ class WithoutDaemonTests(RestoreTestCase):
         command(node, "snapshot", "restore", "--yes")
         node.start()
         self.assert_restored(cluster, node)
+
+    @long
+    def test_interrupted_after_the_claim(self) -> None:
+        """The claim is taken back, so that the old member may run again."""
+        cluster, old = self.alone()
+        old.stop()
+        node = cluster.add("n2")
+        running = self.spawn(node, *restoring(node), "--gone=n1")
+        until("a claim", lambda: list(self.store.glob("*/[0-9]*.json")), FORMING)
+        running.send_signal(signal.SIGINT)
+        self.assertIn("Aborted!", running.communicate(timeout=FORMING)[0])
+        self.assertFalse((node.data / "member").exists())
+        old.serve()
+        save(cluster, old)
+        cluster.check(old)
+
+    @long
+    def test_a_file(self) -> None:
+        """E2D-H09: what etcdctl saved is restored; then two empty nodes join."""
+        first, old = self.alone()
+        saved = str(old.root / "saved.db")
+        old.ctl("snapshot", "save", saved)
+        old.stop()
+        cluster = self.backed_up(recovery={"requireSnapshot": True})
+        cluster.written = first.written
+        nodes = cluster.prepare(3)
+        follow(nodes[0], "E2D-H09", "e2d snapshot restore FILE", FILE=saved)
+        start(*nodes)
+        self.assert_restored(cluster, *nodes)
 
     @long
     def test_for_another_owner(self) -> None:

@@ -6,7 +6,7 @@ import gzip
 import tarfile
 
 from tests.etcd.original import FIXTURES
-from tests.integration.clusters import long
+from tests.integration.clusters import FORMING, long
 from tests.integration.restores import (
     RestoreTestCase,
     save,
@@ -24,7 +24,7 @@ class VolatileTests(RestoreTestCase):
         save(cluster, old)
         self.assertEqual(old.stop(), 0)
         node = cluster.add("n2", places=old.places)
-        node.serve()
+        node.serve(FORMING)
         found = node.all("/_e2d")
         self.assertRegex(found.pop("/_e2d/snapshot"), r"^[\d-]+T[\d:]+Z$")
         self.assertEqual(found, {"/_e2d": "old", "/_e2d0": "old"})
@@ -52,7 +52,7 @@ class FormatTests(RestoreTestCase):
             f"--cert={pki}/client.crt",
             f"--key={pki}/client.key",
         )
-        node.serve()
+        node.serve(FORMING)
         keys = node.ctl("get", "--prefix", "/app/", "--keys-only").split()
         # The fixture has a tombstone for the sixth.
         self.assertEqual(keys, [f"/app/key{n:03}" for n in range(40) if n != 5])
