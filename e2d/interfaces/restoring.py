@@ -56,6 +56,6 @@ class IClaims(Interface):
         """
         Create a claim, or mark one as withdrawn. Idempotent.
 
-        :return: False if another proposal has it.
+        :return: False if another proposal has it, or has a later generation.
         :raises JobFailed: the store failed; the claim may have been made.
         """

@@ -122,6 +122,8 @@ class StoreAnswer:
     :param words: what it holds, or why that is not known, in one line.
     :param newest: None if there is none, or if only a person can choose one.
     :param doubt: why there is none though the store holds something, in one line.
+    :param unlisted: if that is only because a backup is not there: its name, or as much
+        of the beginning as is known.
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
     :param watched_for: for how many seconds it has answered without a failure.
     """
@@ -130,6 +132,7 @@ class StoreAnswer:
     words: str = ""
     newest: NewestBackup | None = field(default=None, kw_only=True)
     doubt: str | None = field(default=None, kw_only=True)
+    unlisted: str | None = field(default=None, kw_only=True)
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)

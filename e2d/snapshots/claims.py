@@ -3,11 +3,18 @@ Writes and reads the claims by which one new cluster excludes its rivals.
 
 A founding claims ``founding-<number>.json``, a restore ``<lineage>/<generation>.json``.
 Claims are created conditionally, signed like manifests, and never deleted by e2d.
+
+Note [Gaps]
+-----------
+A restorer that is lost before its claim leaves its generation without one. If an old
+listing hides the restore that followed, that generation looks like the next, and its
+claim could be created. So the claims after it are first read by their names.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from attrs import evolve, frozen
 
@@ -17,7 +24,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import check_signature, encode_signed, parse_document
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM
 from e2d.cluster.recovery.documents import proposal_from_json, proposal_to_json
-from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, StoreError
+from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, ObjectMissing, StoreError
 from e2d.model import FoundingClaim, RestoreClaim
 from e2d.snapshots.fetching import read_document
 from e2d.snapshots.keys import SnapshotKeys
@@ -30,6 +37,9 @@ __all__ = [
 ]
 
 FORMAT = 1
+
+LONGEST_GAP = 4
+"""Restorers in a row that may be lost before their claims: see Note [Gaps]."""
 
 
 @implementer(IClaims)
@@ -52,6 +62,8 @@ class StoreClaims:
             if isinstance(claim, RestoreClaim) and claim.withdrawn:
                 await self._store.write(name, content)
                 return True
+            if isinstance(claim, RestoreClaim) and await self._has_later(claim):
+                return False
             if await self._store.create(name, content):
                 return True
             # It is our own if the answer to an earlier attempt was lost.
@@ -59,6 +71,20 @@ class StoreClaims:
         except (StoreError, ArchiveError) as error:
             raise JobFailed(str(error)) from None
         return found.get("id") == document["id"]
+
+    async def _has_later(self, claim: RestoreClaim) -> bool:
+        """See Note [Gaps]."""
+        for ahead in range(1, LONGEST_GAP + 1):
+            with suppress(ObjectMissing):
+                await read_document(
+                    self._store, _name(claim.lineage, claim.generation + ahead)
+                )
+                return True
+        return False
+
+
+def _name(lineage: str, generation: int) -> str:
+    return f"{lineage}/{generation:06d}.json"
 
 
 async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:
@@ -78,7 +104,7 @@ def _encode(claim: FoundingClaim | RestoreClaim) -> tuple[str, dict[str, object]
         return claim.name, {"format": FORMAT, "id": claim.proposal_id}
     assert claim.proposal is not None
     proposal = proposal_to_json(claim.proposal)
-    name = f"{claim.lineage}/{claim.generation:06d}.json"
+    name = _name(claim.lineage, claim.generation)
     return name, {"format": FORMAT, **proposal, "withdrawn": claim.withdrawn}
 
 

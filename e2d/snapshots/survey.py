@@ -41,6 +41,17 @@ Heartbeats = Mapping[ClusterFolder, bytes | None]
 """Each cluster's heartbeat as it is stored; None if it has none."""
 
 
+class _NotListed(ArchiveError):
+    """A heartbeat names a newer backup than any that is listed."""
+
+    def __init__(self, name: str) -> None:
+        version = SnapshotSource(name).version
+        super().__init__(
+            f"the newest snapshot was {version}, and the store does not list it"
+        )
+        self.name = name
+
+
 @frozen
 class StoreSurvey:
     """One look at a store."""
@@ -61,9 +72,12 @@ class StoreSurvey:
             return await self._empty(foundings), {}
         catalogue, claims = catalogue_of(sizes.items()), await self._claims(sizes)
         heartbeats = await self._heartbeats(sizes, claims)
-        newest, doubt = None, None
+        newest, doubt, unlisted = None, None, None
         try:
             newest = await self._newest(catalogue, heartbeats, claims)
+            unlisted = next((f"{each.lineage}/" for each in heartbeats), None)
+        except _NotListed as error:
+            doubt, unlisted = str(error), error.name
         except ArchiveError as error:
             doubt = str(error)
         if has_original and not heartbeats and doubt is None:
@@ -73,6 +87,7 @@ class StoreSurvey:
             self._words(catalogue, len(sizes), has_original=has_original),
             newest=newest,
             doubt=None if newest else doubt or "there is no complete snapshot",
+            unlisted=None if newest else unlisted,
             clusters=tuple(_cluster(catalogue, *each) for each in heartbeats.items()),
             claims=claims,
         )
@@ -147,7 +162,7 @@ class StoreSurvey:
             raise ArchiveError("more than one cluster has written to the store")
         if any(c.proposal is None and c.generation > generation for c in claims):
             raise ArchiveError("the claim of a later restore cannot be understood")
-        for folder, content in latest.items():
+        for folder, content in reversed(latest.items()):
             self._check_listed(catalogue, folder, content)
         if name is None:
             return None
@@ -174,10 +189,7 @@ class StoreSurvey:
             raise ArchiveError(f"{heartbeat_path(folder)}: {error}") from None
         listed = catalogue.newest_in(folder)
         if named is not None and (listed is None or str(listed) < named):
-            raise ArchiveError(
-                f"the newest snapshot was {SnapshotSource(named).version}, and the"
-                " store does not list it"
-            )
+            raise _NotListed(named)
 
 
 def _cluster(

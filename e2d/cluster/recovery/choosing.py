@@ -116,7 +116,7 @@ _NAME_ONE = "e2d snapshot restore VERSION restores the one that you name"
 def _needs_a_person(situation: Situation) -> Halt | None:
     view, policy = situation.recovery, situation.policy
     order, newest = view.order, view.store.newest
-    if view.store.doubt is not None:
+    if view.store.doubt is not None and not _is_listed_elsewhere(view):
         return not_by_itself(view, view.store.doubt, _NAME_ONE)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"they are of the cluster {newest.cluster_name!a}"
@@ -129,6 +129,16 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         why = "the newest is not known to be younger than recovery.maxAge"
         return not_by_itself(view, why, _RECOVER)
     return None
+
+
+def _is_listed_elsewhere(view: RecoveryView) -> bool:
+    """Whether another node has the backup that this node misses, or a later one."""
+    unlisted = view.store.unlisted
+    if unlisted is None:
+        return False
+    lineage = unlisted.partition("/")[0]
+    names = filter(None, (each.state.newest_backup for each in view.others))
+    return any(each.startswith(lineage) and each >= unlisted for each in names)
 
 
 def _is_too_old(situation: Situation) -> bool:
