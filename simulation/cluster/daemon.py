@@ -28,6 +28,8 @@ from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
 from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
+from e2d.convergence.recovery_orders import RecoveryOrders
+from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
 from e2d.interfaces import (
     EtcdError,
@@ -37,10 +39,15 @@ from e2d.interfaces import (
     IEtcdPeers,
     IGossipRing,
 )
+from e2d.jobs import JobRunner
 from e2d.model import ChildFailed, ChildState, MemberID, NodeName, Serving, Starting
+from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.store_check import StoreCheck
+from simulation.cluster.backups import Backups, make_backups
 from simulation.cluster.ring import NodeContext
 from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 from simulation.etcd.peers import WorldPeers
+from simulation.etcd.restorer import FakeRestorer, SyncingDirectory
 from simulation.etcd.server import WorldServer
 
 if TYPE_CHECKING:
@@ -63,6 +70,10 @@ class DaemonParts:
     changer: type[MembershipChanger] = MembershipChanger
     handover: type[Handover] = Handover
     service: type[ConvergenceService] = ConvergenceService
+    recovery: type[RecoveryRunner] = RecoveryRunner
+    orders: type[RecoveryOrders] = RecoveryOrders
+    store_check: type[StoreCheck] = StoreCheck
+    claims: type[StoreClaims] = StoreClaims
     directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
 
 
@@ -193,6 +204,9 @@ class SimulatedDaemon:
     membership: IGossipRing = field(init=False)
     service: ConvergenceService = field(init=False)
     server: WorldServer = field(init=False)
+    orders: RecoveryOrders = field(init=False)
+    _jobs: JobRunner = field(init=False)
+    _backups: Backups | None = field(default=None, init=False)
     _held: list[Deferred[None]] = field(factory=list, init=False)
     _logger: Logger = field(init=False)
 
@@ -203,11 +217,26 @@ class SimulatedDaemon:
         self._logger = Logger(observer=cast("ILogObserver", self._note), namespace=name)
         self.membership = self._enter()
         self.server = _Server(world, world.machines[name], lag=self._lag)
+        self._jobs = JobRunner(self.clock, self._logger)
+        self._jobs.subscribe(self.wake)
+        if self.host.store is not None:
+            self._backups = make_backups(self, self.host.store, self._side_log("store"))
         self.service = self._compose()
 
     def start(self) -> None:
         """Start the loop."""
         self.service.startService()
+        for each in () if self._backups is None else self._backups.services:
+            each.startService()
+
+    def wake(self) -> None:
+        """Start a turn of the loop."""
+        self.service.wake()
+
+    def wall_clock(self) -> datetime:
+        """Its time of day."""
+        wrong = self.simulation.walls * (self.wall + self.host.wall)
+        return _NOON + timedelta(seconds=self.simulation.now + wrong)
 
     def pause(self) -> None:
         """SIGSTOP."""
@@ -311,10 +340,6 @@ class SimulatedDaemon:
     def _lag(self) -> float:
         return self.simulation.now - self.clock.seconds()
 
-    def _wall_clock(self) -> datetime:
-        wrong = self.simulation.walls * (self.wall + self.host.wall)
-        return _NOON + timedelta(seconds=self.simulation.now + wrong)
-
     def _enter(self) -> IGossipRing:
         simulation, host = self.simulation, self.host
         return simulation.ring.enter(
@@ -325,12 +350,10 @@ class SimulatedDaemon:
                 seeds=tuple(each.address for each in simulation.hosts if not each.gone),
                 clock=self.clock,
                 rate=self.rate,
-                wall_clock=self._wall_clock,
+                wall_clock=self.wall_clock,
                 unseen=lambda: self.unseen,
                 disk=lambda: host.machine.mount.disk,
-                log=Logger(
-                    observer=cast("ILogObserver", self._note_ring), namespace=host.name
-                ),
+                log=self._side_log("ring"),
             )
         )
 
@@ -340,9 +363,10 @@ class SimulatedDaemon:
         directory = parts.directory(self.host.machine.mount)
         client = self.client(world.client(name))
         peers = cast("IEtcdPeers", _Peers(self, world.peers(name)))
+        backups = self._backups
         observer = parts.observer(
             clock=self.clock,
-            wall_clock=self._wall_clock,
+            wall_clock=self.wall_clock,
             policy=self.policy,
             server=self.server,
             directory=directory,
@@ -351,6 +375,8 @@ class SimulatedDaemon:
             fresh_name=NodeName(f"f{random.getrandbits(60):015x}"),
             nonce=random.randbytes,
             ring=self.membership,
+            store=backups.check.current_answer if backups else lambda _age: None,
+            jobs=self._jobs.jobs,
             log=self._logger,
         )
         changer = parts.changer(
@@ -363,13 +389,13 @@ class SimulatedDaemon:
         )
         return parts.service(
             clock=self.clock,
-            wall_clock=self._wall_clock,
+            wall_clock=self.wall_clock,
             policy=self.policy,
             settings=NodeSettings(
                 cluster_name=self.policy.cluster_name,
                 e2d_version="0",
                 pid=1,
-                started_at=self._wall_clock(),
+                started_at=self.wall_clock(),
                 config="/etc/e2d/e2d.yaml",
                 socket="/run/e2d/e2d.sock",
                 client_url=world.machines[name].client_url,
@@ -383,15 +409,40 @@ class SimulatedDaemon:
                 changer=changer,
                 peer_url=self.policy.peer_url,
                 stop_with_failure=self.defects.append,
+                recovery=self._compose_recovery(client, peers),
             ),
             handover=parts.handover(clock=self.clock, client=client, log=self._logger),
             server=self.server,
             directory=directory,
             binary=lambda: "etcd",
             extra_warnings=tuple,
+            snapshots=backups.snapshots.report if backups else lambda: None,
+            jobs=self._jobs.jobs,
             ring=self.membership,
             log=self._logger,
         )
+
+    def _compose_recovery(
+        self, client: IEtcdClient, peers: IEtcdPeers
+    ) -> RecoveryRunner:
+        backups, machine = self._backups, self.host.machine
+        store = None if backups is None else backups.store
+        runner = self.parts.recovery(
+            server=self.server,
+            directory=SyncingDirectory(machine.mount, clock=self.clock),
+            client=client,
+            peers=peers,
+            jobs=self._jobs,
+            restorer=FakeRestorer(self.clock, self.simulation.world, machine, store),
+            claims=None if backups is None else backups.claims,
+            log=self._logger,
+        )
+        self.orders = self.parts.orders(
+            situation=lambda: self.service.next_situation(),  # noqa: PLW0108 - made later
+            runner=runner,
+            log=self._logger,
+        )
+        return runner
 
     def _note(self, event: LogEvent) -> None:
         line = formatEvent(event)
@@ -403,9 +454,13 @@ class SimulatedDaemon:
         ):
             self.defects.append(line)
 
-    def _note_ring(self, event: LogEvent) -> None:
-        """Messages about other nodes or the disk are no defects of this daemon."""
+    def _side_log(self, part: str) -> Logger:
+        observer = cast("ILogObserver", lambda event: self._note_side(part, event))
+        return Logger(observer=observer, namespace=self.host.name)
+
+    def _note_side(self, part: str, event: LogEvent) -> None:
+        """Messages about other nodes, the disk or the store are no defects."""
         line = formatEvent(event)
-        self.simulation.told(self.host, f"ring: {line}")
+        self.simulation.told(self.host, f"{part}: {line}")
         if event["log_level"] is LogLevel.critical and not self.dead:
             self.defects.append(line)

@@ -24,6 +24,7 @@ from e2d.cluster.policy import Policy
 from e2d.model import MemberID, NodeName, Revision
 from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
 from simulation.cluster.ring import MakeRing, SimulatedRing, instant_ring
+from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.member import RULES, Rules
 from simulation.etcd.raft import FakeConsensus
 from simulation.etcd.store import Store
@@ -82,6 +83,7 @@ class Host:
     :ivar daemon: the e2d that runs; None: none does.
     :ivar gone: whether it was switched off for good.
     :ivar wall: by how many seconds its wall clock was set wrong.
+    :ivar store: where its backups go; None: no store answers.
     """
 
     number: int
@@ -94,6 +96,7 @@ class Host:
     daemon: SimulatedDaemon | None = field(default=None, init=False)
     gone: bool = field(default=False, init=False)
     wall: float = field(default=0.0, init=False)
+    store: SimulatedStore | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.place = self.number
@@ -323,7 +326,7 @@ class ClusterSimulation:
             moments += 1
             if moments > MOST_MOMENTS:
                 raise PropertyViolated("busy", f"seed {self.seed}, {self.now:.3f} s")
-            pause = min(self._pause(), end - self.now)
+            pause = min(self.until_next_event(), end - self.now)
             self._advance(max(0.0, pause))
             for watch in tuple(self.watches):
                 watch()
@@ -346,7 +349,7 @@ class ClusterSimulation:
         self.calls.clear()
         self.removals.clear()
 
-    def _pause(self) -> float:
+    def until_next_event(self) -> float:
         """Seconds until the next event."""
         pauses = [_until(self._clock, 1.0)]
         pauses.extend(_until(daemon.clock, daemon.rate) for daemon in self._running())

@@ -58,7 +58,7 @@ from simulation.cluster.simulation import PATIENCE
 from simulation.etcd.data_directory import FakeDataDirectory
 from tests.simulation.changed import Edit, load_changed, modules_in
 
-__all__ = ["DISK_MUTANTS", "MUTANTS", "STORED", "ClusterMutant"]
+__all__ = ["COPIED", "DISK_MUTANTS", "MUTANTS", "STORED", "ClusterMutant"]
 
 _PARTS = (
     "convergence.observe",
@@ -68,11 +68,11 @@ _PARTS = (
     "convergence.handover",
     "convergence.service",
 )
-_COPIED = (
+COPIED = (
     *modules_in(
         "cluster",
         *("codes", "conditions", "describing", "etcd_keys", "observation", "policy"),
-        *("steps", "wording"),
+        *("recovery.steps", "steps", "wording"),
     ),
     *_PARTS,
     "status.node_status",
@@ -187,7 +187,7 @@ class ClusterMutant:
 
     def load(self) -> DaemonParts:
         """Load the changed parts of a daemon."""
-        modules = load_changed(self.name, _COPIED, self.edits, _PARTS)
+        modules = load_changed(self.name, COPIED, self.edits, _PARTS)
         return DaemonParts(
             observer=modules["convergence.observe"].Observer,
             queries=modules["convergence.etcd_queries"].EtcdQueries,

@@ -1,0 +1,174 @@
+"""The snapshot stores of simulated clusters: they take time, fail and lie."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from enum import Enum, auto
+from random import Random
+from typing import TypeVar
+
+from attrs import define, field
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from zope.interface import implementer
+
+from e2d.archive.catalogue import catalogue_of
+from e2d.archive.names import SnapshotName
+from e2d.interfaces import (
+    BlockingReader,
+    ISnapshotStore,
+    IUpload,
+    StoredObject,
+    StoreError,
+)
+from simulation.snapshot_store import MemorySnapshotStore
+
+__all__ = ["SimulatedStore", "StoreAccess", "StoreFault"]
+
+_T = TypeVar("_T")
+
+_SECONDS = 0.05
+"""The longest that the answer to a listing takes, or a write on its way there."""
+
+HANG_SECONDS = 40.0
+
+
+class StoreFault(Enum):
+    """What is wrong with a store. Its objects stay as they were written."""
+
+    OLDER_LISTING = auto()
+    """Listings are as at some earlier time."""
+    EMPTY_LISTING = auto()
+    MISSING_NEWEST = auto()
+    """Listings lack the newest backup."""
+    HALF_LISTING = auto()
+    """Listings end too early, and look complete."""
+    HALF_OBJECT = auto()
+    """So do objects that are read."""
+    LOST_ANSWERS = auto()
+    """Every other write is done, and reported as failed."""
+    OUTAGE = auto()
+    HANG = auto()
+    """Calls fail after `HANG_SECONDS`."""
+
+
+@define(eq=False)
+class SimulatedStore:
+    """
+    One store, which any number of machines use.
+
+    :ivar truth: what it really holds.
+    :ivar fault: None while it works.
+    :ivar cut_off: the machines that do not reach it.
+    """
+
+    random: Random
+    truth: MemorySnapshotStore = field(factory=MemorySnapshotStore, init=False)
+    fault: StoreFault | None = field(default=None, init=False)
+    cut_off: set[str] = field(factory=set, init=False)
+    _earlier: tuple[str, ...] = field(default=(), init=False)
+
+    def set_fault(self, fault: StoreFault | None) -> None:
+        """Begin a fault, or end it."""
+        names = tuple(self.truth.content)  # in the order of their creation
+        self.fault, self._earlier = fault, names[: self.random.randint(0, len(names))]
+
+    def list_only(self, names: Iterable[str]) -> None:
+        """Begin `StoreFault.OLDER_LISTING` with a certain listing."""
+        self.fault, self._earlier = StoreFault.OLDER_LISTING, tuple(names)
+
+    def backups(self) -> list[SnapshotName]:
+        """The complete backups that it really holds, oldest first."""
+        sizes = ((name, len(each)) for name, each in self.truth.content.items())
+        return [each.name for each in catalogue_of(sizes).snapshots]
+
+    def listing(self) -> list[str]:
+        """The names that it lists."""
+        names = sorted(self.truth.content)
+        match self.fault:
+            case StoreFault.OLDER_LISTING:
+                return [each for each in names if each in self._earlier]
+            case StoreFault.EMPTY_LISTING:
+                return []
+            case StoreFault.MISSING_NEWEST:
+                newest = tuple(map(str, self.backups()[-1:]))
+                return [each for each in names if not each.startswith(newest)]
+            case StoreFault.HALF_LISTING:
+                return names[: len(self._earlier)]
+            case _:
+                return names
+
+
+@implementer(ISnapshotStore)
+@define(eq=False)
+class StoreAccess:
+    """
+    A store as one daemon uses it.
+
+    :param clock: of that daemon: nothing is answered while it does not run.
+    :param machine: the name of its machine.
+    """
+
+    _clock: IReactorTime
+    _store: SimulatedStore
+    _machine: str
+    url: str = "memory://"
+
+    async def objects(self) -> tuple[StoredObject, ...]:
+        """See `ISnapshotStore.objects`."""
+        content = (await self._reach()).content
+        listed = tuple(StoredObject(n, len(content[n])) for n in self._store.listing())
+        await self._travel()
+        return listed
+
+    async def original(self) -> StoredObject | None:
+        """There is none."""
+        return await (await self._reach()).original()
+
+    async def read(self, name: str, consume: Callable[[BlockingReader], _T]) -> _T:
+        """See `ISnapshotStore.read`."""
+        store = await self._reach()
+        if self._store.fault is StoreFault.HALF_OBJECT and name in store.content:
+            whole = store.content[name]
+            store = MemorySnapshotStore(content={name: whole[: len(whole) // 2]})
+        return await store.read(name, consume)
+
+    async def write(self, name: str, content: bytes) -> None:
+        """See `ISnapshotStore.write`."""
+        await self._travel()
+        await (await self._reach()).write(name, content)
+        await self._answer_write()
+
+    async def create(self, name: str, content: bytes) -> bool:
+        """See `ISnapshotStore.create`."""
+        await self._travel()
+        created = await (await self._reach()).create(name, content)
+        await self._answer_write()
+        return created
+
+    async def upload(self, name: str, expected_bytes: int) -> IUpload:
+        """See `ISnapshotStore.upload`."""
+        return await (await self._reach()).upload(name, expected_bytes)
+
+    async def remove(self, name: str) -> None:
+        """See `ISnapshotStore.remove`."""
+        await (await self._reach()).remove(name)
+
+    async def _reach(self) -> MemorySnapshotStore:
+        store = self._store
+        if store.fault is StoreFault.HANG:
+            await deferLater(self._clock, HANG_SECONDS)
+            raise StoreError(f"{self.url}: timed out")
+        if store.fault is StoreFault.OUTAGE or self._machine in store.cut_off:
+            raise StoreError(f"{self.url}: connection refused")
+        return store.truth
+
+    async def _travel(self) -> None:
+        await deferLater(self._clock, self._store.random.uniform(0.001, _SECONDS))
+
+    async def _answer_write(self) -> None:
+        await self._travel()
+        store = self._store
+        if store.fault is StoreFault.LOST_ANSWERS and store.random.getrandbits(1):
+            raise StoreError(f"{self.url}: connection reset")

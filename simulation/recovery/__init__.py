@@ -1,0 +1,1 @@
+"""Simulated clusters that are lost and restored. Start reading at ``scenarios``."""

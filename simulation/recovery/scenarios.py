@@ -1,0 +1,193 @@
+"""The scenarios of recoveries: a story, a configuration, and faults on top."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+
+from attrs import evolve, frozen
+
+from e2d.cluster.policy import Policy
+from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.ring import MakeRing, instant_ring
+from simulation.cluster.simulation import PATIENCE, ClusterSimulation
+from simulation.cluster.stores import SimulatedStore
+from simulation.recovery import stories
+from simulation.recovery.faults import (
+    DISK_LOSSES,
+    KILLS,
+    LIES,
+    PARTITIONS,
+    Fault,
+    RecoveryFaults,
+)
+from simulation.recovery.invariants import RecoveryInvariants
+from simulation.recovery.run import RecoveryRun
+from simulation.swim.simulation import PropertyViolated
+
+__all__ = ["SCENARIOS", "RecoveryScenario"]
+
+STORED = evolve(PATIENCE, store="memory://", snapshot_interval=15.0)
+AFTER = evolve(STORED, recovery_after=60.0)
+SURVIVOR = evolve(STORED, restores_from_survivors=True)
+
+AT_A_START = 5.0
+"""Seconds in which a daemon that starts finds the claim against its cluster."""
+
+WHILE_SERVING = 70.0
+"""The same for one that serves: it looks each minute, in the next turn of its loop."""
+
+CALM = 10.0
+TOLD = 120
+"""How many lines of the logs are printed with a failure."""
+
+
+@frozen
+class RecoveryScenario:
+    """
+    What each seed goes through. Besides `RecoveryInvariants`, these must hold:
+
+    ``unwanted``
+        Nothing is restored or set aside where the story says so.
+    ``comeback``
+        Once the faults end, there is one healthy cluster again in bounded time.
+
+    :param helped: whether that may take an operator's commands, beyond the story's.
+    :param overlap: as of `RecoveryInvariants`.
+    """
+
+    story: Callable[[RecoveryRun], None]
+    policy: Policy = STORED
+    size: int = 3
+    faults: Sequence[Fault] = ()
+    helped: bool = False
+    overlap: float | None = None
+    parts: DaemonParts = REAL_PARTS
+    make_ring: MakeRing = instant_ring
+
+    def run(self, seed: int) -> int:
+        """
+        Run it with one seed.
+
+        :return: how many restores were committed.
+        :raises PropertyViolated: an invariant was violated.
+        """
+        simulation = ClusterSimulation(
+            seed=seed,
+            size=self.size,
+            parts=self.parts,
+            policy=self.policy,
+            make_ring=self.make_ring,
+        )
+        checks = RecoveryInvariants(simulation, self.overlap)
+        simulation.watches.append(checks.look)
+        store = None if self.policy.store is None else SimulatedStore(simulation.random)
+        for host in simulation.hosts:
+            host.store = store
+        try:
+            self._run(RecoveryRun(simulation, checks, store))
+        except PropertyViolated as violation:
+            lines = (
+                str(violation),
+                *list(simulation.lines)[-TOLD:],
+                *_plans(simulation),
+            )
+            raise PropertyViolated(violation.property, "\n".join(lines)) from None
+        finally:
+            simulation.end()
+        return len(checks.committed)
+
+    def _run(self, run: RecoveryRun) -> None:
+        faults = RecoveryFaults(run, self.faults)
+        if self.faults:
+            run.begin_faults = faults.begin
+        self.story(run)
+        faults.end()
+        run.simulation.run(CALM)
+        if self.helped:
+            run.recover_with_help()
+        run.until(run.is_whole)
+        run.expect_no_restore(CALM)
+
+
+def _plans(simulation: ClusterSimulation) -> Iterator[str]:
+    for host in simulation.hosts:
+        if host.daemon is not None:
+            report = host.daemon.service.report()
+            plan = report.plan
+            yield f"{host.name} ({report.data}) {plan.kind}: {plan.reason}"
+
+
+_HARMLESS = (*KILLS, *PARTITIONS, *LIES)
+"""After these all data is still there."""
+
+_ALL = (*_HARMLESS, *DISK_LOSSES)
+_S = RecoveryScenario
+
+SCENARIOS = {
+    "in_place": _S(stories.replaced_in_place),
+    "in_place_alone": _S(stories.replaced_in_place, size=1, faults=KILLS),
+    "in_place_at_once": _S(
+        stories.replaced_in_place, evolve(STORED, serves_at_once=True), faults=KILLS
+    ),
+    "in_place_kills": _S(stories.replaced_in_place, faults=_HARMLESS),
+    "in_place_lies": _S(stories.replaced_in_place, faults=LIES),
+    "in_place_disks": _S(stories.replaced_in_place, faults=_ALL, helped=True),
+    "larger": _S(stories.replaced_by_more, faults=_HARMLESS),
+    "elsewhere": _S(stories.replaced_elsewhere, AFTER, faults=_HARMLESS),
+    "lost_twice": _S(stories.lost_twice),
+    "lost_twice_lies": _S(stories.lost_twice, faults=LIES),
+    "local_stores": _S(stories.local_stores, faults=KILLS),
+    "lying_store": _S(stories.lying_store),
+    "generation_skipped": _S(stories.generation_skipped),
+    "two_groups": _S(stories.two_groups, AFTER),
+    "two_groups_kills": _S(
+        stories.two_groups,
+        AFTER,
+        faults=(*KILLS, *LIES),
+        helped=True,
+        overlap=WHILE_SERVING,
+    ),
+    "two_foundings": _S(stories.two_foundings),
+    "partition": _S(stories.empty_beyond_a_partition),
+    "partition_after": _S(stories.empty_beyond_a_partition, AFTER),
+    "partition_outage": _S(stories.outage_beside_a_partition, AFTER),
+    "minority_replaced": _S(stories.minority_replaced),
+    "one_disk_left": _S(stories.one_disk_left),
+    "back_during": _S(stories.back_during, AFTER, helped=True),
+    "back_during_order": _S(stories.back_during, helped=True, overlap=AT_A_START),
+    "back_during_faults": _S(
+        stories.back_during, AFTER, faults=_ALL, helped=True, overlap=WHILE_SERVING
+    ),
+    "back_at_the_claim": _S(stories.back_at_the_claim, AFTER),
+    "minority_back": _S(stories.minority_back, AFTER),
+    "majority_back": _S(stories.majority_back, AFTER),
+    "majority_back_order": _S(stories.majority_back, overlap=AT_A_START),
+    "majority_back_kills": _S(stories.majority_back, AFTER, faults=KILLS, helped=True),
+    "cut_off": _S(stories.cut_off_from_all, AFTER, overlap=WHILE_SERVING),
+    "survivors": _S(stories.majority_dead, PATIENCE, size=5),
+    "survivors_faults": _S(stories.majority_dead, size=5, faults=_ALL, helped=True),
+    "survivor_mode": _S(stories.majority_replaced, SURVIVOR, size=5),
+    "survivor_mode_faults": _S(
+        stories.majority_replaced, SURVIVOR, size=5, faults=_ALL, helped=True
+    ),
+    "survivor_mode_no_store": _S(
+        stories.majority_replaced,
+        evolve(SURVIVOR, store=None),
+        size=5,
+        faults=(*KILLS, *PARTITIONS),
+    ),
+    "majority_away": _S(stories.majority_away, SURVIVOR),
+    "majority_not_dead": _S(stories.majority_not_dead),
+    "stale_survivor": _S(stories.stale_survivor, SURVIVOR),
+    "all_moved": _S(stories.all_moved, SURVIVOR, faults=_HARMLESS),
+    "set_back": _S(stories.set_back),
+    "set_back_kills": _S(stories.set_back, faults=_HARMLESS),
+    "set_back_disks": _S(stories.set_back, faults=_ALL, helped=True),
+    "restorer_killed": _S(stories.restorer_killed),
+    "two_orders": _S(stories.two_orders, faults=_HARMLESS),
+    "stopped": _S(stories.stopped, AFTER),
+    "paused": _S(stories.paused),
+    "manual": _S(stories.left_to_a_person, evolve(STORED, restores_snapshots=False)),
+    "too_old": _S(stories.left_to_a_person, evolve(STORED, max_backup_age=100.0)),
+}
+"""By the names that tests use."""

@@ -1,0 +1,420 @@
+"""How clusters are lost. Each story ends when all that is left to do is to recover."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from itertools import combinations
+
+from attrs import evolve
+
+from e2d.archive.manifest import HEARTBEAT_NAME
+from e2d.model import Pause, format_id
+from simulation.cluster.simulation import Host
+from simulation.cluster.stores import SimulatedStore, StoreFault
+from simulation.recovery.run import RECOVER, RecoveryRun
+
+LONG_ENOUGH = 130.0
+"""Seconds in which every wait of a restore ends."""
+
+HEARD = 25.0
+"""Seconds in which nodes start, hear each other, and report a lack of quorum."""
+
+
+def _store(run: RecoveryRun) -> SimulatedStore:
+    assert run.store is not None
+    return run.store
+
+
+def _until_proposed(run: RecoveryRun) -> None:
+    run.until(lambda: run.checks.promised, None)
+
+
+def _until_all_promised(run: RecoveryRun) -> None:
+    run.until(lambda: len(run.checks.promised) >= len(run.hosts), None)
+
+
+# -- all is lost ------------------------------------------------------------------
+
+
+def replaced_in_place(run: RecoveryRun) -> None:
+    """Empty machines take the addresses of the old ones."""
+    run.replace(run.form())
+    run.begin_faults()
+
+
+def replaced_elsewhere(run: RecoveryRun) -> None:
+    """One, three or five empty machines come at new addresses."""
+    run.switch_off(run.form())
+    size = run.random.choice((1, 3, 5))
+    run.resize(size)
+    run.switch_on(run.add(size))
+    run.begin_faults()
+
+
+def replaced_by_more(run: RecoveryRun) -> None:
+    """Five machines replace three, one of which they may leave out."""
+    old = run.form()
+    run.switch_off(old)
+    run.resize(5)
+    run.replace(old[run.random.getrandbits(1) :])
+    run.switch_on(run.add(5 - len(run.hosts)))
+    run.begin_faults()
+
+
+def lost_twice(run: RecoveryRun) -> None:
+    """All is lost again during the restore, or soon after it."""
+    run.replace(run.form())
+    _until_proposed(run)
+    run.wait(run.random.choice((0.5, 10.0, 40.0)))
+    run.replace(run.hosts)
+    run.begin_faults()
+
+
+def local_stores(run: RecoveryRun) -> None:
+    """Each machine has a store of its own, which outlives its data."""
+    for host in run.hosts:
+        host.store = SimulatedStore(run.random)
+    hosts = run.form()
+    taker = next(each for each in hosts if each.store and each.store.backups())
+    run.switch_off([taker])
+    run.wait(50.0)
+    run.replace(hosts)
+    run.begin_faults()
+
+
+def lying_store(run: RecoveryRun) -> None:
+    """The store has a fault when the empty machines come, after one restore or none."""
+    hosts, faults = run.form(), list(StoreFault)
+    if run.random.getrandbits(1):
+        run.replace(hosts)
+        run.simulation.run(1.0)
+        run.until(run.is_whole)
+    run.simulation.run(HEARD)
+    _store(run).set_fault(faults[run.simulation.seed % len(faults)])
+    run.replace(hosts)
+    run.simulation.run(LONG_ENOUGH / 2)
+    _store(run).set_fault(None)
+
+
+def generation_skipped(run: RecoveryRun) -> None:
+    """A restorer is lost before its claim. A later listing hides the next restore."""
+    hosts = run.form()
+    listing = _store(run).listing()
+    run.replace(hosts)
+    _until_all_promised(run)
+    run.replace([each for each in hosts if each.machine.mount.disk.restoring])
+    run.simulation.run(1.0)
+    run.until(run.is_whole)
+    run.simulation.run(1.0)
+    _store(run).list_only(listing)
+    run.replace(hosts)
+    run.simulation.run(2 * HEARD)
+    _store(run).set_fault(None)
+
+
+def two_groups(run: RecoveryRun) -> None:
+    """Two groups of empty machines that do not hear each other share the store."""
+    run.switch_off(run.form())
+    _start_two_groups(run)
+
+
+def _start_two_groups(run: RecoveryRun) -> None:
+    groups = run.add(3), run.add(3)
+    run.split(*groups)
+    for own, others in (groups, groups[::-1]):
+        for host in (*own, *others):
+            host.gone = host in others  # which keeps it out of the seeds
+        for host in own:
+            run.simulation.start(host)
+    run.switch_on(groups[0])
+    run.begin_faults()
+    run.simulation.run(LONG_ENOUGH * 1.5)
+    run.simulation.heal()
+
+
+def two_foundings(run: RecoveryRun) -> None:
+    """So do two groups at the very beginning."""
+    run.switch_off(run.hosts)
+    _start_two_groups(run)
+
+
+# -- not all is lost --------------------------------------------------------------
+
+
+def empty_beyond_a_partition(run: RecoveryRun) -> None:
+    """Empty machines start where they hear nothing of the cluster, which serves."""
+    old = run.form()
+    new = run.add(3)
+    run.split(old, new)
+    if run.simulation.policy.recovery_after is None:
+        _store(run).cut_off.update(each.name for each in old)
+    run.switch_on(new)
+    run.expect_no_restore(LONG_ENOUGH)
+    _store(run).cut_off.clear()
+    run.simulation.heal()
+
+
+def outage_beside_a_partition(run: RecoveryRun) -> None:
+    """As before, and for a long time nobody reaches the store."""
+    old = run.form()
+    new = run.add(3)
+    run.split(old, new)
+    run.switch_on(new)
+    run.simulation.run(HEARD)
+    _store(run).cut_off.update(each.name for each in old)
+    run.simulation.run(10.0)
+    _store(run).set_fault(run.random.choice((StoreFault.OUTAGE, StoreFault.HANG)))
+    run.expect_no_restore(LONG_ENOUGH)
+    _store(run).set_fault(None)
+    run.expect_no_restore(40.0)
+    _store(run).cut_off.clear()
+    run.simulation.heal()
+
+
+def minority_replaced(run: RecoveryRun) -> None:
+    """One voter is replaced in place, while the others serve beyond a partition."""
+    first, *others = run.form()
+    new = [first, *run.add(2)]
+    run.split(new, others)
+    store = _store(run)
+    store.cut_off.update(each.name for each in others)
+    if run.simulation.seed % 2:
+        for name in [n for n in store.truth.content if n.endswith(HEARTBEAT_NAME)]:
+            del store.truth.content[name]
+    run.replace(new)
+    run.expect_no_restore(LONG_ENOUGH)
+    store.cut_off.clear()
+    run.simulation.heal()
+
+
+def one_disk_left(run: RecoveryRun) -> None:
+    """Enough empty machines hear one that has data, mounted or not."""
+    kept, *others = run.form()
+    if run.simulation.seed % 2:
+        run.switch_off(run.hosts)
+        run.simulation.world.unmount(kept.name)
+        run.switch_on([kept])
+        run.simulation.run(run.simulation.policy.missing_patience)  # then it gossips
+    run.replace([*others, *run.add(1)])
+    run.expect_no_restore(LONG_ENOUGH)
+    run.simulation.world.mount(kept.name)
+    run.simulation.run(HEARD)
+    run.command(kept)
+
+
+def _replaced_while_off(run: RecoveryRun) -> tuple[list[Host], list[Host]]:
+    old = run.form()
+    run.switch_off(old)
+    new = run.add(3)
+    run.switch_on(new)
+    if run.simulation.policy.recovery_after is None:
+        run.simulation.run(HEARD)
+        run.command(new[0])
+    return old, new
+
+
+def back_during(run: RecoveryRun) -> None:
+    """One, two or all old machines come back during a restore, heard by it or not."""
+    old, new = _replaced_while_off(run)
+    if run.random.getrandbits(1):
+        run.split(old, new)
+    if run.random.getrandbits(2):
+        _until_proposed(run)
+    run.wait(run.random.choice((0.0, 15.0, 70.0)))
+    run.switch_on(old[: 1 + run.simulation.seed % 3])
+    run.begin_faults()
+    run.simulation.run(2 * HEARD)
+    run.simulation.heal()
+
+
+def back_at_the_claim(run: RecoveryRun) -> None:
+    """All old machines come back when only the commit is missing."""
+    old, _ = _replaced_while_off(run)
+    _until_proposed(run)
+    run.switch_on(old)
+    run.expect_no_restore(HEARD)
+
+
+def minority_back(run: RecoveryRun) -> None:
+    """One old machine comes back after the restore."""
+    old, _ = _replaced_while_off(run)
+    run.simulation.run(1.0)
+    run.until(run.is_whole)
+    run.switch_on(old[:1])
+    run.until(lambda: old[0].machine.mount.disk.aside)
+
+
+def majority_back(run: RecoveryRun) -> None:
+    """Two or all come back after it, at first unheard. Either cluster is kept."""
+    old, new = _replaced_while_off(run)
+    run.simulation.run(1.0)
+    run.until(run.is_whole)
+    run.split(old, new)
+    run.switch_on(old[run.random.getrandbits(1) :])
+    for host in run.hosts:
+        run.simulation.start(host)
+    # Their etcds are up before the store answers.
+    _store(run).cut_off.update(each.name for each in old)
+    run.simulation.run(4.0)
+    _store(run).cut_off.clear()
+    run.simulation.run(HEARD)
+    run.simulation.heal()
+    run.simulation.run(2 * HEARD)
+    if any(each.machine.mount.disk.aside for each in old):
+        run.checks.violated("unwanted", "the data of a majority was set aside")
+    kept = format_id(run.checks.opened[run.simulation.seed % 2])
+    run.command(run.random.choice(run.hosts), evolve(RECOVER, keep=kept))
+    run.begin_faults()
+
+
+def cut_off_from_all(run: RecoveryRun) -> None:
+    """The cluster serves on where it reaches neither the new machines nor the store."""
+    old = run.form()
+    new = run.add(3)
+    run.split(old, new)
+    _store(run).cut_off.update(each.name for each in old)
+    run.switch_on(new)
+    run.until(lambda: len(run.checks.opened) > 1)
+    _store(run).cut_off.clear()
+    run.simulation.run(LONG_ENOUGH / 1.5)
+    run.simulation.heal()
+    run.simulation.run(HEARD)
+    run.command(new[0], evolve(RECOVER, keep=format_id(run.checks.opened[-1])))
+
+
+# -- survivors --------------------------------------------------------------------
+
+
+def _lose_majority(run: RecoveryRun) -> tuple[list[Host], list[Host]]:
+    """Seeds in a row go through all majorities. One survivor may lag behind."""
+    hosts = run.form()
+    size = len(hosts)
+    majorities = [m for n in range(size // 2 + 1, size) for m in combinations(hosts, n)]
+    dead = list(majorities[run.simulation.seed % len(majorities)])
+    left = [each for each in hosts if each not in dead]
+    if len(left) > 1:
+        late = run.random.choice(left)
+        run.split([late], [each for each in hosts if each is not late])
+        run.wait(15.0)
+    run.switch_off(dead)
+    run.simulation.heal()
+    return dead, left
+
+
+def majority_dead(run: RecoveryRun) -> None:
+    """A majority is gone, new machines come, and a person gives the order."""
+    dead, _ = _lose_majority(run)
+    run.switch_on(run.add(len(dead)))
+    run.expect_no_restore(HEARD)
+    run.command(run.random.choice(run.hosts))
+    run.begin_faults()
+
+
+def majority_replaced(run: RecoveryRun) -> None:
+    """Empty machines take the addresses of a majority."""
+    dead, _ = _lose_majority(run)
+    run.replace(dead)
+    run.begin_faults()
+
+
+def majority_away(run: RecoveryRun) -> None:
+    """A majority is switched off for long, and comes back."""
+    dead, _ = _lose_majority(run)
+    run.expect_no_restore(LONG_ENOUGH)
+    run.switch_on(dead)
+
+
+def majority_not_dead(run: RecoveryRun) -> None:
+    """A person says that a majority is gone, and it comes back at once."""
+    dead, left = _lose_majority(run)
+    run.simulation.run(HEARD)
+    run.command(left[0])
+    run.until(lambda: left[0].machine.mount.disk.recovery.order)
+    run.switch_on(dead)
+    run.expect_no_restore(LONG_ENOUGH / 2)
+
+
+def stale_survivor(run: RecoveryRun) -> None:
+    """The only survivor is older than the newest backup."""
+    stale, *others = run.form()
+    run.switch_off([stale])
+    run.simulation.run(2 * HEARD)
+    run.replace(others)
+    run.switch_on([stale])
+    run.expect_no_restore(LONG_ENOUGH)
+    run.restore(stale)
+
+
+def all_moved(run: RecoveryRun) -> None:
+    """All machines come back with their data at other addresses."""
+    hosts = run.form()
+    run.switch_off(hosts)
+    for host in hosts:
+        run.simulation.move(host)
+    run.switch_on(hosts)
+    run.begin_faults()
+
+
+# -- orders -----------------------------------------------------------------------
+
+
+def set_back(run: RecoveryRun) -> None:
+    """A person restores a backup into a cluster that serves."""
+    run.restore(run.random.choice(run.form()))
+    run.begin_faults()
+    run.simulation.run(1.0)
+
+
+def restorer_killed(run: RecoveryRun) -> None:
+    """As before, and its e2d is killed for a while once all have promised."""
+    restorer = run.random.choice(run.form())
+    run.restore(restorer)
+    _until_all_promised(run)
+    run.simulation.kill(restorer)
+    run.simulation.run(HEARD)
+    run.simulation.start(restorer)
+
+
+def two_orders(run: RecoveryRun) -> None:
+    """Two people give orders at two nodes, at once or nearly; the second may stop."""
+    one, other = run.random.sample(run.form(), 2)
+    run.restore(one)
+    run.wait(run.random.choice((0.0, 1.0, 5.0)))
+    if run.random.getrandbits(2):
+        run.restore(other)
+    else:
+        run.command(other, evolve(RECOVER, stop=True))
+    run.begin_faults()
+    run.simulation.run(1.0)
+
+
+def stopped(run: RecoveryRun) -> None:
+    """A person stops a restore at a node that is then lost, and allows it later."""
+    _, new = _replaced_while_off(run)
+    run.simulation.run(HEARD)
+    run.command(new[0], evolve(RECOVER, stop=True))
+    run.simulation.run(HEARD / 2)
+    run.replace(new[:1])
+    run.expect_no_restore(LONG_ENOUGH)
+    run.command(new[1])
+
+
+def paused(run: RecoveryRun) -> None:
+    """One of the empty machines is paused for a while."""
+    hosts = run.form()
+    assert hosts[0].daemon is not None
+    until_at = hosts[0].daemon.wall_clock() + timedelta(seconds=3 * HEARD)
+    run.replace(hosts)
+    disk = run.random.choice(hosts).machine.mount.disk
+    disk.pause = Pause(until_at=until_at, by="uid 0", reason="")
+    run.expect_no_restore(2 * HEARD)
+
+
+def left_to_a_person(run: RecoveryRun) -> None:
+    """All is lost, and the configuration allows no restore without an order."""
+    hosts = run.form()
+    run.switch_off(hosts)
+    run.simulation.run(LONG_ENOUGH)
+    run.replace(hosts)
+    run.expect_no_restore(2 * HEARD)
+    run.command(run.random.choice(hosts))

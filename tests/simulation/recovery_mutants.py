@@ -1,0 +1,283 @@
+"""
+Mutants of recoveries: one rule of docs/recovery-protocol.rst is changed in each.
+
+Where two rules keep the same promise, a mutant changes both: see Note [Rules that other
+rules repeat] in `tests.simulation.cluster_mutants`.
+"""
+
+# ruff: noqa: E501 - lines of the sources, as they are there
+
+from __future__ import annotations
+
+from attrs import evolve, frozen
+
+from simulation.cluster.daemon import DaemonParts
+from simulation.recovery.scenarios import SCENARIOS, RecoveryScenario
+from tests.simulation.changed import Edit, load_changed
+from tests.simulation.cluster_mutants import COPIED
+
+__all__ = ["MUTANTS", "RecoveryMutant"]
+
+_CHOOSING = "cluster.recovery.choosing"
+_FENCING = "cluster.recovery.fencing"
+_OLD = "cluster.recovery.old_members"
+_ORDERS = "cluster.recovery.orders"
+_PROMISES = "cluster.recovery.promises"
+_QUARANTINE = "cluster.recovery.quarantine"
+_RESTORING = "cluster.recovery.restoring"
+_VIEW = "cluster.recovery.view"
+_STEPS = "convergence.recovery_steps"
+_CHECK = "snapshots.store_check"
+_CLAIMS = "snapshots.claims"
+_SURVEY = "snapshots.survey"
+
+_COPIED = (*COPIED, _STEPS, "convergence.recovery_orders", _CHECK, _CLAIMS, _SURVEY)
+
+
+@frozen
+class RecoveryMutant:
+    """
+    A changed rule.
+
+    :param name: what is wrong with it.
+    :param caught: a scenario, its first seed that shows it, and the invariant that does.
+    """
+
+    name: str
+    caught: tuple[str, int, str]
+    edits: tuple[Edit, ...]
+
+    def load(self) -> RecoveryScenario:
+        """Its scenario, with the changed parts."""
+        modules = load_changed(self.name, _COPIED, self.edits, _COPIED)
+        parts = DaemonParts(
+            observer=modules["convergence.observe"].Observer,
+            queries=modules["convergence.etcd_queries"].EtcdQueries,
+            step_runner=modules["convergence.act"].StepRunner,
+            changer=modules["convergence.membership_changes"].MembershipChanger,
+            handover=modules["convergence.handover"].Handover,
+            service=modules["convergence.service"].ConvergenceService,
+            recovery=modules[_STEPS].RecoveryRunner,
+            orders=modules["convergence.recovery_orders"].RecoveryOrders,
+            store_check=modules[_CHECK].StoreCheck,
+            claims=modules[_CLAIMS].StoreClaims,
+        )
+        return evolve(SCENARIOS[self.caught[0]], parts=parts)
+
+
+def _mutant(name: str, caught: tuple[str, int, str], *edits: Edit) -> RecoveryMutant:
+    return RecoveryMutant(name, caught, edits)
+
+
+def _never(module: str, condition: str) -> Edit:
+    return (module, condition, "False")
+
+
+def _always(module: str, condition: str) -> Edit:
+    return (module, condition, "True")
+
+
+MUTANTS = (
+    # -- choose
+    _mutant(
+        "a backup is restored beside a node with data",
+        ("one_disk_left", 0, "beside data"),
+        _never(_CHOOSING, "p.alive and cluster_exists(p, is_over)"),
+        _never(_CHOOSING, "restore_forbidden(situation)"),
+        (
+            _RESTORING,
+            "each.data in CAN_PROMISE",
+            "each.data in CAN_PROMISE[:1] or view.has_work",
+        ),
+    ),
+    _mutant(
+        "a disk that is not mounted counts as empty",
+        ("one_disk_left", 1, "beside data"),
+        _never(_CHOOSING, "restore_forbidden(situation)"),
+    ),
+    _mutant(
+        "any node's newest backup will do",
+        ("local_stores", 0, "older cluster"),
+        (_CHOOSING, "max(own_format or names)", "min(own_format or names)"),
+    ),
+    _mutant(
+        "a listing is believed against the heartbeat",
+        ("lying_store", 2, "older cluster"),
+        (_SURVEY, "self._check_listed(catalogue, folder, content)", "pass"),
+    ),
+    _mutant(
+        "a founding needs no claim",
+        ("lying_store", 1, "empty cluster"),
+        _always("cluster.bootstrap.store", "job is not None and job.result is True"),
+    ),
+    _mutant(
+        "any survivor's log will do",
+        ("survivors", 1, "lost write"),
+        (_CHOOSING, "max(logs,", "min(logs,"),
+    ),
+    _mutant(
+        "a survivor is preferred to a newer backup",
+        ("stale_survivor", 0, "unwanted"),
+        (_RESTORING, " or _backup_is_newer(situation, choice, data)", ""),
+    ),
+    _mutant(
+        "mode manual is ignored",
+        ("manual", 0, "unwanted"),
+        _never(_CHOOSING, "not policy.restores_snapshots"),
+    ),
+    _mutant(
+        "the age of a backup is ignored",
+        ("too_old", 0, "unwanted"),
+        _never(_CHOOSING, "_is_too_old(situation)"),
+    ),
+    _mutant(
+        "a pause is ignored",
+        ("paused", 0, "unwanted"),
+        _never("cluster.guards", 'paused_anywhere(situation, "nothing is restored")'),
+    ),
+    # -- orders
+    _mutant(
+        "an order to stop is lost with its node",
+        ("stopped", 0, "unwanted"),
+        _never(_ORDERS, "order.kind is OrderKind.STOP and not _has_quorum(situation)"),
+    ),
+    _mutant(
+        "an order goes on when those who were gone are back",
+        ("majority_not_dead", 0, "unwanted"),
+        _never(_ORDERS, "voter.name in order.gone"),
+        _never(_ORDERS, "ours and situation.observation.quorum"),
+    ),
+    _mutant(
+        "survivors give up a majority that is only silent",
+        ("majority_away", 0, "unwanted"),
+        (
+            _ORDERS,
+            "{Account.REPLACED, Account.SILENT}",
+            "{Account.REPLACED, Account.NAMED, None}",
+        ),
+        (_ORDERS, " or unaccounted(fences(situation))", ""),
+        (
+            _ORDERS,
+            "replaces=(cluster_id,),",
+            "replaces=(cluster_id,), gone=unaccounted(found),",
+        ),
+    ),
+    # -- prepare
+    _mutant(
+        "revisions are raised above those of the source only",
+        ("majority_back", 0, "revision"),
+        (_RESTORING, "above_revision=view.highest_revision", "above_revision=0"),
+    ),
+    # -- fence
+    _mutant(
+        "a minority is a fence",
+        ("minority_replaced", 0, "unwanted"),
+        (
+            _FENCING,
+            "of_listed and 2 * (listed + possible) < self.size",
+            "listed < self.size",
+        ),
+    ),
+    _mutant(
+        "without a heartbeat nobody is fenced",
+        ("minority_replaced", 1, "unwanted"),
+        (_FENCING, "(*found, *_fence_by_snapshot(situation))", "found"),
+    ),
+    _mutant(
+        "silence counts without recovery.after",
+        ("partition", 0, "unwanted"),
+        (_FENCING, "if None in silences:", "if False:"),
+    ),
+    _mutant(
+        "a heartbeat that moves is ignored",
+        ("partition_after", 0, "unwanted"),
+        (_CHECK, " if beats[each] == self._last[each]", ""),
+    ),
+    _mutant(
+        "a heartbeat stands still during an outage",
+        ("partition_outage", 1, "unwanted"),
+        (_CHECK, "watch.since = None", "pass"),
+    ),
+    # -- promise
+    _mutant(
+        "the restorer does not wait for promises",
+        ("set_back", 0, "promise"),
+        (_RESTORING, "_await_promises(situation, own) or ", ""),
+    ),
+    _mutant(
+        "a node promises while its etcd runs",
+        ("set_back", 0, "promise"),
+        _never(_STEPS, "step.stops_etcd"),
+    ),
+    _mutant(
+        "a member starts again after its promise",
+        ("restorer_killed", 0, "promise"),
+        (_VIEW, "reversed(self.record.promises)", "()"),
+    ),
+    _mutant(
+        "a withdrawal frees nobody",
+        ("restorer_killed", 0, "comeback"),
+        _never(_PROMISES, "each.proposal_id in view.withdrawn"),
+    ),
+    # -- claim
+    _mutant(
+        "a restore needs no claim",
+        ("two_groups", 0, "revision"),
+        (_RESTORING, "else _claim(situation, proposal)", "else None"),
+    ),
+    _mutant(
+        "a claim whose answer was lost is another's",
+        ("lying_store", 5, "comeback"),
+        _never(_CLAIMS, 'found.get("id") == document["id"]'),
+    ),
+    _mutant(
+        "a generation that was skipped can be claimed",
+        ("generation_skipped", 0, "older cluster"),
+        _never(_CLAIMS, "await self._has_later(claim)"),
+    ),
+    # -- commit
+    _mutant(
+        "a proposal is never withdrawn",
+        ("back_at_the_claim", 0, "unwanted"),
+        _never(_RESTORING, "own is not None and wanted != own"),
+    ),
+    # -- quarantine
+    _mutant(
+        "the restored member starts open",
+        ("in_place", 0, "single copy"),
+        _never(
+            _QUARANTINE, "situation.recovery.record.phase is RestorePhase.QUARANTINE"
+        ),
+    ),
+    _mutant(
+        "it opens without a second voter",
+        ("in_place", 0, "single copy"),
+        _always(_QUARANTINE, "voters > 1"),
+    ),
+    _mutant(
+        "volatile keys stay",
+        ("in_place", 0, "volatile"),
+        (_STEPS, "Delete(VOLATILE, VOLATILE_MARKER),", ""),
+    ),
+    _mutant(
+        "keys beside the volatile ones are cleared",
+        ("in_place", 0, "volatile"),
+        (_STEPS, "Delete(VOLATILE, ", "Delete(VOLATILE[:-1], "),
+    ),
+    # -- old members
+    _mutant(
+        "a claim does not stop an old member",
+        ("cut_off", 0, "two clusters"),
+        (_VIEW, "reversed(self.store.claims)", "()"),
+    ),
+    _mutant(
+        "an old member opens before the store has answered",
+        ("majority_back", 0, "two clusters"),
+        _never(_QUARANTINE, "unanswered < STORE_PATIENCE"),
+    ),
+    _mutant(
+        "a majority sets its data aside by itself",
+        ("majority_back", 0, "unwanted"),
+        _always(_OLD, "2 * back <= fence.size"),
+    ),
+)

@@ -1,0 +1,115 @@
+"""Simulated clusters are lost and come back: see `simulation.recovery.scenarios`."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from inspect import getsource
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from simulation.cluster.gossip_ring import gossip_ring
+from simulation.recovery.scenarios import SCENARIOS
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation.recovery_mutants import MUTANTS, RecoveryMutant
+from tests.simulation.trying import LONG, failing_seeds, failures
+
+SEEDS = 30
+"""Of each scenario in the long run: twice through the 15 dead majorities of five."""
+
+SHORT = (
+    "in_place_alone",
+    "in_place_disks",
+    "elsewhere",
+    "lost_twice",
+    "lying_store",
+    "two_foundings",
+    "partition_after",
+    "minority_replaced",
+    "back_during_order",
+    "majority_back",
+    "survivors",
+    "survivor_mode_no_store",
+    "all_moved",
+    "two_orders",
+)
+"""The scenarios of which one seed runs each time."""
+
+SHORT_MUTANTS = [each for each in MUTANTS if each.caught[2] != "comeback"][::3]
+"""To show that a cluster does not come back takes long."""
+
+
+def unnoticed(mutant: RecoveryMutant) -> str | None:
+    """Why the mutant is not caught; None: it is."""
+    scenario, (_, first, expected) = mutant.load(), mutant.caught
+    others = set()
+    # Any change of the decisions may move what a seed draws.
+    for seed in range(first, first + SEEDS):
+        try:
+            scenario.run(seed)
+        except PropertyViolated as violation:
+            if violation.property == expected:
+                return None
+            others.add(violation.property)
+    return f"{expected} does not notice it; these do: {sorted(others)}"
+
+
+class ScenarioTests(SynchronousTestCase):
+    """The invariants hold, and the cluster comes back."""
+
+    timeout = 7200.0
+
+    def test_scenarios(self) -> None:
+        """In the ring in which news takes no time."""
+        failed = [
+            f"{name}, {story}"
+            for name in (SCENARIOS if LONG else SHORT)
+            for story in failing_seeds(SCENARIOS[name], range(SEEDS if LONG else 1))
+        ]
+        self.assertEqual(failed, [])
+
+    def test_real_gossip(self) -> None:
+        """In the daemon's own ring, with its encoding and its delays."""
+        names = ("set_back_kills", "in_place_kills", "survivors", "two_orders")
+        for name in names if LONG else names[:1]:
+            scenario = evolve(SCENARIOS[name], make_ring=gossip_ring)
+            self.assertEqual(failing_seeds(scenario, range(5 if LONG else 1)), [], name)
+
+
+class CorrectedTests(SynchronousTestCase):
+    """Seeds that have shown a defect."""
+
+    def test_backup_in_another_store(self) -> None:
+        """A node whose heartbeat names a backup in another node's store promises."""
+        self.assertEqual(SCENARIOS["local_stores"].run(7), 1)
+
+    def test_skipped_generation(self) -> None:
+        """An old listing does not let a restore claim a generation that was skipped."""
+        self.assertEqual(SCENARIOS["generation_skipped"].run(0), 2)
+
+
+class MutantTests(SynchronousTestCase):
+    """The scenarios notice wrong rules."""
+
+    timeout = 7200.0
+
+    def test_all_apply(self) -> None:
+        """Each mutant finds the text that it replaces, once."""
+        stale = [
+            each.name
+            for each in MUTANTS
+            for module, old, _ in each.edits
+            if getsource(import_module(f"e2d.{module}")).count(old) != 1
+        ]
+        self.assertEqual(stale, [])
+
+    def test_unchanged(self) -> None:
+        """A copy of the modules without a change restores as they do."""
+        same = tuple((module, old, old) for module, old, _ in MUTANTS[0].edits)
+        self.assertEqual(evolve(MUTANTS[0], edits=same).load().run(0), 1)
+
+    def test_noticed(self) -> None:
+        """Each violates the invariant that its rule is there for."""
+        tried = {each.name: each for each in (MUTANTS if LONG else SHORT_MUTANTS)}
+        self.assertEqual(failures(unnoticed, tried), [])
