@@ -197,7 +197,7 @@ class NamedTests(OldNodesTestCase):
     after = "never"
 
     def test_all_come_back(self) -> None:
-        """The store stops them."""
+        """A store that answers before they have a leader stops them in time."""
         await_code(self.new[0], "E2D-H23")
         follow(self.new[0], "E2D-H23", "e2d recover --gone NAMES", NAMES="n1,n2,n3")
         self.assert_restored(self.both, *self.new)

@@ -64,6 +64,7 @@ class DataTests(AdviceTestCase):
         self.told(node, "E2D-H10")
         saved = str(node.root / "saved.db")
         follow(node, "E2D-H10", "etcdctl snapshot save FILE", FILE=saved)
+        self.assertIn("E2D-H10", node.e2d("recover", "--dry-run").err)
         (node.root / "away").rename(node.data / "member")
         follow(node, "E2D-H10", "e2d restart")
         self.assert_kept(node)
@@ -75,8 +76,9 @@ class DataTests(AdviceTestCase):
         self.told(node, "E2D-H10")
         saved = str(node.root / "saved.db")
         follow(node, "E2D-H10", "etcdctl snapshot save FILE", FILE=saved)
+        node.stop()
         restore(node, "E2D-H10", saved)
-        follow(node, "E2D-H10", "e2d restart")
+        node.start()
         self.assert_kept(node)
 
     def test_begun_anew(self) -> None:

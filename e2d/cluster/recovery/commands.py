@@ -133,6 +133,11 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
             "the data directory is empty, and this host held a member: mount its disk;"
             f" if the data is gone for good, remove {data.breadcrumb}"
         )
+    if not observation.data_in_place:
+        return Refusal(
+            "etcd runs, and its data directory is gone: save its data and stop e2d"
+            " first (e2d explain E2D-H10)"
+        )
     problem = (
         data.reason if isinstance(data, Unreadable) else observation.recovery_problem
     )
