@@ -276,9 +276,9 @@ MUTANTS = (
     ClusterMutant(
         name="an empty cluster is founded although there may be a backup",
         defect="empty cluster beside a backup",
-        module="cluster.bootstrap.preconditions",
-        old="    return None if situation.policy.store is None else _store_forbids(situation)",
-        new="    return None",
+        module="cluster.bootstrap.store",
+        old="None if situation.policy.store is None else _store_forbids(situation)",
+        new="None",
         properties={"founded"},
         scenario=STORED,
     ),
