@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterator, Sequence
 from attrs import evolve, frozen
 
 from e2d.cluster.policy import Policy
+from e2d.model import DataState, NeverWritten
 from simulation.cluster.daemon import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.simulation import PATIENCE, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
+from simulation.etcd.data_directory import FakeDataDirectory
 from simulation.recovery import stories
 from simulation.recovery.faults import (
     DISK_LOSSES,
@@ -39,6 +41,20 @@ WHILE_SERVING = 70.0
 CALM = 10.0
 TOLD = 120
 """How many lines of the logs are printed with a failure."""
+
+
+class _Directory(FakeDataDirectory):
+    """
+    Names a running learner that has no entry yet, as the real directory does.
+
+    See Note [Log of a new learner] in `e2d.etcd.data.examination`.
+    """
+
+    def _state(self) -> DataState:
+        state, data = super()._state(), self._mount.disk.etcd
+        if isinstance(state, NeverWritten) and data is not None and data.node.running:
+            return data.holds
+        return state
 
 
 @frozen
@@ -74,7 +90,7 @@ class RecoveryScenario:
         simulation = ClusterSimulation(
             seed=seed,
             size=self.size,
-            parts=self.parts,
+            parts=evolve(self.parts, directory=_Directory),
             policy=self.policy,
             make_ring=self.make_ring,
         )
