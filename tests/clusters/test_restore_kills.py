@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -94,6 +95,8 @@ class KillTests(RestoreTestCase):
                 cluster.await_voters(*cluster.nodes)
                 cluster.check(*nodes)
                 self.assertEqual(nodes[0].identity(), identity)
+            for each in nodes:  # e2d sets only eight aside
+                shutil.rmtree(each.data / "e2d/aside", ignore_errors=True)
         print(f"killed at: {dict(self.kills)}")  # noqa: T201 - what the run has covered
 
     def victim(self, nodes: Sequence[Node], before: int) -> Node | None:
