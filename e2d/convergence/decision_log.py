@@ -274,12 +274,13 @@ class PlanLog:
         recent = {
             steps: at for steps, at in self._steps.items() if now - at < STEP_SECONDS
         }
-        if report.steps not in recent:
+        steps = tuple(COUNTERS.sub("", each) for each in report.steps)
+        if steps not in recent:
             self._last_content = None
             self._log.info(
                 "{reason}", reason=report.reason, step="; ".join(report.steps)
             )
-        self._steps = {**recent, report.steps: now}
+        self._steps = {**recent, steps: now}
 
     def _write_problem(self, report: PlanReport, code: str, now: float) -> None:
         if self._outage is None:

@@ -165,6 +165,12 @@ class PlanLogTests(SynchronousTestCase):
         other = evolve(failed, reason="could not add n4: refused")
         self.assertEqual(len(self.tell(ADDS, other)), 1)
 
+    def test_a_step_with_an_age(self) -> None:
+        """It is the same step, though what it names grows older."""
+        young = evolve(ADDS, steps=("restore 3fa2c1d0 (59 s old)",))
+        older = evolve(ADDS, steps=("restore 3fa2c1d0 (1 m 4 s old)",))
+        self.assertEqual(len(self.tell(young, older)), 1)
+
     def test_the_same_step_later(self) -> None:
         """What was done long ago and is done again is said again."""
         self.tell(ADDS)
