@@ -13,6 +13,7 @@ from tests.integration.restores import (
 )
 
 
+@long
 class VolatileTests(RestoreTestCase):
     """The original's ``TestManagerDeleteVolatile``."""
 
