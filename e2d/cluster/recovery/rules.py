@@ -25,7 +25,7 @@ from e2d.cluster.recovery.quarantine import install, quarantine_conditions
 from e2d.cluster.recovery.restoring import restore
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
-from e2d.model import Absent, ChildFailed, DataKind, OrderKind, Serving
+from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
 
 __all__ = [
     "advance_recovery",
@@ -114,8 +114,9 @@ def store_check_seconds(situation: Situation) -> float:
     observation, view = situation.observation, situation.recovery
     if view.is_idle:
         return 1.0
-    if view.local.proposal is not None:
-        return 0.1
+    claim = observation.jobs.get(JobKind.CLAIM)
+    if view.local.proposal and claim and (claim.running or claim.result is True):
+        return 0.1  # the commit waits for an answer from after the claim
     child = observation.child
     is_new = (
         isinstance(child, Serving) and observation.now - child.since < _RESTING_SECONDS
