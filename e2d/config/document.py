@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from typing import Any
 
 import yaml
 from attrs import define, field, frozen
@@ -157,7 +158,7 @@ class _Composer(Reader, Scanner, Parser, Composer, PlainScalars):
         self._nodes = 0
         self._depth = 0
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:  # noqa: ANN401 - PyYAML's stubs differ
         """Count, then compose."""
         self._nodes += 1
         self._depth += 1
@@ -170,6 +171,7 @@ class _Composer(Reader, Scanner, Parser, Composer, PlainScalars):
             self._depth -= 1
             return self.anchors[self.get_event().anchor]
         node = super().compose_node(parent, index)
+        assert node is not None
         self._depth -= 1
         return node
 
