@@ -20,7 +20,9 @@ units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
 # The few integration tests that `make test` runs: one real process of a kind.
 SMOKE := tests.integration.test_smoke tests.integration.test_readme
-integration := $(filter-out $(SMOKE),$(patsubst tests/integration/%.py,\
+# Those that only wait for the timers of gossip.
+IDLE := $(addprefix tests.integration.test_ring_,failures membership interop)
+integration := $(filter-out $(SMOKE) $(IDLE),$(patsubst tests/integration/%.py,\
 	tests.integration.%,$(wildcard tests/integration/test_*.py)))
 benchmarks := $(wildcard benchmarks/*.py)
 
@@ -43,7 +45,7 @@ test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(bin)/python scripts/run-tests --jobs $(JOBS) $(integration) \
-		--in-turn tests.clusters
+		--in-turn tests.clusters $(addprefix --idle ,$(IDLE))
 
 test-long: $(VENV)/.installed-test  ## every test, at its full length (an hour or more)
 	@scripts/fetch-radosgw || test -z "$$CI"
