@@ -7,10 +7,15 @@ from datetime import timedelta
 from attrs import evolve
 
 from e2d.cluster.jobs import kind_of
+from e2d.cluster.recovery.commands import RecoveryCommand, preview
+from e2d.cluster.situation import Situation
 from e2d.model import (
+    Absent,
     ClusterID,
+    DataKind,
     Job,
     JobProgress,
+    LogPosition,
     NewestBackup,
     RecoveryRecord,
     RecoveryState,
@@ -31,13 +36,17 @@ from tests.cluster.builders import (
     PENDING,
     SERVING,
     THREE,
+    cluster,
     founding,
+    holder,
     member,
     member_id,
+    member_ref,
     name,
     node,
     says,
     status,
+    step,
     url,
     voter_list,
     with_node,
@@ -68,7 +77,7 @@ DATA = RestoredData(
 REQUEST = RestoreRequest(source=SOURCE, name=name(1), peer_url=url(1), generation=2)
 
 
-def store(*voters, still_for=0.0, **cluster):
+def store(*voters, still_for=0.0, **changes):
     """A store with a backup of five minutes ago, of a cluster of these voters."""
     old = StoredCluster(
         lineage=LINEAGE,
@@ -93,7 +102,7 @@ def store(*voters, still_for=0.0, **cluster):
         StoreState.HOLDS,
         "s3://b holds 1 snapshot",
         newest=newest,
-        clusters=(evolve(old, **cluster),),
+        clusters=(evolve(old, **changes),),
         asked_at=NOW,
         watched_for=still_for,
     )
@@ -152,3 +161,37 @@ def survivor(answer=None):
         store=answer,
         fresh_id=PROPOSAL.proposal_id,
     )
+
+
+HEALTHY = evolve(cluster(), voter_list=voter_list(1, 2, 3), store=store(1, 2, 3))
+
+
+def typed(observation, **command):
+    """The preview or the refusal."""
+    return preview(
+        Situation(observation, POLICY), RecoveryCommand(by="uid 0", **command)
+    )
+
+
+def ordered(observation, **command):
+    """The observation once the command is taken."""
+    return evolve(observation, recovery_record=typed(observation, **command).record)
+
+
+def with_holder(observation, number, **state):
+    """Let a member report about recoveries."""
+    said = evolve(
+        says(DataKind.HOLDS, member_ref(number)), recovery=RecoveryState(**state)
+    )
+    return with_node(observation, holder(number), said)
+
+
+def stopped(observation):
+    """Let this node's etcd be stopped."""
+    data = evolve(HOLDS, last_entry=LogPosition(term=2, index=20))
+    return evolve(observation, child=Absent(), status=None, members=None, data=data)
+
+
+def built(observation, data=DATA):
+    """Let the job that is due have ended."""
+    return with_job(observation, step(observation, POLICY).request, result=data)

@@ -8,81 +8,44 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.recovery.commands import RecoveryCommand, preview
 from e2d.cluster.recovery.rules import advance_recovery
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
-    Absent,
-    DataKind,
     GossipState,
-    LogPosition,
     OrderKind,
-    RecoveryState,
 )
 from tests.cluster.builders import (
-    HOLDS,
     LINEAGE,
     MISSING,
     NOON,
     PAUSE,
     PENDING,
     STATUS,
-    cluster,
     holder,
     lasting,
-    member_ref,
-    says,
     step,
-    voter_list,
     with_gossip_state,
     with_node,
     without_node,
 )
 from tests.cluster.restores import (
     DATA,
+    HEALTHY,
     POLICY,
     SOURCE,
+    built,
     lost,
+    ordered,
+    stopped,
     store,
     survivor,
+    typed,
     with_empty,
+    with_holder,
     with_job,
 )
-
-HEALTHY = evolve(cluster(), voter_list=voter_list(1, 2, 3), store=store(1, 2, 3))
-
-
-def typed(observation, **command):
-    """The preview or the refusal."""
-    return preview(
-        Situation(observation, POLICY), RecoveryCommand(by="uid 0", **command)
-    )
-
-
-def ordered(observation, **command):
-    """The observation once the command is taken."""
-    return evolve(observation, recovery_record=typed(observation, **command).record)
-
-
-def with_holder(observation, number, **state):
-    """Let a member report about recoveries."""
-    said = evolve(
-        says(DataKind.HOLDS, member_ref(number)), recovery=RecoveryState(**state)
-    )
-    return with_node(observation, holder(number), said)
-
-
-def stopped(observation):
-    """Let this node's etcd be stopped."""
-    data = evolve(HOLDS, last_entry=LogPosition(term=2, index=20))
-    return evolve(observation, child=Absent(), status=None, members=None, data=data)
-
-
-def built(observation, data=DATA):
-    """Let the job that is due have ended."""
-    return with_job(observation, step(observation, POLICY).request, result=data)
 
 
 class PreviewTests(SynchronousTestCase):
