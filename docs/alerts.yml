@@ -1,0 +1,149 @@
+# Alert rules for Prometheus. They expect one job for each cluster, with a name that begins
+# with "e2d". The annotation "manual" names the page of e2d's manual that says what to do.
+groups:
+  - name: e2d-critical
+    rules:
+      - alert: E2dNoQuorum
+        expr: max by (job) (e2d_etcd_ready) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} serves with quorum."
+          manual: disasters/quorum-lost
+      - alert: E2dAllNodesDown
+        expr: max by (job) (up{job=~"e2d.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No e2d of {{ $labels.job }} answers."
+          manual: disasters/all-machines-lost
+      - alert: E2dHalted
+        expr: e2d_plan_code{code=~"E2D-H.*"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} waits for a person."
+          manual: runbook/{{ $labels.code }}
+      - alert: E2dTwoClusters
+        expr: max by (job) (e2d_two_clusters) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Two clusters have the name of {{ $labels.job }}."
+          manual: disasters/two-clusters
+      - alert: E2dRestoreDue
+        expr: max by (job) (e2d_plan_code{code="E2D-W23"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} is lost, and a restore is due."
+          manual: runbook/E2D-W23
+      - alert: E2dDatabaseFull
+        expr: max by (job) (e2d_etcd_alarm{alarm="NOSPACE"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} takes no writes."
+          manual: disasters/full
+  - name: e2d-warning
+    rules:
+      - alert: E2dNodeDown
+        expr: up{job=~"e2d.*"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "e2d on {{ $labels.instance }} does not answer."
+          manual: disasters/machine-lost
+      - alert: E2dNodeNotServing
+        expr: >-
+          e2d_etcd_ready == 0
+          unless on (job, instance) e2d_plan_code{code=~"E2D-W13|E2D-W21"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} does not serve, and is no spare."
+          manual: monitoring
+      - alert: E2dVotersMissing
+        expr: max by (job) (e2d_etcd_members{role="voter"}) < max by (job) (e2d_cluster_size)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has a free seat."
+          manual: disasters/machine-lost
+      - alert: E2dLoopStuck
+        expr: e2d_alive == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "e2d on {{ $labels.instance }} makes no decisions."
+          manual: runbook/E2D-W10
+      - alert: E2dDenied
+        expr: e2d_etcd_denied == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} does not let e2d in."
+          manual: runbook/E2D-W11
+      - alert: E2dDatabaseLarge
+        expr: e2d_etcd_db_size_bytes > 0.8 * 2 * 1024^3  # 2 GiB: etcd.quotaBackendBytes
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The database on {{ $labels.instance }} is near its quota."
+          manual: disasters/full
+      - alert: E2dRestored
+        expr: >-
+          max by (job) (e2d_cluster_generation)
+          > min by (job) (min_over_time(e2d_cluster_generation[6h]))
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} was restored, and may have lost writes."
+          manual: restoring
+      - alert: E2dSnapshotsFailing
+        expr: >-
+          sum by (job) (increase(e2d_snapshot_failures_total[15m])) > 0
+          unless sum by (job) (increase(e2d_snapshots_total[15m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No node of {{ $labels.job }} can take a snapshot."
+          manual: backups
+      - alert: E2dSnapshotOld
+        expr: time() - max by (job) (e2d_snapshot_last_success_timestamp_seconds) > 25 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no snapshot for more than a day."
+          manual: backups
+      - alert: E2dDrillFailed
+        expr: max by (job) (e2d_drill_failed) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup of {{ $labels.job }} could not be restored on trial."
+          manual: drill
+      - alert: E2dDrillOverdue
+        expr: time() - max by (job) (e2d_drill_last_success_timestamp_seconds) > 2 * 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup of {{ $labels.job }} was proved in the last two days."
+          manual: drill
+      - alert: E2dPaused
+        expr: e2d_paused == 1
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is paused, so its cluster is not repaired."
+          manual: runbook/E2D-W07
+      - alert: E2dSeedUnmet
+        expr: max by (job) (e2d_gossip_unmet_seeds) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A configured address of {{ $labels.job }} does not answer."
+          manual: finding-nodes
+      - alert: E2dGossipKeysDiffer
+        expr: rate(e2d_gossip_packets_dropped_total{reason="sealed"}[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} hears a node with other gossip keys."
+          manual: gossip-ring
