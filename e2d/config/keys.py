@@ -69,7 +69,7 @@ class Same(Enum):
     AS_BETA = "as in v1beta1"
 
 
-@frozen(kw_only=True)
+@frozen
 class Key(Generic[T_co]):
     """
     One key with a value.
@@ -91,8 +91,8 @@ class Key(Generic[T_co]):
         `derived_key`.
     """
 
-    path: str = field(kw_only=False)
-    kind: Kind[T_co] = field(kw_only=False)
+    path: str
+    kind: Kind[T_co]
     default: T_co
     about: str
     since: str = BETA
