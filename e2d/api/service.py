@@ -46,7 +46,7 @@ from e2d.interfaces import (
 )
 from e2d.model import Address
 
-__all__ = ["ApiService", "ApiSettings", "DaemonCommands"]
+__all__ = ["ApiService", "ApiSettings", "DaemonCommands", "reexec_pages"]
 
 
 @frozen(kw_only=True)
@@ -109,6 +109,7 @@ class ApiService(Service):
     :param cluster: changes the cluster's members; None if this node manages no cluster.
     :param snapshots: takes snapshots; None if no store is configured.
     :param recovery: restores the cluster; None if this node manages no cluster.
+    :param more_pages: further commands, by path.
     """
 
     _log = Logger()
@@ -124,6 +125,7 @@ class ApiService(Service):
         cluster: IClusterControl | None = None,
         snapshots: ISnapshotControl | None = None,
         recovery: IRecoveryControl | None = None,
+        more_pages: Mapping[str, Page] | None = None,
     ) -> None:
         self._reactor = reactor
         self._settings = settings
@@ -137,6 +139,7 @@ class ApiService(Service):
                 **member_pages(cluster),
                 **snapshot_pages(snapshots),
                 **({} if recovery is None else recovery_pages(recovery)),
+                **(more_pages or {}),
             }
         )
         control_socket = ControlSocket(
@@ -221,6 +224,20 @@ def command_pages(
         "/resume": CommandPage("resume", commands.resume, peer_of),
         "/restart": CommandPage("restart etcd", commands.restart, peer_of),
     }
+
+
+def reexec_pages(request: Callable[[], Sequence[str]]) -> dict[str, Page]:
+    """
+    The command that has the daemon execute itself anew, by path.
+
+    :param request: returns the jobs that have to end first.
+    """
+
+    async def reexec(body: bytes, _peer: Peer) -> Answer:
+        parse_empty(body)
+        return json_answer({"after_jobs": list(request())})
+
+    return {"/reexec": CommandPage("execute e2d anew", reexec, peer_of)}
 
 
 def key_pages(keys: IRingKeys | None) -> dict[str, Page]:

@@ -12,8 +12,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.api.documents import status_document
 from e2d.interfaces import IDaemonView
 from e2d.services import Repeater
+from e2d.status.headline import headline
 from e2d.status.report import Report
 
 __all__ = ["NotifySocket", "SystemdNotifier", "status_line"]
@@ -27,10 +29,7 @@ MAX_STATUS_LENGTH = 500
 
 def status_line(report: Report) -> str:
     """The status in one line, for ``systemctl status``."""
-    if report.plan.kind == "content":
-        return f"etcd {report.child.version} serves with quorum"
-    code = f"{report.plan.code}: " if report.plan.code else ""
-    line = " ".join(f"{code}{report.plan.reason}".split())
+    line = " ".join(headline(status_document(report)).split())
     return line if len(line) <= MAX_STATUS_LENGTH else line[:MAX_STATUS_LENGTH] + "…"
 
 

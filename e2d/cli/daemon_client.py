@@ -143,6 +143,10 @@ class DaemonClient:
         """Restart etcd. Returns when it has stopped."""
         return await self._post("restart", {}, STOP_TIMEOUT_SECONDS)
 
+    async def reexec(self) -> Document:
+        """Have the daemon execute itself anew, a moment after it has answered."""
+        return await self._post("reexec", {}, ANSWER_TIMEOUT_SECONDS)
+
     async def save_changes(self) -> None:
         """
         Save changes since the last snapshot. Old daemons, which can't, do nothing.

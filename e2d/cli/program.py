@@ -65,6 +65,9 @@ COMMANDS: Mapping[str, Command] = {
     "restart": Command(
         "e2d.cli.control", "restart", "Stop etcd and start it again on its data."
     ),
+    "reexec": Command(
+        "e2d.cli.reexec", "reexec", "Run the installed version of e2d; etcd runs on."
+    ),
     "pause": Command(
         "e2d.cli.control", "pause", "Keep e2d from making changes for a while."
     ),

@@ -20,6 +20,7 @@ from e2d.cli.recovery_rows import job_rows, recovery_rows
 from e2d.cli.ring_summary import ring_lines
 from e2d.cli.text import format_count, format_size, paragraph, printable
 from e2d.cluster.wording import duration_text
+from e2d.status.headline import CHILD_WORDS, headline
 
 __all__ = [
     "Line",
@@ -68,15 +69,6 @@ LOOP_REMEDY = (
     "look at e2d's log and at the disk; if neither tells, restart e2d: etcd stops and"
     " starts with it"
 )
-
-CHILD_WORDS = {
-    "absent": "not running",
-    "starting": "starting",
-    "serving": "serving",
-    "not-answering": "running but not answering",
-    "stopping": "stopping",
-    "failed": "not running",
-}
 
 TRANSIENT_STATES = frozenset({"starting", "stopping"})
 """States that end by themselves and are no reason for alarm."""
@@ -172,20 +164,20 @@ def _other_names(decisions: Sequence[Document], member: str) -> set[str]:
 
 
 def _verdict(status: Document) -> Iterator[Line]:
-    problem = status["loop"]["problem"]
-    if problem is not None:
-        yield from _lines("", f"NOT KNOWN: {problem}", Tone.BAD, indent=0)
+    text = headline(status)
+    if status["loop"]["problem"] is not None:
+        yield from _lines("", text, Tone.BAD, indent=0)
         yield from _lines("do:", LOOP_REMEDY, Tone.BAD)
         return
     if not status["ready"]:
         tone = Tone.CAUTION if status["etcd"]["state"] in TRANSIENT_STATES else Tone.BAD
-        yield from _lines("", _not_serving(status), tone, indent=0)
+        yield from _lines("", text, tone, indent=0)
         yield from _remedy_lines(status)
     elif status["plan"]["code"] is not None:
-        yield from _lines("", _serving_but(status["plan"]), Tone.BAD, indent=0)
+        yield from _lines("", text, Tone.BAD, indent=0)
         yield from _remedy_lines(status)
     else:
-        yield from _lines("", _serving(status), Tone.GOOD, indent=0)
+        yield from _lines("", text, Tone.GOOD, indent=0)
 
 
 def _remedy_lines(status: Document) -> Iterator[Line]:
@@ -203,47 +195,6 @@ def _remedy_lines(status: Document) -> Iterator[Line]:
     ends_soon = etcd["state"] in TRANSIENT_STATES and remedy is None
     if plan["code"] is not None and not ends_soon:
         yield from _lines("see:", f"e2d explain {plan['code']}")
-
-
-def _serving(status: Document) -> str:
-    cluster = status["cluster"]
-    members, member = cluster["members"], cluster["member"]
-    name = status["node"]["name"] or "without a name"
-    words = f"member {name}"
-    if members is not None:
-        number = len(members)
-        words = f"single {words}" if number == 1 else f"{words} of {number}"
-    if member is None:
-        return f"serving: {words}"
-    parts: list[str] = [f"{words} ({member['member_id']})"]
-    parts.append("leader" if _is_leader(member) else _follower_text(member))
-    parts.append(f"revision {member['revision']}")
-    return "serving: " + ", ".join(parts)
-
-
-def _is_leader(member: Document) -> bool:
-    return bool(member["leader"] == member["member_id"])
-
-
-def _follower_text(member: Document) -> str:
-    if member["leader"] is None:
-        return "no leader"
-    role = "learner" if member["role"] == "learner" else "follower"
-    return f"{role} of {member['leader']}"
-
-
-def _serving_but(plan: Document) -> str:
-    halted = " halted" if plan["kind"] == "halt" else ""
-    return f"serving, but{halted} ({plan['code']}): {plan['reason']}"
-
-
-def _not_serving(status: Document) -> str:
-    etcd, plan = status["etcd"], status["plan"]
-    state = CHILD_WORDS.get(etcd["state"], etcd["state"])
-    if plan["code"] is None:
-        return f"NOT serving: {etcd['problem'] or f'etcd is {state}'}"
-    halted = ", halted" if plan["kind"] == "halt" else ""
-    return f"NOT serving{halted} ({plan['code']}): {plan['reason']}"
 
 
 # -- the sections -----------------------------------------------------------------

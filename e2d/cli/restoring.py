@@ -34,8 +34,11 @@ if TYPE_CHECKING:
 
 __all__ = ["RestoreByHand"]
 
-PACKAGED_STATE_DIRECTORY = "/var/lib/e2d"
-"""``$STATE_DIRECTORY`` of the packaged systemd unit, which a shell does not have."""
+SERVICE_STATE_DIRECTORIES = ("/var/lib/e2d-host", "/var/lib/e2d")
+"""
+``$STATE_DIRECTORY``, which a shell does not have: that of the packaged unit, and that
+of a unit with ``StateDirectory=e2d``.
+"""
 
 
 @frozen(kw_only=True)
@@ -178,9 +181,10 @@ def _describe(backup: Backup) -> str:
 
 def _require_no_data(directory: str) -> None:
     """:raises ClusterChangeRefused: there is data, or may be."""
+    of_service = next(filter(os.path.isdir, SERVICE_STATE_DIRECTORIES), None)
     data = DirectoryExaminer(
         path=directory,
-        state_directory=os.environ.get("STATE_DIRECTORY", PACKAGED_STATE_DIRECTORY),
+        state_directory=os.environ.get("STATE_DIRECTORY", of_service),
         peer_url=None,
     ).examine(0.0)
     if isinstance(data, Empty | Lost):

@@ -40,6 +40,7 @@ from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.composition import Composition, CompositionError, DaemonParts
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys
 from e2d.tap.log_lines import json_line, line_observer, text_line
+from e2d.tap.reexec import Reexec, own_program
 
 __all__ = ["Options", "makeService", "run_foreground"]
 
@@ -127,6 +128,7 @@ class Daemon(Service):
 
     :param path: as for `load`. The file is read now, and again on SIGHUP.
     :param flags: as for `load`.
+    :param execute: as for `Reexec`.
     """
 
     _log = Logger()
@@ -136,6 +138,7 @@ class Daemon(Service):
         reactor: IDaemonReactor,
         path: str | None,
         flags: Mapping[str, str] = NO_FLAGS.flags,
+        execute: Callable[[], None] | None = None,
     ) -> None:
         self._reactor = reactor
         self._clock = RunningTimeClock(boottime)
@@ -151,6 +154,7 @@ class Daemon(Service):
             skipped_seconds=lambda: self._clock.skipped_seconds,
             stop_with_failure=self.stop_with_failure,
             reload_configuration=self._reload_or_refuse,
+            reexec=Reexec(reactor, execute, self._reexec_obstacle),
         )
         self._parts: DaemonParts | None = None
         self._failed = False
@@ -234,6 +238,20 @@ class Daemon(Service):
                 f"etcd was not restarted, its configuration has errors:"
                 f" {error.problems[0]}{others}"
             ) from None
+
+    def _reexec_obstacle(self) -> str | None:
+        """Why a new process would not go on where this one ends, if it would not."""
+        if self._parts is None:
+            return "e2d is stopping"
+        if self._path is not None and not os.path.isfile(self._path):
+            return "its configuration is not in a file; restart e2d instead"
+        try:
+            changed = ", ".join(self._reload())
+        except ConfigurationError as error:
+            return f"its configuration has errors: {error.problems[0]}"
+        if changed:
+            return f"its configuration has changed ({changed}); restart e2d instead"
+        return None
 
     def _reload(self) -> Sequence[str]:
         """
@@ -371,7 +389,7 @@ def run_foreground(
     observer = line_observer(sys.stderr, line, verbose=verbose)
     globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
     reactor = _reactor_without_openssl()
-    daemon = Daemon(reactor, config, flags)
+    daemon = Daemon(reactor, config, flags, own_program())
     daemon.startService()
     reactor.addSystemEventTrigger("before", "shutdown", daemon.stopService)
     reactor.run()

@@ -6,7 +6,8 @@ import gc
 import os
 import secrets
 from collections.abc import Callable, Sequence
-from functools import cached_property
+from functools import cached_property, partial
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
@@ -46,6 +47,7 @@ from e2d.model import NodeKeys, NodeName
 from e2d.services import DelayedStart, OrderedServices, ResourceService
 from e2d.tap.configuration import default_name, etcd_url, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, released, wall_clock
+from e2d.tap.reexec import Reexec
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
@@ -102,6 +104,7 @@ class Composition:
     :param stop_with_failure: ends the daemon with an exit code that says that something
         failed.
     :param reload_configuration: as for `ConvergenceService`.
+    :param reexec: executes the daemon anew; None if it can't be.
     """
 
     _reactor: IDaemonReactor
@@ -109,6 +112,7 @@ class Composition:
     _skipped_seconds: Callable[[], float]
     _stop_with_failure: Callable[[str], None]
     _reload_configuration: Callable[[], Sequence[str]]
+    _reexec: Reexec | None = None
     _api: ApiService | None = field(default=None, init=False)
     _warnings: tuple[str, ...] | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
@@ -356,8 +360,10 @@ class Composition:
         gc.enable()  # e2d run disabled it, for a faster start
         # Imported here: these take a tenth of a second to load, and etcd starts first.
         from e2d.api.control_socket import link_directories
-        from e2d.api.service import ApiService, ApiSettings
+        from e2d.api.service import ApiService, ApiSettings, reexec_pages
 
+        # A reexec compares configurations, when the files are of the next version.
+        import_module("e2d.config.writing")
         runtime_directory = os.environ.get("XDG_RUNTIME_DIR")
         self._api = ApiService(
             self._reactor,
@@ -373,6 +379,9 @@ class Composition:
             cluster_control,
             snapshots,
             recovery,
+            None
+            if self._reexec is None
+            else reexec_pages(partial(self._reexec.request, self._jobs.jobs)),
         )
         return self._api
 

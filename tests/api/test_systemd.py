@@ -14,6 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.systemd import NotifySocket, SystemdNotifier
 from simulation.fake_daemon import FakeDaemon, serving_report, starting_report
 
+SERVING = "serving: single member n1 (8e9e05c52164694d), leader, revision 12"
+
 
 class SystemdNotifierTests(SynchronousTestCase):
     """What systemd is told, and when."""
@@ -44,7 +46,7 @@ class SystemdNotifierTests(SynchronousTestCase):
         self.assertEqual(
             self.sent,
             [
-                "STATUS=E2D-W01: etcd has been starting for 3 s"
+                "STATUS=NOT serving (E2D-W01): etcd has been starting for 3 s"
                 " and does not serve yet\nWATCHDOG=1"
             ],
         )
@@ -57,7 +59,7 @@ class SystemdNotifierTests(SynchronousTestCase):
         self.assertEqual(
             self.sent[1:],
             [
-                "READY=1\nSTATUS=etcd 3.5.16 serves with quorum\nWATCHDOG=1",
+                f"READY=1\nSTATUS={SERVING}\nWATCHDOG=1",
                 "WATCHDOG=1",
             ],
         )
@@ -74,7 +76,13 @@ class SystemdNotifierTests(SynchronousTestCase):
         loop = evolve(report.loop, problem="every turn of the loop has failed for 60 s")
         self.view.current = evolve(report, loop=loop)
         self.clock.advance(1)
-        self.assertEqual(self.sent[1:], ["WATCHDOG=1"])
+        self.assertEqual(
+            self.sent[1:],
+            [
+                "STATUS=NOT KNOWN: every turn of the loop has failed for 60"
+                " s\nWATCHDOG=1"
+            ],
+        )
 
     def test_status_is_one_short_line(self) -> None:
         """Systemd drops a datagram that is too long, and WATCHDOG=1 with it."""
@@ -83,7 +91,9 @@ class SystemdNotifierTests(SynchronousTestCase):
         self.view.current = evolve(report, plan=plan)
         self.clock.advance(1)
         status, watchdog = self.sent[1].split("\n")
-        self.assertIn("STATUS=E2D-W01: a WATCHDOG=trigger \xe4\xe4", status)
+        self.assertIn(
+            "STATUS=NOT serving (E2D-W01): a WATCHDOG=trigger \xe4\xe4", status
+        )
         self.assertLess(len(status.encode()), 2048)
         self.assertEqual(watchdog, "WATCHDOG=1")
 
@@ -105,7 +115,7 @@ class SystemdNotifierTests(SynchronousTestCase):
         self.assertEqual(
             self.sent[1:],
             [
-                "READY=1\nSTATUS=etcd 3.5.16 serves with quorum\nWATCHDOG=1",
+                f"READY=1\nSTATUS={SERVING}\nWATCHDOG=1",
                 "WATCHDOG=1",
             ],
         )

@@ -80,6 +80,21 @@ class PauseTests(DaemonTestCase):
             self.assertEqual(Gateway(node.client).get("kept"), "yes")
             self.assertFalse(node.status()["etcd"]["adopted"])
 
+    def test_reexec_leaves_etcd_alone(self, etcd: EtcdLine) -> None:
+        """Both processes keep their ids and scores, and etcd is reaped at its end."""
+        node = self.serving(etcd)
+        pids = (node.status()["node"]["pid"], node.etcd_pid())
+        files = [Path(f"/proc/{pid}/oom_score_adj") for pid in pids]
+        scores = [each.read_text() for each in files]
+        done = node.e2d("reexec")
+        self.assertEqual((done.code, done.err), (0, ""))
+        node.wait_ready()
+        self.assertTrue(node.status()["etcd"]["adopted"])
+        self.assertEqual((node.status()["node"]["pid"], node.etcd_pid()), pids)
+        self.assertEqual([each.read_text() for each in files], scores)
+        self.assertEqual(node.e2d("restart", "--yes").code, 0)
+        self.assertFalse(files[1].exists())
+
     def test_why_shows_the_decisions(self, etcd: EtcdLine) -> None:
         """``e2d why`` tells what was decided, from what, and what came of it."""
         node = self.serving(etcd)
@@ -193,7 +208,7 @@ class SystemdTests(DaemonTestCase):
             asked = {"NOTIFY_SOCKET": str(systemd.path), "WATCHDOG_USEC": "1000000"}
             node.start(env=asked)
             until("it is fed", lambda: "WATCHDOG=1" in systemd.receive())
-            until("the pause", lambda: systemd.status().startswith("STATUS=E2D-W07"))
+            until("the pause", lambda: "(E2D-W07)" in systemd.status())
             self.assertNotIn("READY=1", systemd.lines)
 
             def resumed() -> bool:
@@ -208,7 +223,7 @@ class SystemdTests(DaemonTestCase):
                 "it is fed again",
                 lambda: systemd.receive().count("WATCHDOG=1") > fed + 2,
             )
-            until("it is said", lambda: "serves with quorum" in systemd.status())
+            until("it is said", lambda: "STATUS=serving: " in systemd.status())
             self.assertEqual(node.stop(), 0)
             self.assertEqual(systemd.receive().count("READY=1"), 1)
             self.assertIn("STOPPING=1", systemd.lines)

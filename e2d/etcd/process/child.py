@@ -332,6 +332,9 @@ class AdoptedChild:
 
     def _end_group(self) -> None:
         self._release()
+        # After `e2d reexec` the process is still our child, and nobody else reaps it.
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(self.pid, os.WNOHANG)
         self._group.terminate(self._report_exit)
 
     def _report_exit(self) -> None:
