@@ -60,6 +60,7 @@ FOLLOWED = {
     "E2D-W23": f"{BY_HAND}.test_now",
     "E2D-W24": f"{BY_HAND}.test_stopped",
     "E2D-W25": "clusters.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-W26": "clusters.test_rolling_restart.TroubleTests.test_does_not_come_back",
     "E2D-W30": "clusters.test_certificates.CertificateTests"
     ".test_a_node_at_another_address",
     "E2D-W31": "clusters.test_certificates.CertificateTests"

@@ -24,13 +24,20 @@ from e2d.interfaces import (
     ClusterChangeRefused,
     IClusterControl,
     IRecoveryControl,
+    IRestartControl,
     IRingKeys,
     ISnapshotControl,
     KeyChangeRefused,
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
 
-__all__ = ["KeyCommands", "MemberCommands", "RecoveryCommands", "SnapshotCommands"]
+__all__ = [
+    "KeyCommands",
+    "MemberCommands",
+    "RecoveryCommands",
+    "RestartCommands",
+    "SnapshotCommands",
+]
 
 
 @frozen
@@ -180,3 +187,21 @@ class RecoveryCommands:
         """Take a command; answer once it is on disk."""
         taken = await self._recovery.order(*parse_recovery(body, str(peer)))
         return json_answer(preview_document(taken))
+
+
+@frozen
+class RestartCommands:
+    """Orders and cancels a rolling restart. The status has its progress."""
+
+    _restarts: IRestartControl
+
+    async def order(self, body: bytes, peer: Peer) -> Answer:
+        """Order one, or answer with the one that is under way."""
+        parse_empty(body)
+        order, new = await self._restarts.order(str(peer))
+        return json_answer({"order": order, "new": new})
+
+    async def cancel(self, body: bytes, peer: Peer) -> Answer:
+        """Cancel the one that is under way, if any."""
+        parse_empty(body)
+        return json_answer({"cancelled": await self._restarts.cancel(str(peer))})

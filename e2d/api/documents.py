@@ -112,6 +112,7 @@ def status_document(report: Report) -> Document:
         "pause": pause_document(pause_in_force(report)),
         "snapshots": _snapshots(report),
         "recovery": asdict(report.recovery),
+        "restart": None if report.restart is None else asdict(report.restart),
         "jobs": [asdict(each) for each in report.jobs],
         "warnings": list(report.warnings),
     }

@@ -26,6 +26,7 @@ from e2d.api.control_commands import (
     KeyCommands,
     MemberCommands,
     RecoveryCommands,
+    RestartCommands,
     SnapshotCommands,
 )
 from e2d.api.control_socket import ControlSocket, SocketLink
@@ -41,6 +42,7 @@ from e2d.interfaces import (
     IDaemonReactor,
     IDaemonView,
     IRecoveryControl,
+    IRestartControl,
     IRingKeys,
     ISnapshotControl,
 )
@@ -110,6 +112,7 @@ class ApiService(Service):
     :param snapshots: takes snapshots; None if no store is configured.
     :param recovery: restores the cluster; None if this node manages no cluster.
     :param more_pages: further commands, by path.
+    :param restarts: orders rolling restarts; None likewise.
     """
 
     _log = Logger()
@@ -126,6 +129,7 @@ class ApiService(Service):
         snapshots: ISnapshotControl | None = None,
         recovery: IRecoveryControl | None = None,
         more_pages: Mapping[str, Page] | None = None,
+        restarts: IRestartControl | None = None,
     ) -> None:
         self._reactor = reactor
         self._settings = settings
@@ -140,6 +144,7 @@ class ApiService(Service):
                 **snapshot_pages(snapshots),
                 **({} if recovery is None else recovery_pages(recovery)),
                 **(more_pages or {}),
+                **({} if restarts is None else restart_pages(restarts)),
             }
         )
         control_socket = ControlSocket(
@@ -283,6 +288,17 @@ def recovery_pages(recovery: IRecoveryControl) -> dict[str, Page]:
         "/recover": CommandPage("recover the cluster", commands.order, peer_of),
         "/recover/preview": CommandPage(
             "preview a recovery", commands.preview, peer_of
+        ),
+    }
+
+
+def restart_pages(restarts: IRestartControl) -> dict[str, Page]:
+    """The commands about a rolling restart, by path."""
+    commands = RestartCommands(restarts)
+    return {
+        "/restart/rolling": CommandPage("restart all members", commands.order, peer_of),
+        "/restart/cancel": CommandPage(
+            "cancel a rolling restart", commands.cancel, peer_of
         ),
     }
 

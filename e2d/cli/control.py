@@ -15,6 +15,7 @@ from e2d.cli.daemon_access import (
     socket_candidates,
 )
 from e2d.cli.rendering import Document, resumed_text
+from e2d.cli.rolling_restart import restart_all
 from e2d.cli.terminal import NotUnderstood, confirm, print_json, run_with_reactor
 from e2d.cli.text import printable
 from e2d.cluster.wording import duration_text
@@ -34,10 +35,14 @@ POLL_SECONDS = 0.25
 
 
 @click.command()
+@click.option("--rolling", is_flag=True, help="All members, one after the other.")
+@click.option("--cancel", is_flag=True, help="With --rolling: restart no more members.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @click.option("--json", "as_json", is_flag=True, help="For machines: the status.")
 @daemon_options
-def restart(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
+def restart(
+    where: DaemonLocation, *, rolling: bool, cancel: bool, yes: bool, as_json: bool
+) -> None:
     """
     Stop etcd and start it again on its data.
 
@@ -45,7 +50,45 @@ def restart(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     Clients of this node are disconnected meanwhile; a cluster of one node is down. If
     snapshot.file is set, changes since the last snapshot are saved first. The command
     ends when etcd serves again.
+
+    With --rolling each member does that in turn, when the cluster can do without it.
+    The nodes carry on if the command is interrupted; run it again to follow them.
     """
+    if cancel and not rolling:
+        raise click.UsageError("--cancel needs --rolling")
+    if cancel:
+        _cancel_rolling(where, as_json=as_json)
+    elif rolling:
+        _restart_rolling(where, yes=yes, as_json=as_json)
+    else:
+        _restart_here(where, yes=yes, as_json=as_json)
+
+
+def _cancel_rolling(where: DaemonLocation, *, as_json: bool) -> None:
+    answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts())
+    if as_json:
+        print_json(answer)
+    elif answer.get("cancelled"):
+        click.echo("cancelled: no more members are restarted")
+    else:
+        click.echo("no rolling restart was under way")
+
+
+def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
+    candidates = socket_candidates(where)
+    if not yes:
+        confirm(
+            "a rolling restart interrupts the clients of each member in turn",
+            "Restart the etcd of every member, one after the other?",
+        )
+    status = run_with_reactor(lambda reactor: restart_all(reactor, candidates))
+    if as_json:
+        print_json(status)
+    else:
+        click.echo("all members were restarted")
+
+
+def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     candidates = socket_candidates(where)
     if not yes:
         confirm(

@@ -147,6 +147,17 @@ class DaemonClient:
         """Have the daemon execute itself anew, a moment after it has answered."""
         return await self._post("reexec", {}, ANSWER_TIMEOUT_SECONDS)
 
+    async def order_restarts(self) -> Document:
+        """Order a rolling restart. The daemon may be stopping etcd meanwhile."""
+        answer = await self._post("restart/rolling", {}, STOP_TIMEOUT_SECONDS)
+        if not isinstance(answer.get("order"), int):
+            raise NotUnderstood
+        return answer
+
+    async def cancel_restarts(self) -> Document:
+        """Cancel a rolling restart."""
+        return await self._post("restart/cancel", {}, STOP_TIMEOUT_SECONDS)
+
     async def save_changes(self) -> None:
         """
         Save changes since the last snapshot. Old daemons, which can't, do nothing.

@@ -92,6 +92,7 @@ def status_lines(status: Document) -> list[Line]:
         *_section("alarms", _alarms(status["cluster"])),
         *_section("snapshots", _snapshots(status.get("snapshots"))),
         *_section("recovery", recovery_rows(status)),
+        *_section("restart", _restart(status.get("restart")), Tone.CAUTION),
         *_section("jobs", job_rows(status)),
         *_section("gossip", _gossip(status["gossip"])),
         *_section("loop", _loop(status)),
@@ -301,6 +302,16 @@ def _loop(status: Document) -> list[str]:
     if age is not None and age >= STALE_SECONDS:
         lines.append(f"last turned well {duration_text(age)} ago")
     return lines
+
+
+def _restart(restart: Document | None) -> list[str]:
+    if restart is None or restart["state"] == "done":
+        return []
+    rows = [f"{restart['state']}: {restart['reason']}"]
+    groups = ("restarted", "pending", "skipped")
+    return rows + [
+        f"{key}: {', '.join(restart[key])}" for key in groups if restart[key]
+    ]
 
 
 def _stop(status: Document) -> str:

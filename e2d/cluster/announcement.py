@@ -190,6 +190,7 @@ def own_state(
         seen_positions=observation.seen_positions,
         voter_list=_voter_list_to_report(situation, data, before),
         recovery=situation.recovery.report,
+        follows_restarts=True,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

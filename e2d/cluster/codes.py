@@ -92,6 +92,9 @@ class Code(Enum):
     QUARANTINED = "E2D-W25"
     """etcd runs, and keeps clients out for now."""
 
+    RESTART_DUE = "E2D-W26"
+    """etcd waits for its turn in a rolling restart, or has just had it."""
+
     CERTIFICATE = "E2D-W30"
     """A certificate is refused on a connection that the cluster needs."""
 

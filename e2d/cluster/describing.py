@@ -12,6 +12,11 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
     describe_recovery,
 )
+from e2d.cluster.restarts.steps import (
+    ReleaseRestartLock,
+    StopForRestart,
+    describe_restart,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -64,11 +69,8 @@ def describe(step: Step) -> str:
             | ClearVolatile()
         ):
             return describe_recovery(step)
-        case SetAside(replaced=True):
-            return (
-                f"set the data of member {format_id(step.member_id)} aside:"
-                f" {step.because}"
-            )
+        case StopForRestart() | ReleaseRestartLock():
+            return describe_restart(step)
         case Wait() | Halt():
             word = "wait" if isinstance(step, Wait) else "halt"
             return f"{word} ({step.code.value}): {step.reason}"
@@ -90,13 +92,8 @@ def _describe_other(
     match step:
         case RecordCluster() | ClearLeaving() | ForgetMembers() | MoveLeader():
             return _describe_record_keeping(step)
-        case SetAside(rollback=None):
-            line = f"set the data of removed member {format_id(step.member_id)} aside"
         case SetAside():
-            line = (
-                f"set the data of member {format_id(step.member_id)} aside, which is"
-                f" older than it was: {step.rollback}"
-            )
+            line = _describe_set_aside(step)
         case EndDaemon():
             line = f"end: {step.reason}"
         case RestartMember():
@@ -109,6 +106,17 @@ def _describe_other(
         case _:
             assert_never(step)
     return line
+
+
+def _describe_set_aside(step: SetAside) -> str:
+    member = f"member {format_id(step.member_id)}"
+    if step.replaced:
+        return f"set the data of {member} aside: {step.because}"
+    if step.rollback is None:
+        return f"set the data of removed {member} aside"
+    return (
+        f"set the data of {member} aside, which is older than it was: {step.rollback}"
+    )
 
 
 def _describe_record_keeping(

@@ -18,6 +18,7 @@ from typing import TypeVar
 
 from attrs import asdict, field, frozen
 
+from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
 from e2d.model import (
     ClusterID,
     MemberID,
@@ -217,6 +218,7 @@ class ClusterKeys:
     :param departed: the nodes that are not to be invited again.
     :param snapshot: the newest backup; None if there is none, or it cannot be decoded.
     :param drill: None if this generation has had none.
+    :param restart: the lock for restarts, and the last order for a rolling one.
     :param undecodable: `SIZE` and `LINEAGE` if their values cannot be decoded; `PREFIX`
         if there were too many keys to read.
     """
@@ -232,6 +234,7 @@ class ClusterKeys:
     departed: frozenset[NodeID] = frozenset()
     snapshot: LastSnapshot | None = None
     drill: DrillRecord | None = None
+    restart: RestartRecord = RestartRecord()
     undecodable: frozenset[bytes] = frozenset()
 
     @property
@@ -368,6 +371,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         ),
         snapshot=_snapshot(found.get(SNAPSHOT)),
         drill=_drill(found.get(DRILL), _generation(found.get(LINEAGE))),
+        restart=read_restart(found.get(RESTART), _generation(found.get(LINEAGE))),
         undecodable=frozenset(
             key for key in read if key in found and read[key] is None
         ),

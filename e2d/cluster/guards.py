@@ -54,6 +54,7 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
 )
 from e2d.cluster.recovery.view import RecoveryNode
+from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import (
     AbandonBootstrap,
@@ -135,7 +136,9 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
             return _promises_unknown(situation) or must_not_run(
                 situation, situation.recovery.local.holds
             )
-        case FinishSwap() | RecordMember() | ClearLeaving():
+        case StopForRestart():
+            return _restart_forbidden(situation)
+        case FinishSwap() | RecordMember() | ClearLeaving() | ReleaseRestartLock():
             return None  # a member is needed by its cluster, whatever else holds
         case EndDaemon() | Wait() | Halt():
             return None
@@ -150,6 +153,15 @@ def _membership_forbidden(situation: Situation) -> Wait | Halt | None:
         two_clusters(situation)
         or paused_anywhere(situation)
         or _unheard_peers(membership)
+    )
+
+
+def _restart_forbidden(situation: Situation) -> Wait | Halt | None:
+    """An etcd that would not be started again is not stopped."""
+    return (
+        paused_anywhere(situation, "etcd is not restarted")
+        or _membership_forbidden(situation)
+        or _promises_unknown(situation)
     )
 
 

@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from e2d.cluster.conditions import Condition
 from e2d.cluster.etcd_keys import ClusterKeys
+from e2d.cluster.restarts.steps import RestartReason
 from e2d.model import (
     Address,
     BootstrapProposal,
@@ -121,6 +122,7 @@ class Observation:
     :param recovery_record: this node's record of recoveries.
     :param recovery_problem: why that cannot be read; it is an empty one then.
     :param restore_files: whether an earlier e2d had left files of a restore behind.
+    :param restart_reasons: why etcd wants a restart, as far as is known.
     :param jobs: the last job of each kind, with its progress or its outcome.
     :param since: since when each condition holds, in seconds like ``now``.
     """
@@ -170,6 +172,7 @@ class Observation:
     recovery_record: RecoveryRecord = RecoveryRecord()
     recovery_problem: str | None = None
     restore_files: bool = False
+    restart_reasons: tuple[RestartReason, ...] = ()
     jobs: Mapping[JobKind, Job] = field(factory=dict)
     since: Mapping[Condition, float] = field(factory=dict)
 

@@ -28,6 +28,7 @@ from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.learners import awaits_learner
 from e2d.cluster.recovery.quarantine import tell_quarantine
+from e2d.cluster.restarts.rules import restart_under_way, rolling_restart
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import ClearLeaving, Halt, Plan, RecordMember, Step, Wait
 from e2d.model import Alarm, EtcdRole, Serving, format_id
@@ -86,7 +87,8 @@ def look_again_after(step: Step | None, situation: Situation) -> float:
     since = situation.observation.now - child.since
     is_new = _is_learner(situation.observation) and since < PROMOTED_SECONDS
     for_people = isinstance(step, Wait | Halt) and step.code in _FOR_PEOPLE
-    if is_new or (not for_people and needs_closer_look(situation)):
+    busy = needs_closer_look(situation) or restart_under_way(situation.observation)
+    if is_new or (busy and not for_people):
         return min(interval, CLOSE_LOOK_SECONDS)
     return interval
 
@@ -238,8 +240,13 @@ def two_clusters_in_ring(situation: Situation) -> Wait | Halt | None:
 
 
 def change_cluster(situation: Situation) -> Step | Plan:
-    """Make the next change of the membership; a plan without steps if there is none."""
-    step = _first(situation, _own_address(situation), change_membership(situation))
+    """Change the membership, or else restart etcd; no steps if neither is due."""
+    step = _first(
+        situation,
+        _own_address(situation),
+        change_membership(situation),
+        rolling_restart(situation),
+    )
     if step is None or (isinstance(step, Wait) and step.code is Code.CHANGING):
         # The wait may never end if the leader does not say which members it hears.
         step = leader_unreached(situation) or step

@@ -19,6 +19,7 @@ from e2d.cluster.etcd_keys import JoiningRecord, SizeInForce
 from e2d.cluster.recovery.steps import (
     RecoveryStep,
 )
+from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
 from e2d.model import (
     Address,
     BootstrapRecord,
@@ -386,6 +387,8 @@ Step = (
     | MoveLeader
     | MembershipChange
     | RecoveryStep
+    | StopForRestart
+    | ReleaseRestartLock
     | Wait
     | Halt
 )

@@ -7,7 +7,7 @@ from e2d.cluster.membership.members import Membership, MemberView
 from e2d.cluster.situation import Situation
 from e2d.model import EtcdMember, EtcdRole, GossipState, NodeStatus
 
-__all__ = ["safe_to_stop", "successor"]
+__all__ = ["member_serves", "safe_to_stop", "successor"]
 
 _ENDS = frozenset({NodeStatus.STOPPING, NodeStatus.FAILED})
 
@@ -32,7 +32,7 @@ def safe_to_stop(situation: Situation) -> bool:
     others = [
         view
         for view in membership.voters
-        if not view.local and _serves(view, membership)
+        if not view.local and member_serves(view, membership)
     ]
     return len(others) > len(membership.voters) // 2
 
@@ -62,11 +62,13 @@ def _others_serve(situation: Situation) -> bool:
     return len(serving) > len(voters) // 2
 
 
-def _serves(view: MemberView, membership: Membership) -> bool:
+def member_serves(view: MemberView, membership: Membership) -> bool:
     """Whether a member answers, agrees on the leader, and is not being stopped."""
     answer, leader, keys = view.answer, membership.leader, membership.observation.keys
     stops = view.peer is not None and view.peer.status is NodeStatus.STOPPING
     if stops or (keys is not None and view.member_id in keys.leaving):
+        return False
+    if keys is not None and keys.restart.holder == view.member_id:
         return False
     return answer is not None and answer.leader == leader is not None
 

@@ -24,6 +24,7 @@ from e2d.cluster.recovery.steps import (
     StartJob,
     StopEtcd,
 )
+from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -49,6 +50,7 @@ from e2d.cluster.steps import (
 )
 from e2d.convergence.membership_changes import MembershipChanger, StepRefused
 from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.restarts import RestartRunner
 from e2d.interfaces import (
     DataDirectoryError,
     EtcdError,
@@ -108,6 +110,7 @@ class StepRunner:
     :param stop_with_failure: ends the daemon with an exit code that says that something
         failed; its argument is the reason.
     :param recovery: None where nothing is ever restored.
+    :param restarts: None where no rolling restart is ever due.
     :ivar starts: how often etcd was started or adopted.
     :ivar recorded_member: the member that was last recorded on disk as living here.
     :ivar warning: why the last start could not be recorded; None: it was.
@@ -121,6 +124,7 @@ class StepRunner:
     _peer_url: str
     _stop_with_failure: Callable[[str], None]
     _recovery: RecoveryRunner | None = None
+    _restarts: RestartRunner | None = None
     starts: int = field(default=0, init=False)
     recorded_member: MemberID | None = field(default=None, init=False)
     warning: str | None = field(default=None, init=False)
@@ -175,7 +179,7 @@ class StepRunner:
             self.starts += 1
         return True
 
-    async def _perform(self, step: Step) -> str:
+    async def _perform(self, step: Step) -> str:  # noqa: C901 - a case for each kind
         match step:
             case Wait() | Halt():
                 return NOTHING_TO_DO
@@ -202,6 +206,9 @@ class StepRunner:
             ):
                 assert self._recovery is not None
                 await self._recovery.perform(step)
+            case StopForRestart() | ReleaseRestartLock():
+                assert self._restarts is not None
+                await self._restarts.perform(step)
             case EndDaemon():
                 self._stop_with_failure(step.reason)
                 return NOTHING_TO_DO

@@ -15,10 +15,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.cluster.etcd_keys import leaving_key
-from e2d.cluster.membership.members import Membership, title
+from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import successor
 from e2d.interfaces import EtcdError, IEtcdClient
+from e2d.model import EtcdMember, MemberID
 
 __all__ = ["Handover"]
 
@@ -50,7 +51,12 @@ class Handover:
         member = membership.find(membership.local_id)
         if member is None or not member.voter:
             return
-        leaving = Deferred.fromCoroutine(self._hand_over(membership))
+        leads = membership.leader == membership.local_id
+        await self.hand_over(member.member_id, successor(membership) if leads else None)
+
+    async def hand_over(self, local_id: MemberID, target: EtcdMember | None) -> None:
+        """The same for a voter whose successor is chosen; None: it needs none."""
+        leaving = Deferred.fromCoroutine(self._hand_over(local_id, target))
         leaving.addTimeout(_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         try:
             await leaving
@@ -65,11 +71,8 @@ class Handover:
             reason=reason,
         )
 
-    async def _hand_over(self, membership: Membership) -> None:
-        await self._client.put(leaving_key(membership.local_id), b"{}", None)
-        if membership.leader != membership.local_id:
-            return
-        target = successor(membership)
+    async def _hand_over(self, local_id: MemberID, target: EtcdMember | None) -> None:
+        await self._client.put(leaving_key(local_id), b"{}", None)
         if target is not None:
             await self._client.move_leader(target.member_id)
             self._log.info("{member} leads from now on", member=title(target))

@@ -83,7 +83,7 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["MembershipChanger", "StepRefused"]
+__all__ = ["MembershipChanger", "StepRefused", "key_absent", "key_equal"]
 
 
 class StepRefused(Exception):
@@ -180,7 +180,7 @@ class MembershipChanger:
         if step.before is None:
             then.append(lineage)
         else:
-            await self._client.transact([_absent(LINEAGE)], [lineage], [])
+            await self._client.transact([key_absent(LINEAGE)], [lineage], [])
         found = await self._client.get(SIZE)
         if found is not None and read_size(found.value) == new:
             return  # written by another node, or by this one and the answer was lost
@@ -206,7 +206,7 @@ class MembershipChanger:
 
     async def _take_key(self, change: bytes, lease: LeaseID) -> None:
         taken = await self._client.transact(
-            [_absent(CHANGE)], [Put(CHANGE, change, lease)], []
+            [key_absent(CHANGE)], [Put(CHANGE, change, lease)], []
         )
         if not taken.succeeded:
             raise StepRefused("somebody else changes the membership")
@@ -226,7 +226,7 @@ class MembershipChanger:
         :return: a client of the leader, which the change is to be sent to.
         """
         await self._take_key(change, lease)
-        expected = [_equal(CHANGE, change)]
+        expected = [key_equal(CHANGE, change)]
         if not isinstance(step, UpdatePeerURL):
             expected.append(_unchanged(await self._client.get(SIZE), step.size))
         leader = await self._leader()
@@ -236,7 +236,7 @@ class MembershipChanger:
         await self._write_records(step, [Put(CHANGE, change, lease)], expected)
         if self._now() - asked_at > MAX_COMPARISON_AGE:
             raise StepRefused("the members were compared too long ago")
-        self._check_fresh()
+        self.check_fresh()
         return leader
 
     async def _send(
@@ -271,7 +271,7 @@ class MembershipChanger:
         if since < SAME_ID_SECONDS:
             await deferLater(self._clock, SAME_ID_SECONDS - since)
 
-    def _check_fresh(self) -> None:
+    def check_fresh(self) -> None:
         """
         Check that the decision is neither old nor from before a standstill.
 
@@ -345,11 +345,13 @@ async def _call(leader: IEtcdClient, step: MembershipChange) -> None:
             await leader.remove(step.member_id)
 
 
-def _absent(key: bytes) -> Compare:
+def key_absent(key: bytes) -> Compare:
+    """The condition that a key does not exist."""
     return Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
 
 
-def _equal(key: bytes, value: bytes) -> Compare:
+def key_equal(key: bytes, value: bytes) -> Compare:
+    """The condition that a key has this value."""
     return Compare(key, CompareTarget.VALUE, CompareResult.EQUAL, value)
 
 
@@ -361,10 +363,10 @@ def _unchanged(found: KeyValue | None, size: SizeInForce | None) -> Compare:
     :raises StepRefused: it is another size.
     """
     if found is None and size is None:
-        return _absent(SIZE)
+        return key_absent(SIZE)
     if found is None or size is None or read_size(found.value) != size:
         raise StepRefused(_SIZE_CHANGED)
-    return _equal(SIZE, found.value)
+    return key_equal(SIZE, found.value)
 
 
 def _record_deletions(*gone: MemberID) -> list[Put | Delete]:

@@ -38,6 +38,7 @@ from e2d.cluster.peers import (
 from e2d.cluster.planning import conditions
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.rules import store_check_seconds
+from e2d.cluster.restarts.rules import restart_reasons
 from e2d.cluster.situation import Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import (
@@ -224,6 +225,7 @@ class Observer:
             had_quorum=await self._had_quorum(seen),
             data_holders=self._data_holders.update(peers, is_over),
             peers_ever_heard=heard,
+            restart_reasons=restart_reasons(seen),
             undecodable_nodes=self._peers_heard.undecodable_nodes,
             last_heard=self._last_heard.update(peers, is_over),
             reported_holders=self._peers_heard.reported_holders,

@@ -69,6 +69,7 @@ from e2d.status.report import (
     Report,
     SnapshotReport,
 )
+from e2d.status.restart_status import restart_report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 
@@ -348,6 +349,7 @@ class ConvergenceService(Service):
             recovery=RecoveryReport()
             if situation is None
             else recovery_report(situation, self._step_runner.restores),
+            restart=None if situation is None else restart_report(situation),
             jobs=job_reports(self._jobs().values(), now),
             snapshots=snapshots,
             last_snapshot=self._last_snapshot,

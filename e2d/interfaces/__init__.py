@@ -15,6 +15,7 @@ from e2d.interfaces.daemon import (
     IDaemonControl,
     IDaemonView,
     IRecoveryControl,
+    IRestartControl,
     ISnapshotControl,
     SnapshotFailed,
 )
@@ -92,6 +93,7 @@ __all__ = [
     "IEtcdTools",
     "IGossipRing",
     "IRecoveryControl",
+    "IRestartControl",
     "IRestorer",
     "IRingKeys",
     "ISnapshotControl",

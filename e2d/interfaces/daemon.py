@@ -18,6 +18,7 @@ __all__ = [
     "IDaemonControl",
     "IDaemonView",
     "IRecoveryControl",
+    "IRestartControl",
     "ISnapshotControl",
     "SnapshotFailed",
 ]
@@ -150,6 +151,26 @@ class IClusterControl(Interface):
         :return: what will happen, in one line.
         :raises ClusterChangeRefused: as for `members_to_remove`, or etcd did not take
             the request.
+        """
+
+
+class IRestartControl(Interface):
+    """An operator's orders for a rolling restart. They are kept in etcd."""
+
+    async def order(by: str) -> tuple[int, bool]:
+        """
+        Have all members restarted one after the other, unless that is under way.
+
+        :return: the number of the order, and whether it is a new one.
+        :raises ClusterChangeRefused: it cannot be given now, or etcd did not take it.
+        """
+
+    async def cancel(by: str) -> bool:
+        """
+        Have no more members restarted. Idempotent.
+
+        :return: whether an order was under way.
+        :raises ClusterChangeRefused: etcd did not take the request.
         """
 
 

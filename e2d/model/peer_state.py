@@ -108,6 +108,7 @@ class PeerState:
         since etcd denies it or its data directory is gone.
     :param max_learners: how many learners its etcd allows in the cluster.
     :param recovery: what it knows of recoveries; None: nothing.
+    :param follows_restarts: whether its e2d knows rolling restarts.
     """
 
     data: DataKind | None
@@ -124,6 +125,7 @@ class PeerState:
     cannot_act: bool = False
     max_learners: int = 1
     recovery: RecoveryState | None = None
+    follows_restarts: bool = False
 
 
 @frozen(kw_only=True)

@@ -33,6 +33,7 @@ __all__ = [
     "PlanReport",
     "RecoveryReport",
     "Report",
+    "RestartReport",
     "SnapshotReport",
 ]
 
@@ -248,6 +249,27 @@ class RecoveryReport:
 
 
 @frozen(kw_only=True)
+class RestartReport:
+    """
+    The last rolling restart; see `e2d.cluster.restarts.record.RestartRecord`.
+
+    :param state: ``running``, ``blocked`` until a person acts, ``ended`` early, or
+        ``done``.
+    :param reason: what it waits for, or why it ended; None: it is done.
+    :param restarting: the name of the member that has the lock; None: it is free.
+    """
+
+    order: int
+    by: str | None
+    state: str
+    reason: str | None
+    restarting: str | None
+    pending: tuple[str, ...]
+    restarted: tuple[str, ...]
+    skipped: tuple[str, ...]
+
+
+@frozen(kw_only=True)
 class Report:
     """
     The whole status, at one moment.
@@ -256,6 +278,7 @@ class Report:
     :param warnings: what an operator should know, a line each.
     :param ring: the gossip ring; None: this node does not take part in any.
     :param snapshots: None: no store is configured.
+    :param restart: None: there was no rolling restart, or not known.
     :param last_snapshot: the newest of the cluster; None: there is none, or not known.
     """
 
@@ -274,6 +297,7 @@ class Report:
     last_snapshot: LastSnapshot | None = None
     recovery: RecoveryReport = RecoveryReport()
     jobs: tuple[JobReport, ...] = ()
+    restart: RestartReport | None = None
 
     @property
     def ready(self) -> bool:

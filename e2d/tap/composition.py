@@ -27,6 +27,7 @@ from e2d.convergence.observe import Observer
 from e2d.convergence.operator_requests import OperatorRequests
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.restarts import RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
 from e2d.etcd.client.access import (
     password_file_warnings,
@@ -39,6 +40,7 @@ from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
     IRecoveryControl,
+    IRestartControl,
     IRingKeys,
     ISnapshotControl,
 )
@@ -156,6 +158,9 @@ class Composition:
             configured_size=configuration.required_cluster_size,
             wake=loop.wake,
         )
+        restarts = RestartOrders(
+            client=etcd.client, situation=loop.next_situation, wake=loop.wake
+        )
         services: list[IService] = [
             *etcd.services,
             # Stopped after etcd, so that the ring hears of that first.
@@ -173,6 +178,7 @@ class Composition:
                     requests,
                     None if backups is None else backups.snapshots,
                     orders,
+                    restarts,
                 ),
             ),
         ]
@@ -251,6 +257,14 @@ class Composition:
         recovery: RecoveryRunner,
     ) -> ConvergenceService:
         policy = policy_of(self._loaded.configuration)
+        changer = MembershipChanger(
+            clock=self._reactor,
+            client=etcd.client,
+            peers=etcd.peers,
+            node_id=observer.node_id,
+            skipped_seconds=self._skipped_seconds,
+        )
+        handover = Handover(clock=self._reactor, client=etcd.client)
         return ConvergenceService(
             clock=self._reactor,
             wall_clock=wall_clock,
@@ -262,18 +276,20 @@ class Composition:
                 server=etcd.server,
                 directory=etcd.directory,
                 client=etcd.client,
-                changer=MembershipChanger(
-                    clock=self._reactor,
-                    client=etcd.client,
-                    peers=etcd.peers,
-                    node_id=observer.node_id,
-                    skipped_seconds=self._skipped_seconds,
-                ),
+                changer=changer,
                 peer_url=policy.peer_url,
                 stop_with_failure=self._stop_with_failure,
                 recovery=recovery,
+                restarts=RestartRunner(
+                    server=etcd.server,
+                    client=etcd.client,
+                    handover=handover,
+                    node_id=observer.node_id,
+                    check_fresh=changer.check_fresh,
+                    reload_configuration=self._reload_configuration,
+                ),
             ),
-            handover=Handover(clock=self._reactor, client=etcd.client),
+            handover=handover,
             server=etcd.server,
             directory=etcd.directory,
             binary=lambda: self._loaded.configuration.etcd.binary or "etcd",
@@ -356,6 +372,7 @@ class Composition:
         cluster_control: IClusterControl,
         snapshots: ISnapshotControl | None,
         recovery: IRecoveryControl,
+        restarts: IRestartControl,
     ) -> IService:
         gc.enable()  # e2d run disabled it, for a faster start
         # Imported here: these take a tenth of a second to load, and etcd starts first.
@@ -382,6 +399,7 @@ class Composition:
             None
             if self._reexec is None
             else reexec_pages(partial(self._reexec.request, self._jobs.jobs)),
+            restarts,
         )
         return self._api
 

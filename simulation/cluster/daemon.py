@@ -23,6 +23,7 @@ from twisted.internet.task import Clock, deferLater
 from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 
 from e2d.cluster.policy import Policy
+from e2d.cluster.situation import Situation
 from e2d.convergence.act import StepRunner
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
@@ -30,6 +31,7 @@ from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.restarts import RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
 from e2d.interfaces import (
     EtcdError,
@@ -72,6 +74,7 @@ class DaemonParts:
     service: type[ConvergenceService] = ConvergenceService
     recovery: type[RecoveryRunner] = RecoveryRunner
     orders: type[RecoveryOrders] = RecoveryOrders
+    restarts: type[RestartRunner] = RestartRunner
     store_check: type[StoreCheck] = StoreCheck
     claims: type[StoreClaims] = StoreClaims
     directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
@@ -205,6 +208,7 @@ class SimulatedDaemon:
     service: ConvergenceService = field(init=False)
     server: WorldServer = field(init=False)
     orders: RecoveryOrders = field(init=False)
+    restarts: RestartOrders = field(init=False)
     _jobs: JobRunner = field(init=False)
     _backups: Backups | None = field(default=None, init=False)
     _held: list[Deferred[None]] = field(factory=list, init=False)
@@ -337,6 +341,9 @@ class SimulatedDaemon:
 
     # -- inside ---------------------------------------------------------------------
 
+    async def _next_situation(self) -> Situation:
+        return await self.service.next_situation()
+
     def _lag(self) -> float:
         return self.simulation.now - self.clock.seconds()
 
@@ -387,6 +394,13 @@ class SimulatedDaemon:
             skipped_seconds=lambda: self.unseen,
             log=self._logger,
         )
+        handover = parts.handover(clock=self.clock, client=client, log=self._logger)
+        self.restarts = RestartOrders(
+            client=client,
+            situation=self._next_situation,
+            wake=self.wake,
+            log=self._logger,
+        )
         return parts.service(
             clock=self.clock,
             wall_clock=self.wall_clock,
@@ -410,8 +424,16 @@ class SimulatedDaemon:
                 peer_url=self.policy.peer_url,
                 stop_with_failure=self.defects.append,
                 recovery=self._compose_recovery(client, peers),
+                restarts=parts.restarts(
+                    server=self.server,
+                    client=client,
+                    handover=handover,
+                    node_id=observer.node_id,
+                    check_fresh=changer.check_fresh,
+                    reload_configuration=tuple,
+                ),
             ),
-            handover=parts.handover(clock=self.clock, client=client, log=self._logger),
+            handover=handover,
             server=self.server,
             directory=directory,
             binary=lambda: "etcd",
@@ -438,7 +460,7 @@ class SimulatedDaemon:
             log=self._logger,
         )
         self.orders = self.parts.orders(
-            situation=lambda: self.service.next_situation(),  # noqa: PLW0108 - made later
+            situation=self._next_situation,
             runner=runner,
             log=self._logger,
         )

@@ -76,6 +76,7 @@ class ReadsTests(ReadsCase):
                 ],
                 "gossip": None,
                 "jobs": [],
+                "restart": None,
                 "recovery": [
                     "by",
                     "committed",

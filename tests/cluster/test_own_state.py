@@ -81,6 +81,7 @@ class OwnStateTests(SynchronousTestCase):
         self.assertEqual(
             said(seen, policy=policy, invitation=offer),
             PeerState(
+                follows_restarts=True,
                 data=DataKind.EMPTY,
                 member=None,
                 required_size=3,

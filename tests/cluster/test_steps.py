@@ -17,6 +17,8 @@ from e2d.cluster.recovery.steps import (
     StartJob,
     StopEtcd,
 )
+from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.restarts.steps import ReleaseRestartLock, RestartReason, StopForRestart
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -41,7 +43,15 @@ from e2d.cluster.steps import (
     UpdatePeerURL,
     Wait,
 )
-from e2d.model import Address, BootstrapRecord, Joining, RecoveryRecord, RestoreClaim
+from e2d.model import (
+    Address,
+    BootstrapRecord,
+    EtcdMember,
+    Joining,
+    MemberID,
+    RecoveryRecord,
+    RestoreClaim,
+)
 from tests.cluster.builders import (
     CLUSTER_ID,
     LINEAGE,
@@ -70,7 +80,20 @@ ADD = AddMember(
     voter=False,
     expected_members=member_ids(1),
 )
+RESTARTING = EtcdMember(member_id=MemberID(1), name="n1")
+
 LINES: dict[Step, str] = {
+    StopForRestart(
+        member=RESTARTING,
+        pid=7,
+        reasons=(RestartReason.ORDERED,),
+        record=RestartRecord(),
+        expected_members=frozenset(),
+        successor=None,
+    ): "stop the etcd of n1 for a restart: an operator ordered it",
+    ReleaseRestartLock(
+        member=RESTARTING, record=RestartRecord()
+    ): "release the lock for restarts: n1 serves",
     StartJob(RestoreClaim.of(PROPOSAL)): "claim generation 2 in the store",
     RecordRecovery(record=RecoveryRecord(), before=RecoveryRecord(), what="x"): "x",
     StopEtcd(because="it was replaced"): "stop etcd: it was replaced",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import textwrap
 from pathlib import Path
 
@@ -18,7 +17,7 @@ MANUAL = (Path(__file__).parents[2] / "docs/upgrading-etcd.rst").read_text()
 
 
 def commands() -> str:
-    """The commands that the manual lists for each node."""
+    """The commands that the manual lists."""
     found = re.search(r"code-block:: sh\n\n(( {6}.*\n)+)", MANUAL)
     assert found is not None
     return textwrap.dedent(found[1])
@@ -26,9 +25,6 @@ def commands() -> str:
 
 def follow(node: Node) -> None:
     """Run these commands, as on a host with one e2d."""
-    if shutil.which("jq") is None:
-        assert node.e2d("restart", "--yes").code == 0
-        return
     program, configuration = node.root / "bin/e2d", node.root / "config.yaml"
     program.parent.mkdir(exist_ok=True)
     program.write_text(f'#!/bin/sh\nexec {" ".join(E2D)} "$@"\n')
@@ -62,13 +58,7 @@ class UpgradeTests(ClusterTestCase):
         cluster.line = etcd
         for node in nodes:
             install(node, etcd)
-            until(
-                f"{node.name} can be done without",
-                lambda node=node: (node.view() or {}).get("safe_to_stop"),  # type: ignore[misc]
-                FORMING,
-                POLL,
-            )
-            follow(node)
+        follow(nodes[0])
         for node in nodes:
             until(
                 f"{node.name} knows that the cluster is upgraded",

@@ -86,6 +86,12 @@ class ReadingTests(SynchronousTestCase):
             read_peer_state(values()[:-5]), evolve(earlier, seen_positions=())
         )
 
+    def test_follows_restarts(self) -> None:
+        """It comes after the recovery, which is nil if there is none."""
+        state = evolve(PEER_STATE, follows_restarts=True)
+        self.assertEqual(peer_state_values(state)[13:], [None, True])
+        self.assertEqual(read_peer_state([*values(), None, True]), state)
+
     def test_names_that_cannot_be_told(self) -> None:
         """A node that holds data is listed even if its name is not printable."""
         odd = evolve(

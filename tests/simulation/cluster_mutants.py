@@ -72,7 +72,7 @@ COPIED = (
     *modules_in(
         "cluster",
         *("codes", "conditions", "describing", "etcd_keys", "observation", "policy"),
-        *("recovery.steps", "steps", "wording"),
+        *("recovery.steps", "restarts.record", "restarts.steps", "steps", "wording"),
     ),
     *_PARTS,
     "status.node_status",
@@ -381,7 +381,7 @@ MUTANTS = (
     ClusterMutant(
         name="what was decided before it stood still is done",
         module="convergence.membership_changes",
-        old="        self._check_fresh()\n",
+        old="        self.check_fresh()\n",
         new="",
         properties={"haste"},
         scenario=with_faults("pause_before_removal", fault_seconds=300.0, rate=0.02),

@@ -125,6 +125,13 @@ def _next_change(membership: Membership) -> Step | None:
 def _change_in_progress(membership: Membership) -> Wait | None:
     if membership.keys.change is None:
         return None
+    for view in membership.members:
+        if view.member_id == membership.keys.restart.holder:
+            return Wait(
+                code=Code.RESTART_DUE,
+                reason=f"{title(view.member)} is not back from its restart: the"
+                " membership is not changed for now",
+            )
     return Wait(
         code=Code.CHANGING,
         reason=f"a change of the membership is under way ({membership.keys.change})",

@@ -26,6 +26,7 @@ from e2d.cluster.steps import RemovalReason
 from e2d.model import DataKind, EtcdRole, NodeStatus
 
 __all__ = [
+    "is_close_to_leader",
     "others_are_stopping",
     "removal_conditions",
     "unconfirmed_by",
@@ -167,18 +168,19 @@ def _unfit(view: MemberView, membership: Membership) -> bool:
 
 
 def _has_caught_up(view: MemberView, membership: Membership) -> bool:
-    """Whether a learner is at most `Policy.promote_gap` entries behind the leader."""
+    answer = view.answer
+    learns = not view.voter and answer is not None and answer.role is EtcdRole.LEARNER
+    return learns and is_close_to_leader(view, membership)
+
+
+def is_close_to_leader(view: MemberView, membership: Membership) -> bool:
+    """Whether a member is at most `Policy.promote_gap` entries behind the leader."""
     leader = (
         membership.find(membership.leader) if membership.leader is not None else None
     )
     leader_answer = None if leader is None else leader.answer
     answer = view.answer
-    if (
-        view.voter
-        or answer is None
-        or leader_answer is None
-        or answer.role is not EtcdRole.LEARNER
-    ):
+    if answer is None or leader_answer is None:
         return False
     applied = answer.raft_index
     if answer.raft_applied_index is not None:

@@ -101,7 +101,7 @@ _PHASE_NUMBERS = {
 }
 _PHASES = {number: phase for phase, number in _PHASE_NUMBERS.items()}
 
-_DEFAULTS_OF_OLDER_VERSIONS: tuple[object, ...] = ([], [], None, False, 1, None)
+_DEFAULTS_OF_OLDER_VERSIONS: tuple[object, ...] = ([], [], None, False, 1, None, False)
 """The values that older versions do not write, in their order."""
 
 _NO_VALUE = 0
@@ -140,8 +140,16 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
         _values_if_readable(state.voter_list, _voter_list_values, _read_voter_list),
         state.cannot_act,
         state.max_learners,
-        *(() if state.recovery is None else (_recovery_value(state.recovery),)),
+        *_optional_values(state),
     ]
+
+
+def _optional_values(state: PeerState) -> Sequence[object]:
+    """The last values, without those at the end that have their default."""
+    recovery = None if state.recovery is None else _recovery_value(state.recovery)
+    if state.follows_restarts:
+        return recovery, True
+    return () if recovery is None else (recovery,)
 
 
 def read_peer_state(value: object) -> PeerState:
@@ -155,7 +163,7 @@ def read_peer_state(value: object) -> PeerState:
     )
     assert isinstance(value, list)
     later_values = [*value[8:], *_DEFAULTS_OF_OLDER_VERSIONS[len(value) - 8 :]]
-    seen, holders, voter_list, cannot_act, learners, recovery = later_values[
+    seen, holders, voter_list, cannot_act, learners, recovery, follows = later_values[
         : len(_DEFAULTS_OF_OLDER_VERSIONS)
     ]
     if not isinstance(paused, bool) or not isinstance(cannot_act, bool):
@@ -187,6 +195,7 @@ def read_peer_state(value: object) -> PeerState:
         cannot_act=cannot_act,
         max_learners=read_number(learners, "how many learners its etcd takes"),
         recovery=_read_recovery(recovery),
+        follows_restarts=follows is True,
     )
 
 

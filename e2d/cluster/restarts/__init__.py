@@ -1,0 +1,1 @@
+"""Rolling restarts: which node restarts its etcd, and when."""

@@ -1,0 +1,142 @@
+"""The key in etcd that has the lock for restarts, and an operator's last order."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Set as AbstractSet
+
+from attrs import evolve, frozen
+
+from e2d.model import MemberID, format_id
+
+__all__ = ["RESTART", "RestartRecord", "encode_restart", "read_restart"]
+
+RESTART = b"/.e2d/restart"
+
+MAX_RECORD_BYTES = 8192
+"""It has a few member ids, and two lines of text."""
+
+MAX_TEXT = 300
+"""Characters of a line. JSON takes up to twelve bytes for each."""
+
+
+@frozen(kw_only=True)
+class RestartRecord:
+    """
+    The value of `RESTART`.
+
+    :param generation: of the cluster. A restored one inherits the key, and ignores it.
+    :param writes: counts the writes, so that no value of the key ever comes back.
+    :param holder: the member that has the lock; None: it is free.
+    :param pid: of the holder's etcd before its restart.
+    :param order: counts the orders; 0: there was none.
+    :param by: who gave the last one, as ``uid 0``.
+    :param pending: the members that have yet to restart for it.
+    :param restarted: those that have.
+    :param skipped: those that cannot follow an order.
+    :param ended: why the order was given up; None: it was not.
+    :param stored: the bytes that were read, which a write expects; None: no key.
+    :param undecodable: whether they are not understood. Nothing is restarted then.
+    """
+
+    generation: int = 1
+    writes: int = 0
+    holder: MemberID | None = None
+    pid: int = 0
+    order: int = 0
+    by: str = ""
+    pending: frozenset[MemberID] = frozenset()
+    restarted: frozenset[MemberID] = frozenset()
+    skipped: frozenset[MemberID] = frozenset()
+    ended: str | None = None
+    stored: bytes | None = None
+    undecodable: bool = False
+
+    @property
+    def due(self) -> frozenset[MemberID]:
+        """The members that are still ordered to restart."""
+        return self.pending if self.ended is None else frozenset()
+
+    def among(self, members: AbstractSet[MemberID]) -> RestartRecord:
+        """
+        The record without members that were removed.
+
+        A holder that was removed frees the lock and ends the order: what kept it from
+        coming back may hit the next member too.
+        """
+        record = evolve(self, pending=self.pending & members)
+        if self.holder is None or self.holder in members:
+            return record
+        if self.due:
+            lost = f"member {format_id(self.holder)} was removed before it came back"
+            record = evolve(record, ended=lost)
+        return evolve(record, holder=None, pid=0)
+
+
+def encode_restart(record: RestartRecord) -> bytes:
+    """The next value of `RESTART`."""
+    fields = {
+        "generation": record.generation,
+        "writes": record.writes + 1,
+        "holder": None if record.holder is None else format_id(record.holder),
+        "pid": record.pid,
+        "order": record.order,
+        "by": _line(record.by),
+        "pending": sorted(map(format_id, record.pending)),
+        "restarted": sorted(map(format_id, record.restarted)),
+        "skipped": sorted(map(format_id, record.skipped)),
+        "ended": None if record.ended is None else _line(record.ended),
+    }
+    return json.dumps(fields, sort_keys=True).encode()
+
+
+def read_restart(value: bytes | None, generation: int) -> RestartRecord:
+    """Decode the value of `RESTART` for a cluster of this generation. Never fails."""
+    empty = RestartRecord(generation=generation, stored=value)
+    if value is None:
+        return empty
+    try:
+        record = _decode(value)
+    except (KeyError, TypeError, ValueError, RecursionError):
+        return evolve(empty, undecodable=True)
+    return record if record.generation == generation else empty
+
+
+def _decode(value: bytes) -> RestartRecord:
+    fields = json.loads(value[:MAX_RECORD_BYTES])
+    holder, ended = fields["holder"], fields["ended"]
+    return RestartRecord(
+        generation=_number(fields["generation"]),
+        writes=_number(fields["writes"]),
+        holder=None if holder is None else _member_id(holder),
+        pid=_number(fields["pid"]),
+        order=_number(fields["order"]),
+        by=_line(fields["by"]),
+        pending=_member_ids(fields["pending"]),
+        restarted=_member_ids(fields["restarted"]),
+        skipped=_member_ids(fields["skipped"]),
+        ended=None if ended is None else _line(ended),
+        stored=value,
+    )
+
+
+def _number(value: object) -> int:
+    if type(value) is not int or not 0 <= value < 1 << 64:
+        raise ValueError(value)
+    return value
+
+
+def _member_id(word: str) -> MemberID:
+    return MemberID(_number(int(word, 16)))
+
+
+def _member_ids(value: object) -> frozenset[MemberID]:
+    if not isinstance(value, list):
+        raise TypeError(value)
+    return frozenset(map(_member_id, value))
+
+
+def _line(value: object) -> str:
+    return "".join(
+        each if each.isprintable() else "?" for each in str(value)[:MAX_TEXT]
+    )

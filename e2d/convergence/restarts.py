@@ -1,0 +1,187 @@
+"""
+Carries out the steps of a rolling restart, and takes an operator's orders for one.
+
+Note [Two keys for a restart]
+-----------------------------
+One transaction takes two keys. The lock in ``/.e2d/restart`` keeps other restarts out.
+It has no lease, so it holds for however long its node is down or stands still. The key
+for changes keeps changes of the membership out, also those of an older e2d. That one
+expires, so that a member that never comes back can be replaced.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+from attrs import define, evolve, field
+
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.etcd_keys import CHANGE, encode_change
+from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.restarts.orders import with_order, without_order
+from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
+from e2d.cluster.restarts.rules import restart_record
+from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
+from e2d.cluster.situation import Situation
+from e2d.convergence.handover import Handover
+from e2d.convergence.membership_changes import StepRefused, key_absent, key_equal
+from e2d.interfaces import (
+    ClusterChangeRefused,
+    Compare,
+    ConfigurationRefused,
+    Delete,
+    EtcdError,
+    IEtcdClient,
+    IEtcdServer,
+    IRestartControl,
+    Put,
+)
+from e2d.model import NodeID
+
+__all__ = ["RestartOrders", "RestartRunner"]
+
+CHANGE_LEASE_SECONDS = 60
+"""By default etcd is killed 24 s after it was told to stop, and then has to start."""
+
+ORDER_ATTEMPTS = 3
+"""Each restart writes the record twice, with seconds in between."""
+
+
+@define(eq=False, kw_only=True)
+class RestartRunner:
+    """
+    Carries out the steps; see Note [Two keys for a restart].
+
+    :param client: of this node's own member.
+    :param check_fresh: raises `StepRefused` if this turn's decision is too old.
+    :param reload_configuration: raises `ConfigurationRefused` if it has errors.
+    """
+
+    _server: IEtcdServer
+    _client: IEtcdClient
+    _handover: Handover
+    _node_id: Callable[[], NodeID | None]
+    _check_fresh: Callable[[], None]
+    _reload_configuration: Callable[[], object]
+
+    async def perform(self, step: StopForRestart | ReleaseRestartLock) -> None:
+        """
+        Carry out a step.
+
+        :raises StepRefused: what it was decided from no longer holds.
+        :raises EtcdError: etcd refused it, or did not answer.
+        """
+        node_id = self._node_id()
+        if node_id is None:
+            raise StepRefused("this node does not know its own id")
+        change = encode_change(node_id, "restart its etcd")
+        if isinstance(step, StopForRestart):
+            await self._stop(step, change)
+            return
+        held = await self._own_change(change)
+        if not await _write(
+            self._client, step.record, held, [Delete(CHANGE)] if held else []
+        ):
+            raise StepRefused("the record of restarts changed meanwhile")
+
+    async def _stop(self, step: StopForRestart, change: bytes) -> None:
+        await self._reload(step)
+        await self._take_keys(step, change)
+        members = await self._client.members()
+        if {each.member_id for each in members} != step.expected_members:
+            raise StepRefused("the members are others than this was decided for")
+        if len(members) > 1:
+            await self._handover.hand_over(step.member.member_id, step.successor)
+        self._check_fresh()
+        self._server.reset_failures()
+        await self._server.stop()
+
+    async def _reload(self, step: StopForRestart) -> None:
+        """Errors end the order, so that the operator reads of them on any node."""
+        try:
+            self._reload_configuration()
+        except ConfigurationRefused as error:
+            if step.member.member_id in step.record.due:
+                ended = f"at {step.member.name}, {error.reason}"
+                await _write(self._client, evolve(step.record, ended=ended))
+            raise StepRefused(error.reason) from error
+
+    async def _take_keys(self, step: StopForRestart, change: bytes) -> None:
+        locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)
+        free = await self._own_change(change) or [key_absent(CHANGE)]
+        lease = await self._client.grant_lease(CHANGE_LEASE_SECONDS)
+        if not await _write(self._client, locked, free, [Put(CHANGE, change, lease)]):
+            raise StepRefused("another node restarts, or changes the membership")
+
+    async def _own_change(self, change: bytes) -> Sequence[Compare]:
+        """The condition that this node keeps the key for changes, if it has it."""
+        found = await self._client.get(CHANGE)
+        is_own = found is not None and found.value == change
+        return [key_equal(CHANGE, change)] if is_own else []
+
+
+@implementer(IRestartControl)
+@define(eq=False, kw_only=True)
+class RestartOrders:
+    """
+    Writes orders to etcd.
+
+    :param client: of this node's own member.
+    :param situation: takes a turn of the loop, and returns what it has seen.
+    :param wake: starts a turn of the loop.
+    """
+
+    _client: IEtcdClient
+    _situation: Callable[[], Awaitable[Situation]]
+    _wake: Callable[[], None]
+    _log: Logger = field(factory=Logger)
+
+    async def order(self, by: str) -> tuple[int, bool]:
+        """See `IRestartControl.order`."""
+        order, written = await self._update(with_order, by)
+        if written:
+            self._log.info("A rolling restart was ordered by {by}", by=by)
+        return order, written
+
+    async def cancel(self, by: str) -> bool:
+        """See `IRestartControl.cancel`."""
+        _, written = await self._update(without_order, by)
+        if written:
+            self._log.info("The rolling restart was cancelled by {by}", by=by)
+        return written
+
+    async def _update(
+        self, decide: Callable[[Situation, str], RestartRecord | Refusal], by: str
+    ) -> tuple[int, bool]:
+        for _ in range(ORDER_ATTEMPTS):
+            situation = await self._situation()
+            record = decide(situation, by)
+            if isinstance(record, Refusal):
+                raise ClusterChangeRefused(record.reason)
+            if record == restart_record(situation.observation):
+                return record.order, False
+            try:
+                written = await _write(self._client, record)
+            except EtcdError as error:
+                raise ClusterChangeRefused(f"{error}; see e2d status") from error
+            if written:
+                self._wake()
+                return record.order, True
+        raise ClusterChangeRefused("the record of restarts keeps changing: try again")
+
+
+async def _write(
+    client: IEtcdClient,
+    record: RestartRecord,
+    conditions: Sequence[Compare] = (),
+    writes: Sequence[Put | Delete] = (),
+) -> bool:
+    """Write the record if it is as it was read, and the conditions hold."""
+    stored = record.stored
+    unchanged = key_absent(RESTART) if stored is None else key_equal(RESTART, stored)
+    result = await client.transact(
+        [unchanged, *conditions], [Put(RESTART, encode_restart(record)), *writes], []
+    )
+    return result.succeeded

@@ -1,0 +1,285 @@
+"""Rolling restarts of simulated clusters, with and without faults."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.interfaces import ClusterChangeRefused
+from e2d.model import Pause
+from e2d.status.report import RestartReport
+from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
+from simulation.cluster.fault_injector import FOR_EVER, FaultInjector
+from simulation.cluster.invariants import ClusterInvariants
+from simulation.cluster.scenario import unconverged
+from simulation.cluster.simulation import ClusterSimulation, Host, keys_of
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation.changed import Edit, load_changed
+from tests.simulation.cluster_mutants import COPIED
+from tests.simulation.trying import LONG
+
+FAULTS = (
+    "kill_e2d",
+    "freeze_e2d",
+    "slow_requests",
+    "lose_answers",
+    "delay_requests",
+    "cut_link",
+)
+"""None of them ends an etcd, so each one that is down was stopped for a restart."""
+
+ALL_WANT: Edit = (
+    "cluster.restarts.rules",
+    "if view.member_id in record.due and membership.can_coordinate(view)",
+    "if False",
+)
+"""Nodes do not queue, as when each has a reason of its own: only the lock is left."""
+
+NO_LOCK: Edit = ("convergence.restarts", "[unchanged, *conditions]", "[]")
+
+OLDER: Edit = (
+    "cluster.announcement",
+    "follows_restarts=True",
+    "follows_restarts=False",
+)
+
+
+def changed(*edits: Edit) -> DaemonParts:
+    """The parts of a daemon with changed sources."""
+    wanted = [
+        f"convergence.{each}"
+        for each in ("service", "act", "membership_changes", "restarts")
+    ]
+    copied = (*COPIED, "convergence.restarts")
+    service, act, changes, restarts = load_changed(
+        "restarts", copied, edits, wanted
+    ).values()
+    return evolve(
+        REAL_PARTS,
+        service=service.ConvergenceService,
+        step_runner=act.StepRunner,
+        changer=changes.MembershipChanger,
+        restarts=restarts.RestartRunner,
+    )
+
+
+def daemon(host: Host) -> SimulatedDaemon:
+    """The e2d that runs there."""
+    assert host.daemon is not None
+    return host.daemon
+
+
+class Roll:
+    """
+    A cluster that serves, and in which no two members may be stopped at once.
+
+    :ivar stopped: the hosts whose etcd went down, in order.
+    :ivar lost: those that the test has switched off.
+    """
+
+    def __init__(
+        self, size: int, seed: int = 1, parts: DaemonParts = REAL_PARTS
+    ) -> None:
+        self.simulation = ClusterSimulation(seed=seed, size=size, parts=parts)
+        self.hosts, self.run = self.simulation.hosts, self.simulation.run
+        self.checks = ClusterInvariants(self.simulation)
+        self.checks.watch()
+        for host in self.hosts:
+            self.simulation.start(host)
+        self.until(lambda: unconverged(self.simulation) is None)
+        self.run(10.0)
+        self.stopped: list[Host] = []
+        self.lost: list[Host] = []
+        self._down: list[Host] = []
+        self.simulation.watches.append(self._watch)
+
+    def _watch(self) -> None:
+        down = [
+            host
+            for host in self.hosts
+            if host not in self.lost
+            and not (host.machine.process and host.machine.process.serving)
+        ]
+        self.stopped += [host for host in down if host not in self._down]
+        self._down = down
+        if len(down) > 1:
+            raise PropertyViolated(
+                "two restart at once", f"seed {self.simulation.seed}"
+            )
+
+    def until(self, holds: Callable[[], object]) -> None:
+        """Let time pass until something holds."""
+        end = self.simulation.now + 600.0
+        while not holds():
+            assert self.simulation.now < end, (
+                self.simulation.seed,
+                *self.simulation.lines,
+            )
+            self.run(0.25)
+
+    def order(self) -> Deferred[tuple[int, bool]]:
+        """Order a rolling restart at the first host."""
+        ordered = Deferred.fromCoroutine(daemon(self.hosts[0]).restarts.order("uid 0"))
+        self.until(lambda: ordered.called)
+        return ordered
+
+    def report(self) -> RestartReport | None:
+        """What the first node that knows it says of the rolling restart."""
+        reports = (
+            host.daemon.service.report().restart for host in self.hosts if host.daemon
+        )
+        return next(filter(None, reports), None)
+
+    def reach(self, state: str) -> RestartReport:
+        """Let time pass until it has this state."""
+        self.until(lambda: (report := self.report()) and report.state == state)
+        report = self.report()
+        assert report is not None
+        return report
+
+    def switch_off(self, host: Host) -> None:
+        """End e2d and etcd."""
+        self.lost.append(host)
+        self.simulation.kill(host)
+        self.simulation.world.kill(host.name)
+
+
+def roll_with_faults(seed: int, parts: DaemonParts) -> None:
+    """Each member is restarted exactly once, and alone."""
+    roll = Roll((3, 5)[seed % 2], seed, parts)
+    roll.simulation.latency = 0.2
+    roll.order()
+    for host in roll.hosts:
+        daemon(host).wake()
+    FaultInjector(roll.simulation, roll.checks, rate=0.2, faults=FAULTS).run(40.0)
+    roll.reach("done")
+    assert sorted(roll.stopped, key=roll.hosts.index) == roll.hosts, seed
+    roll.simulation.end()
+
+
+class SeededTests(SynchronousTestCase):
+    """Daemons are killed and frozen, and requests are slow, late and lost."""
+
+    seeds = range(60 if LONG else 2)
+
+    def test_one_at_a_time(self) -> None:
+        """The order is carried out all the same."""
+        for seed in self.seeds:
+            roll_with_faults(seed, REAL_PARTS)
+
+    def test_the_lock_is_enough(self) -> None:
+        """Nodes that all want to go first restart one at a time."""
+        parts = changed(ALL_WANT)
+        for seed in self.seeds:
+            roll_with_faults(seed, parts)
+
+    def test_mutant(self) -> None:
+        """If the lock is taken without a comparison, two of them restart at once."""
+        parts = changed(ALL_WANT, NO_LOCK)
+        with self.assertRaisesRegex(PropertyViolated, "two restart at once"):
+            for seed in self.seeds:
+                roll_with_faults(seed, parts)
+
+
+class OrderTests(SynchronousTestCase):
+    """One thing happens to an order."""
+
+    def under_way(self, size: int) -> tuple[Roll, Host]:
+        """A cluster whose first member has just stopped, and another of its hosts."""
+        roll = Roll(size)
+        roll.order()
+        roll.until(lambda: roll.stopped)
+        return roll, next(host for host in roll.hosts if host not in roll.stopped)
+
+    def test_leader_last(self) -> None:
+        """The leader restarts last, and nothing is left behind."""
+        roll = Roll(3)
+        (consensus,) = roll.simulation.world.clusters.values()
+        leader = consensus.leader
+        roll.order()
+        roll.reach("done")
+        roll.run(5.0)
+        last = daemon(roll.stopped[2]).service.report().cluster.status
+        self.assertEqual(last and last.member_id, leader)
+        self.assertIsNone(unconverged(roll.simulation))
+
+    def test_alone(self) -> None:
+        """A cluster of one just restarts."""
+        roll = Roll(1)
+        roll.order()
+        roll.reach("done")
+        self.assertEqual(roll.stopped, roll.hosts)
+
+    def test_two(self) -> None:
+        """So does one that has two voters left."""
+        roll = Roll(3)
+        roll.switch_off(roll.hosts[2])
+        roll.run(120.0)
+        roll.order()
+        self.assertEqual(len(roll.reach("done").restarted), 2)
+
+    def test_membership_waits(self) -> None:
+        """The member that restarts has the key for changes."""
+        roll, _ = self.under_way(3)
+        keys = keys_of(*roll.simulation.world.clusters.values())
+        self.assertIn("restart its etcd", str(keys and keys.change))
+
+    def test_not_back(self) -> None:
+        """No other member restarts, though one could; not after its removal either."""
+        roll, _ = self.under_way(5)
+        roll.switch_off(roll.stopped[0])
+        self.assertIn("removed before it came back", str(roll.reach("ended").reason))
+        roll.run(20.0)
+        self.assertEqual(len(roll.stopped), 1)
+
+    def test_needed(self) -> None:
+        """No member restarts while the quorum depends on it."""
+        roll, other = self.under_way(3)
+        roll.switch_off(other)
+        roll.run(50.0)
+        self.assertIn("cannot do without", str(roll.reach("running").reason))
+        self.assertEqual(len(roll.stopped), 1)
+
+    def test_paused(self) -> None:
+        """A pause on any node holds the order until it ends."""
+        roll, other = self.under_way(3)
+        self.successResultOf(
+            daemon(other).service.pause(Pause(until_at=FOR_EVER, by="me"))
+        )
+        roll.reach("blocked")
+        roll.run(20.0)
+        self.assertEqual(len(roll.stopped), 1)
+        self.successResultOf(daemon(other).service.resume("me"))
+        roll.reach("done")
+
+    def test_cancelled(self) -> None:
+        """The member that restarts comes back, and no other follows."""
+        roll, other = self.under_way(3)
+        cancelled = Deferred.fromCoroutine(daemon(other).restarts.cancel("me"))
+        roll.run(30.0)
+        self.assertTrue(self.successResultOf(cancelled))
+        self.assertEqual(
+            (roll.reach("ended").reason, len(roll.stopped)), ("cancelled by me", 1)
+        )
+
+    def test_unheard(self) -> None:
+        """No order is taken while the e2d of a voter is dead."""
+        roll = Roll(3)
+        roll.simulation.kill(roll.hosts[2])
+        roll.run(40.0)
+        self.failureResultOf(roll.order(), ClusterChangeRefused)
+
+    def test_older(self) -> None:
+        """A node that does not say that it follows is left out."""
+        roll = Roll(3)
+        roll.simulation.kill(roll.hosts[2])
+        roll.simulation.parts = changed(OLDER)
+        roll.simulation.start(roll.hosts[2])
+        roll.run(20.0)
+        roll.order()
+        self.assertEqual(len(roll.reach("done").skipped), 1)
+        self.assertCountEqual(roll.stopped, roll.hosts[:2])
