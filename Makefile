@@ -1,4 +1,4 @@
-# What a developer types. `make` alone lists it. Nothing here needs root, and nothing is
+# What a developer types. `make` alone lists it. Only deb-test needs root, and nothing is
 # installed outside this directory: see scripts/make-venv and scripts/fetch-etcd.
 
 PYTHON ?= python3
@@ -15,7 +15,7 @@ pip := $(bin)/python -m pip install -q --disable-pip-version-check
 
 # Everything under tests/ but those that start real processes.
 units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
-	tests/integration/__init__.py tests/clusters/__init__.py,\
+	tests/integration/__init__.py tests/clusters/__init__.py tests/debian/__init__.py,\
 	$(wildcard tests/*/__init__.py))) \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
 # The few integration tests that `make test` runs: one real process of a kind.
@@ -27,7 +27,7 @@ integration := $(filter-out $(SMOKE) $(IDLE),$(patsubst tests/integration/%.py,\
 benchmarks := $(wildcard benchmarks/*.py)
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
-.PHONY: setup programs
+.PHONY: setup programs deb-test deb-test-short
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
@@ -93,6 +93,12 @@ bench: $(VENV)/.installed-test  ## each promise about speed, measured side by si
 
 deb:  ## the Debian package, in build/deb
 	@scripts/build-deb
+
+deb-test: export E2D_LONG = 1
+deb-test: deb-test-short  ## the package on Debian 13 machines under systemd (as root)
+deb-test-short: $(VENV)/.installed-test
+	@scripts/make-debian-root
+	@$(trial) --temp-directory=_trial_temp_debian tests.debian
 
 venv: $(VENV)/.installed-run  ## the virtual environment alone
 

@@ -1,0 +1,58 @@
+"""The package as a file."""
+
+from __future__ import annotations
+
+from tests.debian.hosts import SHARED, DebianTestCase, builder, package
+from tests.integration.clusters import long
+
+
+class BuildTests(DebianTestCase):
+    """``make deb`` on Debian 13."""
+
+    def test_contents(self) -> None:
+        """It has man pages, completions and the runbook."""
+        listed = builder().sh(f"dpkg-deb -c {package()}")
+        for path in (
+            "man1/e2d.1.gz", "man5/e2d.yaml.5.gz", "bash-completion/completions/e2d",
+            "zsh/vendor-completions/_e2d", "vendor_completions.d/e2d.fish",
+            "e2d/runbook/E2D-W14.rst", "share/e2d/alerts.yml",
+        ):  # fmt: skip
+            self.assertIn(f"/{path}\n", listed + "\n")
+
+    @long
+    def test_lintian(self) -> None:
+        """Neither the package nor its source has an error or a warning."""
+        builder().install("lintian")
+        changes = package().replace("all.deb", "*.changes")
+        builder().sh(f"lintian --allow-root --fail-on error,warning {changes}")
+
+    @long
+    def test_reproducible(self) -> None:
+        """Another user, time, place, umask and locale make the same bytes."""
+        first = package()
+        builder().sh(f"""
+            umask 077; cp -r {SHARED}/source /srv/other; chown -R nobody /srv/other
+            cd /srv/other; rm -r build; export TZ=UTC-14 LC_ALL=C HOME=/srv/other
+            setpriv --reuid=nobody --regid=nogroup --clear-groups make deb
+            cmp build/deb/*.deb {first}
+        """)
+
+
+@long
+class LibraryTests(DebianTestCase):
+    """
+    Debian's versions of Python and of all libraries, which are the oldest allowed.
+    """
+
+    def test_unit_tests(self) -> None:
+        """Those of the code that uses libraries pass with them."""
+        host = self.installed()
+        host.install("python3-hypothesis python3-jsonschema")
+        failed = []
+        for each in ("api", "archive", "cli", "config", "convergence", "discovery",
+                     "etcd", "gossip", "pki", "snapshots"):  # fmt: skip
+            trial = "python3 -B -m twisted.trial --reporter=text"
+            done = host.attempt(f"cd {SHARED}/source; {trial} tests.{each}")
+            if done.code != 0:
+                failed.append(done.out)
+        self.assertFalse(failed, "\n".join(failed))

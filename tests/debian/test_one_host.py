@@ -1,0 +1,195 @@
+"""The package and its service on one machine."""
+
+from __future__ import annotations
+
+import re
+
+from tests.debian.hosts import APT, DebianTestCase, Host, package
+from tests.debian.manual import commands, follow
+from tests.integration.clusters import long
+
+CONFIG = "/etc/e2d/e2d.yaml"
+GET = "etcdctl get kept --print-value-only"
+
+
+def start_alone(host: Host) -> None:
+    """Choose a cluster of one in the example, and start it."""
+    host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+    follow(host, "Start")
+    host.wait_serving()
+
+
+class LifeTests(DebianTestCase):
+    """From the installation to the purge."""
+
+    def test_life(self) -> None:
+        """Each step is a method below, since a host takes long to make."""
+        host = self.host()
+        self.install_beside_etcd(host)
+        self.example_is_not_started(host)
+        self.waits_for_the_ports(host)
+        self.unit_is_sound(host)
+        self.etcd_outlives_e2d(host)
+        self.upgrade_leaves_etcd(host)
+        self.purge_keeps_data(host)
+
+    def install_beside_etcd(self, host: Host) -> None:
+        """Debian's etcd runs on, and apt says what to do."""
+        said = host.install(package())
+        self.assertIn(commands("Install")[1], said)
+        self.assertIn(f"Edit {CONFIG}", said)
+        self.assertEqual(host.unit("UnitFileState"), "disabled")
+        self.assertEqual(host.unit("ActiveState"), "inactive")
+        host.sh("etcdctl put theirs yes")
+
+    def example_is_not_started(self, host: Host) -> None:
+        """Neither by the service nor by hand."""
+        self.assertEqual(host.attempt("systemctl start e2d").code, 1)
+        host.wait("journalctl -t e2d | grep 'not configured yet'")
+        done = host.attempt(f"twistd3 -n --pidfile= e2d -c {CONFIG}")
+        self.assertEqual(done.code, 2)
+        self.assertIn("requiredClusterSize", done.out)
+        self.assertEqual(host.sh("ls -A /var/lib/e2d"), "")
+
+    def waits_for_the_ports(self, host: Host) -> None:
+        """Started beside Debian's etcd, it leaves that alone, and serves after it."""
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        follow(host, "Start")
+        host.wait("systemctl show e2d | grep 'StatusText=NOT serving.*:23[78]'")
+        self.assertEqual(host.sh("etcdctl get '' --prefix --keys-only"), "theirs")
+        host.sh(commands("Install")[1])
+        host.wait_serving()
+        host.sh("etcdctl put kept yes")
+
+    def unit_is_sound(self, host: Host) -> None:
+        """It is understood, confined, and says what ``e2d status`` says."""
+        self.assertEqual(host.sh("systemd-analyze verify --man=no e2d.service"), "")
+        verdict = host.sh("systemd-analyze security e2d")
+        self.assertLess(float(re.findall(r"e2d.service: ([\d.]+)", verdict)[0]), 3)
+        self.assertEqual(host.sh("ps -o user= -C e2d,etcd"), "e2d\ne2d")
+        host.wait(
+            'e2d status | xargs -d"\n" | grep -F "$(systemctl show -P StatusText e2d)"'
+        )
+        host.sh("systemctl reload e2d; ls /var/lib/e2d-host/breadcrumb-*")
+
+    def etcd_outlives_e2d(self, host: Host) -> None:
+        """The next e2d adopts it."""
+        etcds = host.etcds()
+        host.sh(f"kill -KILL {host.unit('MainPID')}")
+        host.wait("systemctl show e2d | grep NRestarts=1")
+        host.wait_serving()
+        self.assertEqual(host.etcds(), etcds)
+
+    def upgrade_leaves_etcd(self, host: Host) -> None:
+        """Neither the service nor etcd is restarted."""
+        before = (host.unit("InvocationID"), host.etcds())
+        self.assertIn("has taken over", host.install(f"--reinstall {package()}"))
+        host.wait_serving()
+        self.assertEqual((host.unit("InvocationID"), host.etcds()), before)
+
+    def purge_keeps_data(self, host: Host) -> None:
+        """Unless it is asked to drop it; Debian's etcd keeps its own even then."""
+        host.sh(f"{APT} remove e2d")
+        self.assertEqual(host.etcds(), [])
+        self.assertIn("is kept", host.sh(f"{APT} purge e2d"))
+        host.sh("test ! -e /etc/e2d")
+        host.install(package())
+        start_alone(host)
+        self.assertEqual(host.sh(GET), "yes")
+        follow(host, "Remove")
+        self.assertEqual(
+            host.sh("find /var/lib /etc /usr -name '*e2d' -o -name 'e2d*'"), ""
+        )
+        self.assertIn("yes", host.sh("systemctl start etcd; etcdctl get theirs"))
+
+
+@long
+class ServiceTests(DebianTestCase):
+    """What else may happen to the service."""
+
+    def test_watchdog_and_stop_of_a_hung_e2d(self) -> None:
+        """The watchdog leaves etcd running, a stop does not."""
+        host = self.installed()
+        host.sh("""
+            mkdir /etc/systemd/system/e2d.service.d; cd $_
+            printf '[Service]\nWatchdogSec=10\nTimeoutStopSec=10\n' >short.conf
+        """)
+        start_alone(host)
+        etcds = host.etcds()
+        host.sh(f"kill -STOP {host.unit('MainPID')}")
+        host.wait("systemctl show e2d | grep NRestarts=1")
+        host.wait_serving()
+        self.assertIn("Watchdog timeout", host.journal())
+        self.assertEqual(host.etcds(), etcds)
+        # PTRACE_ATTACH stops it for good; SIGSTOP only until systemd sends SIGCONT.
+        host.sh(f"""python3 -c 'import ctypes, os
+assert ctypes.CDLL(None).ptrace(16, {host.unit("MainPID")}, 0, 0) == 0
+os.system("systemctl stop e2d")'""")
+        self.assertEqual(host.etcds(), [])
+        self.assertIn("without stopping etcd", host.journal())
+
+    def test_bad_configuration_after_a_crash(self) -> None:
+        """Etcd serves on, until the package is removed."""
+        host = self.installed()
+        start_alone(host)
+        host.sh(f"echo 'no: key' >>{CONFIG}")
+        self.assertIn("has errors", host.install(f"--reinstall {package()}"))
+        host.sh(f"kill -KILL {host.unit('MainPID')}")
+        host.wait("systemctl show e2d | grep ExecMainStatus=2; systemctl is-failed e2d")
+        host.sh(f"etcdctl put kept yes; {APT} remove e2d")
+        host.wait("! pgrep -x etcd")
+
+    def test_volume_not_mounted(self) -> None:
+        """No empty cluster is created on the disk below it."""
+        host = self.installed()
+        host.sh("mount -t tmpfs volume /var/lib/e2d")
+        start_alone(host)
+        host.wait("ls /var/lib/e2d-host/breadcrumb-*")
+        host.sh(
+            "systemctl stop e2d; umount /var/lib/e2d; systemctl start --no-block e2d"
+        )
+        host.wait("e2d status | grep mounted")
+        self.assertEqual(host.etcds(), [])
+
+    def test_restore(self) -> None:
+        """The confined service takes a backup, and restores it for root."""
+        host = self.installed()
+        host.sh(f"""
+            install -d -o e2d /srv/backups
+            echo 'snapshot: {{file: "file:///srv/backups/"}}' >>{CONFIG}
+        """)
+        start_alone(host)
+        host.sh(
+            f"etcdctl put kept yes; e2d snapshot save -c {CONFIG}; etcdctl del kept"
+        )
+        self.assertEqual(host.sh("find /srv/backups /var/lib/e2d ! -user e2d"), "")
+        host.sh(f"e2d snapshot restore --yes -c {CONFIG} latest")
+        host.wait(f"{GET} | grep yes")
+
+    def test_twistd(self) -> None:
+        """``twistd3 e2d -c`` serves, without a complaint about its plugin cache."""
+        host = self.installed()
+        host.sh(f"""
+            sed -i s/CHOOSE/1/ {CONFIG}; cd /var/lib/e2d
+            runuser -u e2d -- twistd3 e2d -c {CONFIG}
+        """)
+        host.wait(f"e2d status -c {CONFIG}; etcdctl put kept yes")
+        self.assertNotIn("cache", host.sh("cat /var/lib/e2d/twistd.log"))
+
+    def test_files_of_the_original(self) -> None:
+        """Its file and its variables are used, on data that was root's."""
+        host = self.host()
+        host.write("/etc/e2d.yaml", "dataDir: /var/lib/etcd\n")
+        host.sh("systemctl mask etcd")
+        self.assertIn("/etc/e2d.yaml and", host.install(package()))
+        host.sh("systemd-run -u as-root -p Type=notify e2d run -c /etc/e2d.yaml")
+        host.sh("etcdctl put kept yes; systemctl stop as-root")
+        follow(host, "In place of the original")
+        host.wait(f"{GET} | grep yes")
+        host.sh("mv /etc/e2d.yaml /etc/other.yaml")
+        for line in (
+            "E2D_CONFIG_ARGS=--config=/etc/other.yaml",
+            "E2D_DATA_DIR=var/lib/etcd",
+        ):
+            host.write("/etc/e2d.conf", f"{line}\n")
+            self.assertEqual(host.sh(f"systemctl restart e2d; {GET}"), "yes")
