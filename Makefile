@@ -69,6 +69,8 @@ programs:
 	@scripts/fetch-serf || test -z "$$CI"
 	@scripts/fetch-nft || test -z "$$CI"
 	@scripts/fetch-seaweedfs || test -z "$$CI"
+	@test -e build/promtool || scripts/fetch-debs trixie build/promtool promtool \
+		|| test -z "$$CI"
 
 # What several targets need and would install at the same time, were they started together.
 setup: $(VENV)/.installed-check $(VENV)/.installed-test

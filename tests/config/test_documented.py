@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config import Configuration, HostFacts, load
 from e2d.config.checks import unserved
 from e2d.config.original_flags import FLAGS
+from tests.docs.pages import blocks
 
 ROOT = Path(__file__).parents[2]
 MARKDOWN = re.compile(r"^```yaml\n(.*?)^```", re.MULTILINE | re.DOTALL)
@@ -55,3 +56,10 @@ class DocumentedTests(SynchronousTestCase):
         (translated,) = shown(RST, "docs/finding-nodes.rst")
         self.assert_three(three)
         self.assertEqual(str(translated.gossip.advertise), "192.0.2.3:17980")
+
+    def test_names_in_a_cloud(self) -> None:
+        """The node advertises its DNS name."""
+        text = blocks("cloud", "yaml")[1]
+        loaded = load(text, source="cloud", host=HostFacts(host_ip="10.0.2.15"))
+        advertised = loaded.configuration.peer.advertise
+        self.assertEqual(str(advertised), "etcd1.example.com:2380")

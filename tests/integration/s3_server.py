@@ -21,7 +21,7 @@ from tests.integration.children import dying_with_parent
 from tests.integration.ports import free_ports
 from tests.integration.watching import until
 
-__all__ = ["CREDENTIALS", "ROLE", "S3Server", "s3_missing", "shared_s3"]
+__all__ = ["CREDENTIALS", "ROLE", "S3Server", "s3_missing", "shared_s3", "start_s3"]
 
 ROOT = Path(__file__).resolve().parents[2]
 REGION = "us-east-1"
@@ -121,6 +121,11 @@ def _allowing(action: str, **others: object) -> dict[str, object]:
 @cache
 def shared_s3() -> S3Server:
     """One server for all tests of a process; it ends with it."""
+    return start_s3("127.0.0.1")
+
+
+def start_s3(host: str) -> S3Server:
+    """Start a server at an address of this network namespace."""
     binary = _binary()
     assert binary is not None
     root = Path(tempfile.mkdtemp(prefix="s3-", dir="/tmp"))
@@ -145,8 +150,8 @@ def shared_s3() -> S3Server:
     with (root / "log").open("wb") as log:
         process = subprocess.Popen(
             dying_with_parent([
-                binary, "server", f"-dir={root}/data", "-ip=127.0.0.1",
-                "-ip.bind=127.0.0.1", "-filer", "-s3", f"-s3.config={root}/s3.json",
+                binary, "server", f"-dir={root}/data", f"-ip={host}",
+                f"-ip.bind={host}", "-filer", "-s3", f"-s3.config={root}/s3.json",
                 f"-s3.iam.config={root}/iam.json",
                 "-master.volumeSizeLimitMB=64", "-volume.max=100",
                 *(f"-{name}={port}" for name, port in zip(names, ports, strict=True)),
@@ -164,7 +169,7 @@ def shared_s3() -> S3Server:
         shutil.rmtree(root, ignore_errors=True)
 
     atexit.register(end)
-    server = S3Server(f"http://127.0.0.1:{ports[-1]}")
+    server = S3Server(f"http://{host}:{ports[-1]}")
 
     def serves() -> bool:
         assert process.poll() is None, (root / "log").read_text()[-3000:]

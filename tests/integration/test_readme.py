@@ -10,10 +10,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from attrs import frozen
-
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from tests.docs import pages
+from tests.docs.pages import Command
 from tests.integration.ports import free_ports
 from tests.packaging.tree import ROOT
 
@@ -34,38 +34,12 @@ Only other ports: the example takes the defaults, which something here may be us
 """
 
 
-@frozen
-class Command:
-    """
-    A line after ``$``, and the lines below it.
-
-    ``...`` stands for anything in a line, and alone for any lines.
-    """
-
-    line: str
-    shown: tuple[str, ...]
-
-    def matches(self, printed: str) -> bool:
-        """Whether this is what the example says is printed."""
-        pattern = "".join(
-            r"(.*\n)+"
-            if line == "..."
-            else re.escape(line + "\n").replace(r"\.\.\.", ".*")
-            for line in self.shown
-        )
-        return re.fullmatch(pattern, printed) is not None
-
-
 def example() -> list[Command]:
     """The commands of the block that the README marks with the name of this file."""
     text = (ROOT / "README.md").read_text(encoding="utf-8")
     marked = r"<!-- example: tests/integration/test_readme\.py [^>]*-->\n"
     (block,) = re.findall(marked + r"```console\n(.*?)```", text, re.DOTALL)
-    commands = []
-    for part in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
-        line, *shown = part.splitlines()
-        commands.append(Command(line, tuple(shown)))
-    return commands
+    return pages.commands(block)
 
 
 def search_path() -> str:

@@ -1,0 +1,1 @@
+"""What the manual shows is true; these tests start no process."""

@@ -1,0 +1,35 @@
+"""An alert with a misspelt name would never fire, and Prometheus would not say so."""
+
+from __future__ import annotations
+
+import re
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.api.metrics import ReportCollector
+from simulation.fake_daemon import FakeDaemon
+from tests.api.test_documented_names import complete_report
+from tests.docs.pages import DOCS
+
+RULES = (DOCS / "alerts.yml").read_text()
+
+
+class AlertNamesTests(SynchronousTestCase):
+    """What ``docs/alerts.yml`` names exists."""
+
+    def test_metrics(self) -> None:
+        """The daemon has each metric, with the label that is selected."""
+        known = {
+            (sample.name, label)
+            for metric in ReportCollector(FakeDaemon(complete_report())).collect()
+            for sample in metric.samples
+            for label in ("", *sample.labels)
+        }
+        named = set(re.findall(r"(e2d_\w+)(?:\{(\w+))?", RULES))
+        self.assertEqual(named - known, set())
+
+    def test_pages(self) -> None:
+        """The manual has each page, and one for each code."""
+        pages = re.findall(r"manual: ([\w/-]+)\n", RULES)
+        pages += [f"runbook/{code}" for code in re.findall(r"E2D-\w\d+", RULES)]
+        self.assertEqual([n for n in pages if not (DOCS / f"{n}.rst").exists()], [])
