@@ -40,8 +40,17 @@ def restarting(node: Node) -> str | None:
     return ((node.view() or {}).get("restart") or {}).get("restarting")
 
 
+def answers(gateway: Gateway) -> bool:
+    """Whether an endpoint is up: gRPC clients send nothing to one that is not."""
+    try:
+        gateway.call("/v3/maintenance/status")
+    except GatewayError:
+        return False
+    return True
+
+
 def write(nodes: Sequence[Node], first: int, stop: threading.Event) -> dict[str, str]:
-    """Write until told to stop, with one retry at the next endpoint."""
+    """Write until told to stop, with one retry at the next endpoint that is up."""
     gateways = deque(Gateway(node.client) for node in nodes)
     gateways.rotate(first)
     written: dict[str, str] = {}
@@ -52,6 +61,8 @@ def write(nodes: Sequence[Node], first: int, stop: threading.Event) -> dict[str,
                 gateways[0].put(key, "value")
             except GatewayError:
                 gateways.rotate()
+                if not answers(gateways[0]):
+                    gateways.rotate()
                 gateways[0].put(key, "value")
             written[key] = "value"
     finally:
