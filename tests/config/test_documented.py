@@ -63,3 +63,10 @@ class DocumentedTests(SynchronousTestCase):
         loaded = load(text, source="cloud", host=HostFacts(host_ip="10.0.2.15"))
         advertised = loaded.configuration.peer.advertise
         self.assertEqual(str(advertised), "etcd1.example.com:2380")
+
+    def test_takeovers(self) -> None:
+        """The files with which e2d takes another's etcd over."""
+        for page in ("from-plain-etcd", "from-kubeadm"):
+            text = blocks(page, "yaml")[0].replace("ADDRESS", "10.0.2.15")
+            loaded = load(text, source=page, host=HostFacts(host_ip="10.0.2.15"))
+            self.assert_three(loaded.configuration)
