@@ -21,7 +21,7 @@ from tests.integration.watching import until
 from tests.packaging.tree import ROOT
 
 DEBIAN = ROOT / "build/debian/root"
-APT = "apt-get -y -qq --no-install-recommends"
+APT = "apt-get -y -qq"
 SHARED = "/mnt"
 """Where hosts see the `workshop`."""
 

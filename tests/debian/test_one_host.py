@@ -163,7 +163,7 @@ os.system("systemctl stop e2d")'""")
             f"etcdctl put kept yes; e2d snapshot save -c {CONFIG}; etcdctl del kept"
         )
         self.assertEqual(host.sh("find /srv/backups /var/lib/e2d ! -user e2d"), "")
-        host.sh(f"e2d snapshot restore --yes -c {CONFIG} latest")
+        host.sh(f"e2d snapshot restore --yes -c {CONFIG}")
         host.wait(f"{GET} | grep yes")
 
     def test_twistd(self) -> None:
