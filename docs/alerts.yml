@@ -147,3 +147,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hears a node with other gossip keys."
           manual: gossip-ring
+      - alert: E2dCertificateEndsSoon
+        # Lower this if certs.lifetime is less than 60 days.
+        expr: e2d_certificate_expiry_timestamp_seconds - time() < 20 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} ends soon."
+          manual: tls

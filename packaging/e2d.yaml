@@ -21,6 +21,8 @@ requiredClusterSize: CHOOSE
 #  initialPeers: ["10.0.2.15:7980", "10.0.2.16:7980", "10.0.2.17:7980"]
 
 # Mutual TLS. Without it, everybody who reaches this machine can read and change the data.
+# `e2d certs init --cert-dir /etc/e2d/pki` makes the CA. Copy it to the other machines, and
+# on each: chown -R e2d: /etc/e2d/pki
 #caCert: /etc/e2d/pki/ca.crt
 #caKey: /etc/e2d/pki/ca.key
 

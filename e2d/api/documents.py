@@ -9,7 +9,7 @@ Unknown values are ``null``, and never left out.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from attrs import asdict
@@ -113,6 +113,15 @@ def status_document(report: Report) -> Document:
         "snapshots": _snapshots(report),
         "recovery": asdict(report.recovery),
         "restart": None if report.restart is None else asdict(report.restart),
+        "certificates": [
+            {
+                "kind": each.kind,
+                "path": each.path,
+                "expires_at": format_time(each.expires_at),
+                "days_left": (each.expires_at - report.at) / timedelta(days=1),
+            }
+            for each in report.certificates
+        ],
         "jobs": [asdict(each) for each in report.jobs],
         "warnings": list(report.warnings),
     }

@@ -73,6 +73,12 @@ class ReportCollector(Collector):
         yield from _snapshots(report)
         yield from _drills(report)
         yield from _recovery(report)
+        yield _labelled(
+            "e2d_certificate_expiry_timestamp_seconds",
+            "When a certificate of this node ends.",
+            "kind",
+            [(each.kind, each.expires_at.timestamp()) for each in report.certificates],
+        )
         if report.ring is not None:
             yield from ring_metrics(report.ring)
 

@@ -199,12 +199,34 @@ def tls_warnings(loaded: Loaded) -> tuple[Problem, ...]:
 
 
 def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
+    from e2d.etcd.certs.pem_files import CertificateError
     from e2d.etcd.client.certificates import examine_certificates
 
     now = datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
+    due: list[str] = []
+    try:
+        due = _files_to_be_issued(loaded, now)
+    except CertificateError as error:
+        if not errors:
+            yield _tls_problem(loaded, f"no certificate can be issued: {error}", "")
     for each in examine_certificates(loaded.configuration, now):
+        if each.path in due:
+            continue
         if errors == (each.stops and os.access(each.path, os.R_OK)):
             yield _tls_problem(loaded, f"{each.path} {each.problem}", each.remedy)
+
+
+def _files_to_be_issued(loaded: Loaded, now: datetime) -> list[str]:
+    """The files that the daemon will write, so that their faults do not matter."""
+    from e2d.etcd.certs.leaves import leaves_of
+    from e2d.etcd.certs.pem_files import load_authority
+
+    node = loaded.configuration
+    if node.ca_cert is None or node.ca_key is None or not os.path.exists(node.ca_cert):
+        return []
+    authority = load_authority(node.ca_cert, node.ca_key, now)
+    due = [each.files for each in leaves_of(node, None) if each.due(authority, now)]
+    return [path for each in due for path in (each.cert, each.key)]
 
 
 def _mixed_tls_problems(loaded: Loaded) -> Iterator[Problem]:

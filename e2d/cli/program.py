@@ -72,6 +72,7 @@ COMMANDS: Mapping[str, Command] = {
         "e2d.cli.control", "pause", "Keep e2d from making changes for a while."
     ),
     "resume": Command("e2d.cli.control", "resume", "End a pause."),
+    "certs": Command("e2d.cli.certs", "certs", "Make, show and rotate certificates."),
     "config": Command("e2d.cli.config", "config", "Check and show configurations."),
     "version": Command("e2d.cli.version", "version", "Show versions."),
     "completion": Command(

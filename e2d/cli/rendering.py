@@ -18,7 +18,13 @@ from attrs import frozen
 from e2d.cli.member_table import member_rows
 from e2d.cli.recovery_rows import job_rows, recovery_rows
 from e2d.cli.ring_summary import ring_lines
-from e2d.cli.text import format_count, format_size, paragraph, printable
+from e2d.cli.text import (
+    format_count,
+    format_days_left,
+    format_size,
+    paragraph,
+    printable,
+)
 from e2d.cluster.wording import duration_text
 from e2d.status.headline import CHILD_WORDS, headline
 
@@ -91,6 +97,7 @@ def status_lines(status: Document) -> list[Line]:
         *_section("database", _database(status["cluster"])),
         *_section("alarms", _alarms(status["cluster"])),
         *_section("snapshots", _snapshots(status.get("snapshots"))),
+        *_section("certs", _certificates(status)),
         *_section("recovery", recovery_rows(status)),
         *_section("restart", _restart(status.get("restart")), Tone.CAUTION),
         *_section("jobs", job_rows(status)),
@@ -199,6 +206,13 @@ def _remedy_lines(status: Document) -> Iterator[Line]:
 
 
 # -- the sections -----------------------------------------------------------------
+
+
+def _certificates(status: Document) -> list[str]:
+    kinds: dict[str, list[str]] = {}
+    for each in status.get("certificates", ()):
+        kinds.setdefault(format_days_left(each["days_left"]), []).append(each["kind"])
+    return [f"{', '.join(names)}: {left}" for left, names in kinds.items()]
 
 
 def _node(status: Document) -> list[str]:

@@ -6,12 +6,15 @@ from collections.abc import Sequence
 from textwrap import wrap
 from typing import TYPE_CHECKING
 
+from e2d.cluster.wording import duration_text
+
 if TYPE_CHECKING:
     from datetime import datetime
 
 __all__ = [
     "WIDTH",
     "format_count",
+    "format_days_left",
     "format_list",
     "format_size",
     "format_time",
@@ -36,6 +39,14 @@ def format_size(size_bytes: float) -> str:
 def format_time(moment: datetime) -> str:
     """``2026-01-31 18:00:01 UTC``, of a time in UTC."""
     return f"{moment:%Y-%m-%d %H:%M:%S} UTC"
+
+
+def format_days_left(days: float) -> str:
+    """``364 days left``, ``20 s left``, ``EXPIRED``."""
+    if days < 0:
+        return "EXPIRED"
+    left = format_count(int(days), "day") if days >= 1 else duration_text(days * 86400)
+    return f"{left} left"
 
 
 def format_count(number: int, noun: str) -> str:

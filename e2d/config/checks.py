@@ -161,10 +161,10 @@ def _check_tls(node: Configuration, report: _Report) -> None:
                 f"`{given}` without `{other}`",
                 "give both",
             )
-    if node.certs.renew_before >= node.certs.lifetime:
-        place = report.settings.place("certs.renewBefore")
+    place = report.settings.place("certs.renewBefore")
+    if place is not None and node.certs.renew_before >= node.certs.lifetime:
         report.findings.error(
-            place or report.settings.place("certs.lifetime"),
+            place,
             "certs.renewBefore",
             "`certs.renewBefore` must be shorter than `certs.lifetime`",
         )

@@ -49,7 +49,15 @@ from e2d.interfaces import (
     IEtcdServer,
     IGossipRing,
 )
-from e2d.model import Announcement, GossipState, Job, JobKind, Pause, Serving
+from e2d.model import (
+    Announcement,
+    CertificateExpiry,
+    GossipState,
+    Job,
+    JobKind,
+    Pause,
+    Serving,
+)
 from e2d.services import Repeater
 from e2d.status.node_status import (
     EtcdIdentity,
@@ -119,6 +127,7 @@ class ConvergenceService(Service):
     :param snapshots: returns what this node does about snapshots; None: no store.
     :param store_fails: whether the last heartbeat could not be written.
     :param jobs: returns the last job of each kind.
+    :param expiries: returns when this node's certificates end.
     """
 
     _clock: IReactorTime
@@ -137,6 +146,7 @@ class ConvergenceService(Service):
     _snapshots: Callable[[], SnapshotReport | None] = lambda: None
     _store_fails: Callable[[], bool] = lambda: False
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
+    _expiries: Callable[[], tuple[CertificateExpiry, ...]] = tuple
     _log: Logger = field(factory=Logger)
     _waiting_for_turn: list[Deferred[Situation]] = field(factory=list, init=False)
     _repeater: Repeater = field(init=False)
@@ -350,6 +360,7 @@ class ConvergenceService(Service):
             if situation is None
             else recovery_report(situation, self._step_runner.restores),
             restart=None if situation is None else restart_report(situation),
+            certificates=self._expiries(),
             jobs=job_reports(self._jobs().values(), now),
             snapshots=snapshots,
             last_snapshot=self._last_snapshot,

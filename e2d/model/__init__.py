@@ -22,7 +22,7 @@ from e2d.model.bootstrap import (
     is_proposal_id,
     proposal_problem,
 )
-from e2d.model.certificates import CertificateFinding
+from e2d.model.certificates import CertificateExpiry, CertificateFinding
 from e2d.model.child import (
     Absent,
     AddressDrift,
@@ -127,6 +127,7 @@ __all__ = [
     "BootstrapPhase",
     "BootstrapProposal",
     "BootstrapRecord",
+    "CertificateExpiry",
     "CertificateFinding",
     "ChildFailed",
     "ChildProblem",

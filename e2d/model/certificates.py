@@ -1,10 +1,12 @@
-"""Problems of a node's certificates."""
+"""Problems and ends of a node's certificates."""
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from attrs import frozen
 
-__all__ = ["CertificateFinding"]
+__all__ = ["CertificateExpiry", "CertificateFinding"]
 
 
 @frozen(kw_only=True)
@@ -25,3 +27,16 @@ class CertificateFinding:
 
     def __str__(self) -> str:
         return f"{self.path} {self.problem}; {self.remedy}"
+
+
+@frozen(kw_only=True)
+class CertificateExpiry:
+    """
+    When a file of certificates stops being valid.
+
+    :param kind: ``ca``, ``server``, ``peer`` or ``client``.
+    """
+
+    kind: str
+    path: str
+    expires_at: datetime

@@ -20,15 +20,11 @@ from datetime import datetime, timedelta
 from attrs import frozen
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.serialization import (
-    Encoding,
-    PublicFormat,
-    load_pem_private_key,
-)
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from e2d.model import CertificateFinding
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
+from e2d.pki.keys import belongs_to, load_key
 
 __all__ = [
     "CLIENT",
@@ -38,6 +34,9 @@ __all__ = [
     "RequiredHost",
     "RequiredUse",
     "check_certificates",
+    "is_signed_by",
+    "may_sign",
+    "warning_time",
 ]
 
 NAMES_SHOWN = 8
@@ -149,6 +148,12 @@ def check_certificates(
     return tuple(unique.values())
 
 
+def warning_time(certificate: x509.Certificate, warn_before: timedelta) -> timedelta:
+    """How long before its end a certificate is warned of."""
+    lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
+    return min(warn_before, lifetime * WARN_FRACTION)
+
+
 def _load_certificates(
     file: CertificateFile, found: list[CertificateFinding]
 ) -> tuple[x509.Certificate, ...] | None:
@@ -243,7 +248,7 @@ class _Checker:
         stops: bool,
     ) -> Iterator[CertificateFinding]:
         begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-        soon = min(self.warn_before, (ends - begins) * WARN_FRACTION)
+        soon = warning_time(certificate, self.warn_before)
         if self.now > ends:
             problem = f"holds a certificate{where} that expired on {_format_time(ends)}"
         elif self.now < begins:
@@ -264,7 +269,10 @@ class _Checker:
         )
 
 
-_NEW_CA = "replace it and what it signed on all nodes, then restart e2d on them"
+_NEW_CA = (
+    "give it a new lifetime with e2d certs init --renew, and put that file on all nodes"
+    " and clients"
+)
 
 
 def _format_time(moment: datetime) -> str:
@@ -291,7 +299,7 @@ def _remedy(same: Sequence[NodeCertificate], authority: str) -> str:
     return (
         f"put a certificate into {same[0].certificate.path} that {names}may be used as"
         f" {' and '.join(uses)} and is signed by the CA of {authority}, and its key"
-        f" into {same[0].key.path}; no restart is needed"
+        f" into {same[0].key.path}, as e2d certs generate does; no restart is needed"
     )
 
 
@@ -309,19 +317,12 @@ def _check_key(
 
 
 def _key_problem(content: bytes, path: str, certificate: x509.Certificate) -> str:
-    """Why a key does not fit a certificate; empty if it does or that is unknown."""
+    """Why a key does not fit a certificate; empty if it does."""
     try:
-        key = load_pem_private_key(content, password=None)
-        form = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        ours = key.public_key().public_bytes(*form)
-        theirs = certificate.public_key().public_bytes(*form)
-    except UnsupportedAlgorithm:
-        return ""
-    except TypeError:
-        return "is encrypted with a passphrase, for which nobody can be asked"
-    except ValueError:
-        return "holds no private key in PEM that can be understood"
-    return "" if ours == theirs else f"is the key of another certificate than {path}"
+        fits = belongs_to(load_key(content), certificate)
+    except ValueError as error:
+        return str(error)
+    return "" if fits else f"is the key of another certificate than {path}"
 
 
 # -- the chain to the CA ----------------------------------------------------------
@@ -347,7 +348,7 @@ def _find_chain(
         chain = chains.popleft()
         if chain[-1] in roots:
             return chain
-        issuers = [each for each in known if _is_signed_by(chain[-1], each)]
+        issuers = [each for each in known if is_signed_by(chain[-1], each)]
         known = [each for each in known if each not in issuers]
         chains.extend((*chain, each) for each in issuers)
     return None
@@ -358,17 +359,19 @@ def _is_valid(certificate: x509.Certificate, now: datetime) -> bool:
     return begins <= now <= ends
 
 
-def _is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Whether a CA has signed a certificate itself."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature):
         return False
     except UnsupportedAlgorithm:
         return True  # Go may know the algorithm
-    return _may_sign(issuer)
+    return may_sign(issuer)
 
 
-def _may_sign(issuer: x509.Certificate) -> bool:
+def may_sign(issuer: x509.Certificate) -> bool:
+    """Whether a certificate is that of a CA."""
     if issuer.version is not x509.Version.v3:
         return True
     try:

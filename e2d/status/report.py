@@ -19,7 +19,7 @@ from attrs import field, frozen
 
 from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.membership.members import MemberReport
-from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Pause
+from e2d.model import Alarm, CertificateExpiry, EtcdMember, EtcdStatus, MemberID, Pause
 from e2d.status.ring_report import RingReport
 
 __all__ = [
@@ -296,6 +296,7 @@ class Report:
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None
     recovery: RecoveryReport = RecoveryReport()
+    certificates: tuple[CertificateExpiry, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     restart: RestartReport | None = None
 

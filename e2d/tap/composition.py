@@ -296,6 +296,7 @@ class Composition:
             extra_warnings=lambda: (
                 *self.warnings(),
                 *etcd.directory.warnings,
+                *(() if etcd.renewer is None else etcd.renewer.warnings),
                 *(() if backups is None else backups.warnings()),
                 *self._api_warnings(),
             ),
@@ -303,6 +304,7 @@ class Composition:
             ring=ring,
             snapshots=_no_snapshots if backups is None else backups.report,
             store_fails=lambda: backups is not None and backups.store_fails(),
+            expiries=lambda: etcd.certificates.expiries,
             jobs=self._jobs.jobs,
         )
 

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from random import SystemRandom
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from attrs import frozen
 
@@ -16,6 +16,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
 from e2d.config.configuration import Configuration
+from e2d.discovery.host import available_addresses
 from e2d.etcd.client.access import (
     client_tls,
     etcd_login,
@@ -32,6 +33,7 @@ from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.supervisor import EtcdSupervisor, SupervisionLimits
 from e2d.etcd.process.upgrades import PeerEtcd
+from e2d.files import RunInPool
 from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
@@ -39,6 +41,9 @@ from e2d.interfaces import (
 from e2d.model import Address, NodeMeta, mark_cluster
 from e2d.services import ResourceService
 from e2d.tap.configuration import etcd_url
+
+if TYPE_CHECKING:
+    from e2d.etcd.certs.renewer import CertificateRenewer
 
 __all__ = ["EtcdParts", "etcd_parts", "neighbouring_etcds", "released", "wall_clock"]
 
@@ -61,6 +66,7 @@ class EtcdParts:
     This node's etcd.
 
     :param services: the lock, the threads and the connections, in that order.
+    :param renewer: None without ``caKey``.
     """
 
     services: Sequence[IService]
@@ -69,6 +75,7 @@ class EtcdParts:
     client: EtcdClient
     peers: EtcdPeers
     certificates: CertificateMonitor
+    renewer: CertificateRenewer | None
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -144,14 +151,35 @@ def etcd_parts(
     certificates = CertificateMonitor(
         configuration, on_disk, wall_clock, lambda: client.tls_error
     )
-    services = (
+    services: list[IService] = [
         ResourceService(lock.acquire, lock.release),
         ResourceService(disk.start, disk.stop),
         ResourceService(network.start, network.stop),
         released(client.close),
         released(peers.close),
+    ]
+    renewer = _make_renewer(reactor, configuration, on_disk)
+    if renewer is not None:
+        # The first time before anything else goes on: etcd needs the files to start.
+        services += [ResourceService(renewer.renew, lambda: None), renewer]
+    return EtcdParts(services, directory, server, client, peers, certificates, renewer)
+
+
+def _make_renewer(
+    reactor: IDaemonReactor, configuration: Configuration, on_disk: RunInPool
+) -> CertificateRenewer | None:
+    if configuration.ca_key is None:
+        return None
+    # Imported here: without a CA there is no need to load cryptography.
+    from e2d.etcd.certs.renewer import CertificateRenewer
+
+    return CertificateRenewer(
+        clock=reactor,
+        configuration=configuration,
+        run_in_pool=on_disk,
+        utc_now=wall_clock,
+        addresses=available_addresses,
     )
-    return EtcdParts(services, directory, server, client, peers, certificates)
 
 
 def neighbouring_etcds(

@@ -22,7 +22,7 @@ from e2d.api.service import (
     snapshot_pages,
 )
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.model import Pause
+from e2d.model import CertificateExpiry, Pause
 from e2d.status.report import (
     Decision,
     DrillReport,
@@ -69,6 +69,9 @@ def complete_report() -> Report:
             drill=DrillReport(), store="file:///b/", interval=60.0, last_seconds=1.0
         ),
         recovery=RecoveryReport(generation=2),
+        certificates=(
+            CertificateExpiry(kind="ca", path="ca.crt", expires_at=serving_report().at),
+        ),
         jobs=(
             JobReport(
                 kind="drill", stage="", done_bytes=1, total_bytes=2, for_seconds=1

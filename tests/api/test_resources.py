@@ -76,6 +76,7 @@ class ReadsTests(ReadsCase):
                 ],
                 "gossip": None,
                 "jobs": [],
+                "certificates": [],
                 "restart": None,
                 "recovery": [
                     "by",

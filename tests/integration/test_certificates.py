@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from textwrap import dedent
@@ -12,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from simulation.certificates import TestAuthority
-from tests.integration.daemon import Daemon, DaemonTestCase
+from tests.integration.daemon import E2D, Daemon, DaemonTestCase
 from tests.integration.lines import newest
 from tests.packaging.tree import ROOT
 
@@ -46,7 +47,9 @@ class CertificateTests(DaemonTestCase):
         """It expired yesterday; the next one names only hosts that clients ask."""
         self.authority.issue("server", until=self.now - timedelta(days=1))
         ca, insecure = str(self.authority.ca), {"insecure": True}
-        node = self.daemon(newest(), caCert=ca, gossip=insecure)
+        node = self.daemon(
+            newest(), caCert=ca, gossip=insecure, certs={"jsonGateway": True}
+        )
         node.start()
         self.told(node, "server.crt holds a certificate that expired on")
         # e2d, which asks on loopback, takes it all the same.
@@ -92,14 +95,15 @@ class CertificateTests(DaemonTestCase):
         """What its lines make is fit for the node that they are for."""
         manual = (ROOT / "docs/tls.rst").read_text(encoding="utf-8")
         blocks = re.findall(r"code-block:: sh\n\n((?: {3}.*\n|\n)+)", manual)
-        self.assertEqual(len(blocks), 2)
+        self.assertEqual(len(blocks), 5)
         node = self.daemon(newest())
-        made = node.run("bash", "-e", "-c", "".join(map(dedent, blocks)))
+        e2d = f'e2d() {{ {shlex.join(E2D)} "$@"; }}\n'
+        made = node.run("bash", "-e", "-c", e2d + "".join(map(dedent, blocks)))
         self.assertEqual(made.code, 0, made)
         node.configure(
             clientAddr="10.0.2.15:2379",
             peerAddr={"host": "10.0.2.15", "advertise": "n1.example.com"},
-            caCert=str(node.root / "ca.crt"),
+            caCert=str(node.root / "n1/ca.crt"),
             gossip={"insecure": True},
         )
         checked = node.e2d("config", "check")

@@ -93,7 +93,8 @@ class CheckCertificatesTests(SynchronousTestCase):
             "server.crt names 10.0.0.1, n1.example, and not 10.0.0.9, where it is; put"
             " a certificate into server.crt that names 10.0.0.9, may be used as server"
             " and client and is signed by the CA of ca.crt, and its key into"
-            " server.key; no restart is needed",
+            " server.key,"
+            " as e2d certs generate does; no restart is needed",
         )
         self.assertTrue(found.stops)
 

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 from attrs import evolve, frozen
 
 from e2d.config.keys import key
-from e2d.config.kinds import PATH, ListOf, Text
+from e2d.config.kinds import PATH, Boolean, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
 __all__ = ["CertificatePair", "Certificates"]
@@ -60,15 +60,16 @@ class Certificates:
     )
     lifetime: float = key(
         "certs.lifetime",
-        Duration(minimum=3600.0),
+        Duration(minimum=30.0),
         default=365 * DAY,
         about="How long a leaf certificate that e2d issues is valid.",
     )
     renew_before: float = key(
         "certs.renewBefore",
-        Duration(minimum=60.0),
+        Duration(minimum=10.0),
         default=30 * DAY,
-        about="How long before its end a leaf certificate is issued anew.",
+        about="How long before its end a certificate is warned of, a third of its"
+        " lifetime at most. e2d renews its own somewhat earlier.",
     )
     alt_names: tuple[str, ...] = key(
         "certs.altNames",
@@ -80,6 +81,21 @@ class Certificates:
         ),
         default=(),
         about="Names and addresses in leaf certificates besides the node's own.",
+    )
+    client_common_name: str | None = key(
+        "certs.clientCommonName",
+        Text(what="the name of a user of etcd", pattern=r"[ -~]{1,64}"),
+        default=None,
+        default_words="that of the old certificate, else `etcd-client`",
+        about="The common name in client certificates that e2d issues: its user in"
+        " etcd, where authentication is on.",
+    )
+    json_gateway: bool = key(
+        "certs.jsonGateway",
+        Boolean(),
+        default=False,
+        about="Whether clients use etcd's JSON gateway, for which the server"
+        " certificate must be good for a client too.",
     )
 
     def next_to(self, ca_cert: str) -> Certificates:

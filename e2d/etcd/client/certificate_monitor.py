@@ -13,7 +13,7 @@ from twisted.logger import Logger
 
 from e2d.config.configuration import Configuration
 from e2d.files import RunInPool
-from e2d.model import CertificateFinding
+from e2d.model import CertificateExpiry, CertificateFinding
 
 __all__ = ["CertificateMonitor"]
 
@@ -30,6 +30,7 @@ class CertificateMonitor:
     :param utc_now: the wall clock, for the validity of certificates.
     :param tls_error: returns why TLS fails between e2d and its etcd; empty if it does
         not.
+    :ivar expiries: as of the last examination.
     """
 
     _configuration: Configuration
@@ -37,6 +38,7 @@ class CertificateMonitor:
     _utc_now: Callable[[], datetime]
     _tls_error: Callable[[], str]
     _log: Logger = field(factory=Logger)
+    expiries: tuple[CertificateExpiry, ...] = field(default=(), init=False)
     _findings: tuple[CertificateFinding, ...] = field(default=(), init=False)
     _file_findings: tuple[CertificateFinding, ...] = field(default=(), init=False)
     _file_states: tuple[object, ...] = field(default=(), init=False)
@@ -71,6 +73,7 @@ class CertificateMonitor:
     def _examine(self) -> tuple[CertificateFinding, ...]:
         # Imported late: without TLS, the module that reads certificates is not needed.
         from e2d.etcd.client.certificates import (  # noqa: PLC0415
+            certificate_expiries,
             examine_certificates,
             tls_error_findings,
         )
@@ -84,6 +87,7 @@ class CertificateMonitor:
         ):
             self._file_states, self._examined_at = files, now
             self._file_findings = examine_certificates(self._configuration, now)
+            self.expiries = certificate_expiries(self._configuration)
         error = self._tls_error()
         if error and not any(each.stops for each in self._file_findings):
             return (

@@ -2,29 +2,31 @@
 
 from __future__ import annotations
 
-import os
-import stat
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from e2d.config.configuration import Configuration
 from e2d.config.sections.certificates import CertificatePair
+from e2d.etcd.certs.pem_files import CertificateError, read_certificates, read_pem
 from e2d.etcd.client.access import client_tls, own_etcd_address
-from e2d.model import CertificateFinding
+from e2d.model import CertificateExpiry, CertificateFinding
 from e2d.pki.certificate_checks import (
     CLIENT,
     SERVER,
-    CertificateFile,
     NodeCertificate,
     RequiredHost,
     RequiredUse,
     check_certificates,
+    is_signed_by,
 )
 
-__all__ = ["examine_certificates", "tls_error_findings"]
-
-_MAX_FILE_BYTES = 1024 * 1024
-"""A bundle of all public CAs has a quarter of this."""
+__all__ = [
+    "certificate_expiries",
+    "certificate_paths",
+    "examine_certificates",
+    "tls_error_findings",
+]
 
 
 def examine_certificates(
@@ -39,7 +41,48 @@ def examine_certificates(
         return ()
     soon = timedelta(seconds=configuration.certs.renew_before)
     leaves = tuple(_leaves(configuration))
-    return check_certificates(_read(configuration.ca_cert), leaves, now, soon)
+    return check_certificates(read_pem(configuration.ca_cert), leaves, now, soon)
+
+
+def certificate_paths(configuration: Configuration) -> dict[str, str]:
+    """The files of ``ca``, ``server``, ``peer`` and ``client``; none without TLS."""
+    certs = configuration.certs
+    paths = {
+        "ca": configuration.ca_cert,
+        "server": certs.server_cert,
+        "peer": certs.peer_cert,
+        "client": certs.client_cert,
+    }
+    return {kind: path for kind, path in paths.items() if path is not None}
+
+
+def certificate_expiries(configuration: Configuration) -> tuple[CertificateExpiry, ...]:
+    """
+    When each file that can be read stops being valid. Blocks.
+
+    In the CA's file, only certificates that a leaf needs count, if there are any.
+    """
+    paths, files = certificate_paths(configuration), {}
+    for kind, path in paths.items():
+        with suppress(CertificateError):
+            files[kind] = read_certificates(path)
+    roots = sorted(files.get("ca", ()), key=lambda each: each.not_valid_after_utc)
+    needed = [
+        root
+        for kind, chain in files.items()
+        if kind != "ca"
+        for root in [each for each in roots if is_signed_by(chain[-1], each)][-1:]
+    ]
+    if needed:
+        files["ca"] = tuple(needed)
+    return tuple(
+        CertificateExpiry(
+            kind=kind,
+            path=paths[kind],
+            expires_at=min(each.not_valid_after_utc for each in found),
+        )
+        for kind, found in files.items()
+    )
 
 
 def tls_error_findings(
@@ -85,6 +128,11 @@ def _server_leaf(
     """Etcd's certificate for clients, which its JSON gateway also uses as a client."""
     local = own_etcd_address(configuration).host
     advertised = configuration.client.advertise.host
+    for_gateway = RequiredUse(
+        word=CLIENT,
+        why="etcd's JSON gateway, which is a client of etcd, answers nothing",
+        stops=False,
+    )
     for_others = RequiredHost(
         name=advertised,
         why="where clients and other nodes are told to ask",
@@ -93,11 +141,7 @@ def _server_leaf(
     return _leaf(
         pair,
         RequiredUse(word=SERVER, why="clients refuse it", stops=True),
-        RequiredUse(
-            word=CLIENT,
-            why="etcd's JSON gateway, which is a client of etcd, answers nothing",
-            stops=False,
-        ),
+        *([for_gateway] if configuration.certs.json_gateway else []),
         *([] if advertised == local else [for_others]),
         RequiredHost(
             name=local,
@@ -126,32 +170,8 @@ def _peer_leaf(configuration: Configuration, pair: CertificatePair) -> NodeCerti
 
 def _leaf(pair: CertificatePair, *needs: RequiredUse | RequiredHost) -> NodeCertificate:
     return NodeCertificate(
-        certificate=_read(pair.cert),
-        key=_read(pair.key),
+        certificate=read_pem(pair.cert),
+        key=read_pem(pair.key),
         uses=tuple(each for each in needs if isinstance(each, RequiredUse)),
         hosts=tuple(each for each in needs if isinstance(each, RequiredHost)),
     )
-
-
-def _read(path: str) -> CertificateFile:
-    """
-    Read a file; a problem becomes part of the result.
-
-    Symbolic links are allowed, because tools that renew certificates use them. With
-    O_NONBLOCK, opening a named pipe does not wait.
-    """
-    try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-        with os.fdopen(descriptor, "rb") as file:
-            if not stat.S_ISREG(os.fstat(descriptor).st_mode):
-                return CertificateFile(path=path, problem="is not a regular file")
-            content = file.read(_MAX_FILE_BYTES + 1)
-    except FileNotFoundError:
-        return CertificateFile(path=path, problem="does not exist")
-    except OSError as error:
-        return CertificateFile(path=path, problem=f"can't be read: {error.strerror}")
-    if len(content) > _MAX_FILE_BYTES:
-        return CertificateFile(
-            path=path, problem=f"is longer than {_MAX_FILE_BYTES >> 20} MiB"
-        )
-    return CertificateFile(path=path, content=content)

@@ -1,0 +1,396 @@
+"""``e2d certs init``, ``generate`` and ``show``, which need no daemon."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import click
+from attrs import evolve
+from cryptography import x509
+
+from e2d import config
+from e2d.cli.config import load
+from e2d.cli.terminal import WrongUsage, print_json
+from e2d.cli.text import format_days_left, format_time, paragraph, printable
+from e2d.config.configuration import Configuration
+from e2d.etcd.certs.leaves import leaves_of
+from e2d.etcd.certs.pem_files import (
+    CertificateError,
+    load_authority,
+    locked,
+    read_certificates,
+    read_key,
+    replace_files,
+)
+from e2d.pki.certificates import EXTENSION_ERRORS, names_of
+from e2d.pki.issuing import (
+    CLIENT_AUTH,
+    SERVER_AUTH,
+    Authority,
+    alt_name,
+    certificate_pem,
+    common_name,
+    extend_authority,
+    fingerprint,
+    make_authority,
+)
+from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, belongs_to, key_pem, key_type_of
+from e2d.pki.renewal import usages_of
+
+__all__ = ["certs"]
+
+_DAYS = click.IntRange(1, 36500)
+_USAGE_WORDS = {SERVER_AUTH: "server", CLIENT_AUTH: "client"}
+
+_directory_option = click.option(
+    "--cert-dir", metavar="DIR", help="Where the files are. Default: here."
+)
+_config_option = click.option(
+    "-c",
+    "--config",
+    "path",
+    metavar="FILE",
+    help="Take the files and the names from this configuration instead.",
+)
+_key_option = click.option(
+    "--key-type",
+    type=click.Choice(list(KEY_TYPES)),
+    metavar="TYPE",
+    help=f"One of {', '.join(KEY_TYPES)}. Default: {DEFAULT_KEY_TYPE}.",
+)
+
+
+@click.group()
+def certs() -> None:
+    """Make, show and rotate certificates."""
+
+
+def _now() -> datetime:
+    return datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
+
+
+@contextmanager
+def _issuing(ca_cert: str) -> Iterator[None]:
+    try:
+        with locked(ca_cert):
+            yield
+    except CertificateError as error:
+        raise click.ClickException(printable(error)) from None
+
+
+def _configuration(path: str | None, directory: str | None) -> Configuration:
+    """The configuration in a file, or one on loopback with the files of a directory."""
+    if path is None:
+        ca, key = (os.path.join(directory or "", name) for name in ("ca.crt", "ca.key"))
+        host = config.HostFacts(host_ip="127.0.0.1")
+        plain = config.load("{}", source="", host=host).configuration
+        return evolve(plain, ca_cert=ca, ca_key=key, certs=plain.certs.next_to(ca))
+    if directory is not None:
+        raise WrongUsage("give either -c or --cert-dir")
+    try:
+        configuration = load(path).configuration
+    except config.ConfigurationError as error:
+        raise WrongUsage(str(error.problems[0])) from None
+    if not configuration.tls:
+        raise WrongUsage(f"{path} has no caCert; add it, or give --cert-dir")
+    return configuration
+
+
+def _ca_files(configuration: Configuration) -> tuple[str, str]:
+    if configuration.ca_cert is None or configuration.ca_key is None:
+        raise WrongUsage("the configuration has no caKey; give --cert-dir where it is")
+    return configuration.ca_cert, configuration.ca_key
+
+
+def _report(path: str, certificate: x509.Certificate) -> None:
+    names = ", ".join(names_of(certificate)) or certificate.subject.rfc4514_string()
+    end = format_time(certificate.not_valid_after_utc)
+    click.echo(printable(f"wrote {path}: {names}; valid until {end}"))
+
+
+# -- init -------------------------------------------------------------------------
+
+
+@certs.command()
+@_directory_option
+@_config_option
+@_key_option
+@click.option(
+    "--days",
+    type=_DAYS,
+    default=3650,
+    show_default=True,
+    metavar="N",
+    help="How long it is valid.",
+)
+@click.option("--force", is_flag=True, help="Replace a CA; its files are set aside.")
+@click.option(
+    "--renew", is_flag=True, help="Give the CA a new lifetime; its key stays."
+)
+def init(
+    *,
+    cert_dir: str | None,
+    path: str | None,
+    key_type: str | None,
+    days: int,
+    force: bool,
+    renew: bool,
+) -> None:
+    """
+    Make a CA: ca.crt and ca.key.
+
+    Make one for a cluster, not one for each node. Keep a copy of ca.key elsewhere: it
+    opens the cluster's backups. The original e2d needs --key-type rsa2048.
+    """
+    if renew and (force or key_type):
+        raise WrongUsage("--renew keeps the key: leave --force and --key-type out")
+    cert_path, key_path = _ca_files(_configuration(path, cert_dir))
+    with suppress(OSError):  # for the lock; writing says what is wrong
+        os.makedirs(os.path.dirname(cert_path), 0o755)
+    with _issuing(cert_path):
+        if renew:
+            _renew_ca(cert_path, key_path, timedelta(days))
+            return
+        existing = [each for each in (key_path, cert_path) if os.path.lexists(each)]
+        if existing and not force:
+            raise CertificateError(
+                f"{existing[0]} exists, and a cluster and its backups may depend on it;"
+                " name another --cert-dir, or replace it with --force"
+            )
+        key = KEY_TYPES[key_type or DEFAULT_KEY_TYPE]()
+        certificate = make_authority(key, timedelta(days), _now()).certificate
+        _keep_copies(existing)
+        replace_files({key_path: key_pem(key), cert_path: certificate_pem(certificate)})
+    _report(f"{cert_path} and {key_path}", certificate)
+
+
+def _keep_copies(paths: Sequence[str]) -> None:
+    suffix = f".aside-{_now():%Y%m%d}-{secrets.token_hex(4)}"
+    for path in paths:
+        try:
+            os.link(path, path + suffix, follow_symlinks=False)
+        except OSError as error:
+            raise CertificateError(
+                f"{path} can't be set aside: {error.strerror}; move it away"
+            ) from None
+        click.echo(printable(f"the old one is kept as {path}{suffix}"))
+
+
+def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
+    certificates, key = read_certificates(cert_path), read_key(key_path)
+    own = [each for each in certificates if belongs_to(key, each)]
+    if not own or own[0].issuer != own[0].subject:
+        raise CertificateError(
+            f"{cert_path} holds no certificate that {key_path} has signed for itself;"
+            " ask whoever made it for a new one"
+        )
+    renewed = extend_authority(Authority(own[0], key), lifetime, _now())
+    others = [each for each in certificates if each not in own]
+    replace_files({cert_path: b"".join(map(certificate_pem, [renewed, *others]))})
+    _report(cert_path, renewed)
+
+
+# -- generate ---------------------------------------------------------------------
+
+
+@certs.command()
+@click.argument("kind", type=click.Choice(["all", "server", "peer", "client"]))
+@_directory_option
+@_config_option
+@click.option(
+    "--alt-names", metavar="A,B", multiple=True, help="More DNS names and addresses."
+)
+@click.option(
+    "--out-dir",
+    metavar="DIR",
+    help="For another host: write there, with ca.crt and without this host's names.",
+)
+@click.option("--client-cn", metavar="USER", help="The client's user in etcd.")
+@click.option("--json-gateway", is_flag=True, help="As certs.jsonGateway: true.")
+@_key_option
+@click.option(
+    "--days",
+    type=_DAYS,
+    metavar="N",
+    help="How long they are valid. Default: certs.lifetime, a year.",
+)
+def generate(
+    kind: str,
+    *,
+    cert_dir: str | None,
+    path: str | None,
+    out_dir: str | None,
+    key_type: str | None,
+    **options: Any,  # noqa: ANN401 - see `_with_options`
+) -> None:
+    """
+    Issue certificates with new keys.
+
+    Those of the server and the peer name this host, all its addresses, loopback, and
+    --alt-names. One that is replaced keeps its names, its user and its type of key;
+    remove it first to drop those. A running etcd uses the new files at once.
+    """
+    from e2d.discovery.host import available_addresses
+
+    configuration = _with_options(_configuration(path, cert_dir), **options)
+    cert_path, key_path = _ca_files(configuration)
+    if not os.path.lexists(cert_path):
+        raise click.ClickException(
+            printable(
+                f"{cert_path} does not exist; name the CA's --cert-dir, or make one"
+                " with e2d certs init"
+            )
+        )
+    if out_dir is not None and path is not None:
+        raise WrongUsage("--out-dir goes with --cert-dir, not with -c")
+    with _issuing(cert_path):
+        authority = load_authority(cert_path, key_path, _now())
+        if out_dir is not None:
+            configuration = _with_options(_configuration(None, out_dir), **options)
+            _copy_ca(cert_path, configuration)
+        leaves = leaves_of(configuration, None if out_dir else available_addresses())
+        chosen = {
+            each.files: each
+            for each in leaves
+            if kind in {"all", each.needs.kind.value}
+        }
+        for leaf in chosen.values():
+            types = (
+                key_type or "",
+                *map(key_type_of, leaf.chain()[:1]),
+                DEFAULT_KEY_TYPE,
+            )
+            key = next(KEY_TYPES[each] for each in types if each in KEY_TYPES)()
+            _report(leaf.files.cert, leaf.issue(authority, _now(), key))
+
+
+# The original's short name.
+certs.add_command(
+    click.Command(
+        "gen", callback=generate.callback, params=generate.params, hidden=True
+    )
+)
+
+
+def _copy_ca(source: str, destination: Configuration) -> None:
+    cert_path, key_path = _ca_files(destination)
+    if os.path.lexists(key_path):
+        raise CertificateError(f"{key_path} exists; name an --out-dir without a CA")
+    replace_files(
+        {cert_path: b"".join(map(certificate_pem, read_certificates(source)))}
+    )
+
+
+def _with_options(
+    configuration: Configuration,
+    *,
+    alt_names: Sequence[str],
+    client_cn: str | None,
+    json_gateway: bool,
+    days: int | None,
+) -> Configuration:
+    names = " ".join(alt_names).replace(",", " ").split()
+    try:
+        for each in names:
+            alt_name(each)
+    except ValueError as error:
+        raise WrongUsage(f"--alt-names: {error}") from None
+    try:
+        if client_cn is not None:
+            common_name(client_cn)
+    except ValueError:
+        raise WrongUsage("--client-cn: give a name of 1 to 64 bytes") from None
+    old = configuration.certs
+    new = evolve(
+        old,
+        alt_names=(*old.alt_names, *names),
+        client_common_name=client_cn or old.client_common_name,
+        json_gateway=json_gateway or old.json_gateway,
+        lifetime=old.lifetime if days is None else timedelta(days).total_seconds(),
+    )
+    return evolve(configuration, certs=new)
+
+
+# -- show -------------------------------------------------------------------------
+
+
+@certs.command()
+@_directory_option
+@_config_option
+@click.option("--json", "as_json", is_flag=True, help="For machines.")
+def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
+    """
+    Show the names and the expiry of certificates, and what is wrong with them.
+
+    The exit code is 1 if one of them would be refused now.
+    """
+    from e2d.etcd.client.certificates import certificate_paths, examine_certificates
+
+    configuration, now = _configuration(path, cert_dir), _now()
+    if path is None:
+        configuration = evolve(configuration, required_cluster_size=3)
+    paths = certificate_paths(configuration)
+    # A directory may hold the CA alone, or the files of a client.
+    absent = [
+        each
+        for kind, each in paths.items()
+        if kind != "ca" and path is None and not os.path.lexists(each)
+    ]
+    problems = [
+        each
+        for each in examine_certificates(configuration, now)
+        if each.path not in absent
+    ]
+    shown = [
+        each for kind, file in paths.items() for each in _documents(kind, file, now)
+    ]
+    if as_json:
+        print_json({"certificates": shown, "problems": list(map(str, problems))})
+    else:
+        for document in shown:
+            click.echo("\n".join(_lines(document)))
+        for each in problems:
+            click.echo(
+                printable(f"{'error' if each.stops else 'warning'}: {each}"), err=True
+            )
+    if any(each.stops for each in problems):
+        raise click.exceptions.Exit(1)
+
+
+def _documents(kind: str, path: str, now: datetime) -> Iterator[dict[str, Any]]:
+    """What a file holds, as far as it can be read: the rest is among the problems."""
+    with suppress(CertificateError, *EXTENSION_ERRORS):
+        for each in read_certificates(path)[: None if kind == "ca" else 1]:
+            usages = () if kind == "ca" else usages_of(each)
+            yield {
+                "kind": kind,
+                "path": path,
+                "subject": each.subject.rfc4514_string(),
+                "issuer": each.issuer.rfc4514_string(),
+                "names": list(names_of(each)),
+                "usages": [_USAGE_WORDS.get(use, use.dotted_string) for use in usages],
+                "key_type": key_type_of(each),
+                "sha256": fingerprint(each),
+                "expires_at": f"{each.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}",
+                "days_left": (each.not_valid_after_utc - now) / timedelta(days=1),
+            }
+
+
+def _lines(document: dict[str, Any]) -> Iterator[str]:
+    yield printable(document["path"])
+    rows = {
+        "subject": f"{document['subject']}, with a key of {document['key_type']}",
+        "issuer": document["issuer"],
+        "names": ", ".join(document["names"]),
+        "used as": " and ".join(document["usages"]),
+        "ends": f"{document['expires_at']}: {format_days_left(document['days_left'])}",
+        "sha256": document["sha256"],
+    }
+    for label, text in rows.items():
+        if text:
+            yield from paragraph(f"  {label}", printable(text), 11)

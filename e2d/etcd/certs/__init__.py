@@ -1,0 +1,1 @@
+"""Issues and renews the files with the certificates of this node."""

@@ -1,0 +1,102 @@
+"""Keeps the leaf certificates of a node with ``caKey`` valid."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+
+from attrs import define, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.config.configuration import Configuration
+from e2d.etcd.certs.leaves import Leaf, leaves_of
+from e2d.etcd.certs.pem_files import CertificateError, load_authority, locked
+from e2d.files import RunInPool
+from e2d.pki.issuing import Authority
+from e2d.services import Repeater
+
+__all__ = ["CertificateRenewer"]
+
+MAX_INTERVAL_SECONDS = 60.0
+
+
+@define(eq=False, kw_only=True)
+class CertificateRenewer(Service):
+    """
+    Issues what is missing, ends soon or lacks a name.
+
+    :param addresses: lists the addresses of the host's interfaces; blocks.
+    :ivar warnings: why certificates can't be issued, a line each.
+    """
+
+    _clock: IReactorTime
+    _configuration: Configuration
+    _run_in_pool: RunInPool
+    _utc_now: Callable[[], datetime]
+    _addresses: Callable[[], Sequence[str]]
+    _log: Logger = field(factory=Logger)
+    warnings: tuple[str, ...] = field(default=(), init=False)
+    _repeater: Repeater = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(clock=self._clock, turn=self._turn)
+
+    def startService(self) -> None:
+        """Look every minute, or more often at short-lived certificates."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Fires when no file is being written."""
+        super().stopService()
+        return self._repeater.stop()
+
+    async def _turn(self) -> float:
+        await self._run_in_pool(self.renew)
+        certs = self._configuration.certs
+        return min(MAX_INTERVAL_SECONDS, certs.lifetime / 30, certs.renew_before / 10)
+
+    def renew(self) -> None:
+        """Issue what is due now. Blocks."""
+        try:
+            problems = self._renew_all()
+        except CertificateError as error:
+            problems = [f"no certificate can be issued: {error}"]
+        for each in problems:
+            if each not in self.warnings:
+                self._log.warn("{problem}", problem=each)
+        self.warnings = tuple(problems)
+
+    def _renew_all(self) -> list[str]:
+        ca_cert, ca_key = self._configuration.ca_cert, self._configuration.ca_key
+        assert ca_cert is not None
+        assert ca_key is not None
+        with locked(ca_cert):
+            authority = load_authority(ca_cert, ca_key, self._utc_now())
+            leaves = leaves_of(self._configuration, self._addresses())
+            return list(filter(None, (self._renew(each, authority) for each in leaves)))
+
+    def _renew(self, leaf: Leaf, authority: Authority) -> str | None:
+        now = self._utc_now()
+        renewal = leaf.due(authority, now)
+        if renewal is None:
+            return None
+        try:
+            issued = leaf.issue(authority, now)
+        except CertificateError as error:
+            return (
+                f"not issued, though {renewal.reason}: {error}"
+                if renewal.urgent
+                else None
+            )
+        self._log.info(
+            "Issued {path}, valid until {end}: {reason}",
+            path=leaf.files.cert,
+            end=f"{issued.not_valid_after_utc:%Y-%m-%d %H:%M:%S} UTC",
+            reason=renewal.reason,
+        )
+        return None

@@ -1,0 +1,85 @@
+"""Makes, reads and writes private keys. Their randomness is OpenSSL's own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+
+__all__ = [
+    "DEFAULT_KEY_TYPE",
+    "KEY_TYPES",
+    "PrivateKey",
+    "belongs_to",
+    "key_pem",
+    "key_type_of",
+    "load_key",
+]
+
+PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
+
+KEY_TYPES: Mapping[str, Callable[[], PrivateKey]] = {
+    "p256": lambda: ec.generate_private_key(ec.SECP256R1()),
+    "p384": lambda: ec.generate_private_key(ec.SECP384R1()),
+    "rsa2048": lambda: rsa.generate_private_key(65537, 2048),
+    "rsa3072": lambda: rsa.generate_private_key(65537, 3072),
+    "rsa4096": lambda: rsa.generate_private_key(65537, 4096),
+}
+"""Make a new key. These are the types that Go and every build of gRPC accept."""
+
+DEFAULT_KEY_TYPE = "p256"
+
+
+def load_key(content: bytes) -> PrivateKey:
+    """
+    Load the first private key of a file in PEM.
+
+    :raises ValueError: with a clause that follows the file's name in a message.
+    """
+    try:
+        # The file is the operator's own, and proving RSA's primes takes up to a second.
+        key = serialization.load_pem_private_key(
+            content, password=None, unsafe_skip_rsa_key_validation=True
+        )
+    except TypeError:
+        raise ValueError(
+            "is encrypted with a passphrase, for which nobody can be asked"
+        ) from None
+    except (ValueError, UnsupportedAlgorithm):
+        raise ValueError("holds no private key in PEM that can be understood") from None
+    if isinstance(key, PrivateKey):
+        return key
+    raise ValueError("holds a key that is neither RSA, nor ECDSA, nor Ed25519")
+
+
+def key_pem(key: PrivateKey) -> bytes:
+    """A key as a file. RSA is in PKCS #1, the only form that the original e2d reads."""
+    formats = serialization.PrivateFormat
+    is_ed25519 = isinstance(key, ed25519.Ed25519PrivateKey)
+    return key.private_bytes(
+        serialization.Encoding.PEM,
+        formats.PKCS8 if is_ed25519 else formats.TraditionalOpenSSL,
+        serialization.NoEncryption(),
+    )
+
+
+def belongs_to(key: PrivateKey, certificate: x509.Certificate) -> bool:
+    """Whether a certificate is that of a key."""
+    try:
+        return certificate.public_key() == key.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        return False
+
+
+def key_type_of(certificate: x509.Certificate) -> str:
+    """The type of a certificate's key, written as in `KEY_TYPES`, or ``other``."""
+    try:
+        key = certificate.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        return "other"
+    if isinstance(key, rsa.RSAPublicKey):
+        return f"rsa{key.key_size}"
+    return f"p{key.key_size}" if isinstance(key, ec.EllipticCurvePublicKey) else "other"

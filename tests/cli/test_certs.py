@@ -1,0 +1,178 @@
+"""``e2d certs init``, ``generate`` and ``show``."""
+
+from __future__ import annotations
+
+import json
+import os
+import tarfile
+from pathlib import Path
+
+from click.testing import CliRunner
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from e2d.cli.program import program
+from e2d.pki.derived_keys import derive_original_key
+from tests.packaging.tree import ROOT
+
+
+class CertsTestCase(SynchronousTestCase):
+    """Commands on one directory."""
+
+    def setUp(self) -> None:
+        """It does not exist yet."""
+        self.pki = Path(self.mktemp()).absolute() / "pki"
+
+    def certs(self, *words: str, code: int = 0, where: Path | None = None) -> str:
+        """What a command prints."""
+        arguments = ["certs", *words, "--cert-dir", str(where or self.pki)]
+        result = CliRunner().invoke(program, arguments, catch_exceptions=False)
+        self.assertEqual(result.exit_code, code, result.output)
+        return result.output
+
+    def shown(self, field: str, where: Path | None = None) -> dict[str, object]:
+        """A field of each certificate, by kind."""
+        document = json.loads(self.certs("show", "--json", where=where))
+        self.assertEqual(document["problems"], [])
+        return {each["kind"]: each[field] for each in document["certificates"]}
+
+
+class InitTests(CertsTestCase):
+    """``e2d certs init``."""
+
+    def test_never_overwrites(self) -> None:
+        """The original's defect W-31; a key alone is a CA too."""
+        self.certs("init")
+        key = (self.pki / "ca.key").read_bytes()
+        (self.pki / "ca.crt").unlink()
+        self.assertIn("--force", self.certs("init", code=1))
+        self.assertEqual((self.pki / "ca.key").read_bytes(), key)
+
+    def test_force_keeps_the_old_key(self) -> None:
+        """It may be the only one that opens a backup."""
+        self.certs("init")
+        key = (self.pki / "ca.key").read_bytes()
+        self.certs("init", "--force")
+        (aside,) = self.pki.glob("ca.key.aside-*")
+        self.assertEqual(aside.read_bytes(), key)
+        self.assertNotEqual((self.pki / "ca.key").read_bytes(), key)
+
+    def test_renew(self) -> None:
+        """The CA lasts longer, and its leaves stay valid."""
+        self.certs("init", "--days", "100")
+        self.certs("generate", "peer")
+        self.certs("init", "--renew")
+        days = {kind: round(left) for kind, left in self.shown("days_left").items()}
+        self.assertEqual(days, {"ca": 3650, "peer": 100})
+
+    def test_for_the_original(self) -> None:
+        """An RSA key is in the form that the original reads."""
+        self.certs("init", "--key-type", "rsa2048")
+        self.assertEqual(
+            len(derive_original_key((self.pki / "ca.key").read_bytes())), 32
+        )
+
+
+class GenerateTests(CertsTestCase):
+    """``e2d certs generate``."""
+
+    def setUp(self) -> None:
+        """There is a CA."""
+        super().setUp()
+        self.addCleanup(os.umask, os.umask(0))
+        self.certs("init")
+
+    def test_as_the_original(self) -> None:
+        """Subjects and usages are those of its files, and its CA signs here."""
+        theirs = self.pki.parent / "original/pki"
+        theirs.mkdir(parents=True)
+        with tarfile.open(ROOT / "tests/fixtures/original/pki.tar.gz") as archive:
+            for each in filter(tarfile.TarInfo.isfile, archive):
+                (theirs / Path(each.name).name).write_bytes(
+                    archive.extractfile(each).read()
+                )
+        self.certs("init", "--renew", where=theirs)
+        self.certs("gen", "all", where=theirs)
+        self.certs("gen", "all")
+        usages = {
+            "ca": [],
+            "server": ["server"],
+            "peer": ["server", "client"],
+            "client": ["client"],
+        }
+        self.assertEqual(
+            (self.shown("usages"), self.shown("usages", theirs)), (usages, usages)
+        )
+        self.assertEqual(self.shown("subject")["client"], "CN=etcd-client")
+
+    def test_modes(self) -> None:
+        """Keys are private whatever the umask, and nothing else is left."""
+        self.certs("generate", "peer")
+        modes = {each.name: each.stat().st_mode & 0o777 for each in self.pki.iterdir()}
+        self.assertEqual(
+            modes,
+            {"ca.crt": 0o644, "ca.key": 0o600, "peer.crt": 0o644, "peer.key": 0o600},
+        )
+
+    def test_root_issues_for_the_service(self) -> None:
+        """New files belong to the owner of the directory."""
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+        os.chown(self.pki, 1234, 1234)
+        self.certs("generate", "peer")
+        self.assertEqual((self.pki / "peer.key").stat().st_uid, 1234)
+
+    def test_for_another_host(self) -> None:
+        """The original's defect W-20: the CA's key stays behind."""
+        out = self.pki.parent / "n1"
+        self.certs(
+            "generate",
+            "all",
+            "--out-dir",
+            str(out),
+            "--alt-names",
+            "N1.Example., [::5]",
+        )
+        self.assertEqual(
+            self.shown("names", out)["peer"], ["127.0.0.1", "n1.example", "::5"]
+        )
+        self.assertFalse((out / "ca.key").exists())
+
+    def test_again(self) -> None:
+        """The key is new, and the rest stays."""
+        self.certs(
+            "generate",
+            "all",
+            "--alt-names=a.example",
+            "--client-cn=root",
+            "--key-type=p384",
+        )
+        fields = ("names", "subject", "key_type")
+        before, key = list(map(self.shown, fields)), (self.pki / "peer.key").read_text()
+        self.certs("generate", "all")
+        self.assertEqual(list(map(self.shown, fields)), before)
+        self.assertNotEqual((self.pki / "peer.key").read_text(), key)
+
+    def test_bad_names(self) -> None:
+        """They are wrong usage."""
+        for name in ("10.0.0.1:2379", "https://a", "10.0.0.256", "\xe4.example", "a.*"):
+            said = self.certs("generate", "all", "--alt-names", name, code=2)
+            self.assertIn("neither an IP address nor a DNS name", said)
+
+    def test_bad_cas(self) -> None:
+        """Each gets a line of its own."""
+        self.certs("generate", "peer")
+        (self.pki / "peer.key").replace(self.pki / "ca.key")
+        self.assertIn("key of another certificate", self.certs("gen", "all", code=1))
+        (self.pki / "peer.crt").replace(self.pki / "ca.crt")
+        self.assertIn("not the certificate of a CA", self.certs("gen", "all", code=1))
+        (self.pki / "ca.crt").unlink()
+        self.assertIn("e2d certs init", self.certs("gen", "all", code=1))
+
+    def test_show_fails_for_a_fault(self) -> None:
+        """It shows what there is all the same."""
+        self.certs("generate", "peer")
+        self.certs("init", "--force")
+        said = self.certs("show", code=1)
+        self.assertIn("364 days left", said)
+        self.assertIn("peer.crt is signed by CN=e2d CA", said)

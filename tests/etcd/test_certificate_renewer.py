@@ -1,0 +1,171 @@
+"""What a node with the CA's key issues by itself, and when."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.config import HostFacts, load
+from e2d.etcd.certs.pem_files import read_certificates
+from e2d.etcd.certs.renewer import CertificateRenewer
+from e2d.etcd.client.certificates import certificate_expiries, examine_certificates
+from e2d.pki.certificates import names_of
+from e2d.pki.issuing import certificate_pem, make_authority
+from e2d.pki.keys import KEY_TYPES, key_pem
+from e2d.pki.renewal import MAX_NAMES, renews_at
+from tests.etcd.on_disk import at_once
+
+NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
+CERTIFICATES = {"client.crt", "peer.crt", "server.crt"}
+
+
+class RenewerTests(SynchronousTestCase):
+    """`CertificateRenewer`."""
+
+    def setUp(self) -> None:
+        """A node that has issued its first certificates."""
+        self.pki = Path(self.mktemp()).absolute()
+        self.pki.mkdir()
+        self.clock, self.addresses = Clock(), ["10.0.0.9", "fe80::1"]
+        self.make_ca()
+        self.configure("")
+        self.renewer.renew()
+
+    def make_ca(self) -> None:
+        """Put a new CA there, of 1000 days."""
+        ca = make_authority(KEY_TYPES["p256"](), timedelta(1000), NOW)
+        (self.pki / "ca.crt").write_bytes(certificate_pem(ca.certificate))
+        (self.pki / "ca.key").write_bytes(key_pem(ca.key))
+
+    def configure(self, more: str) -> None:
+        """Make the renewer anew."""
+        text = f"caCert: {self.pki}/ca.crt\ncaKey: {self.pki}/ca.key\n{more}"
+        facts = HostFacts(host_ip="10.0.0.9")
+        self.configuration = load(text, source="test", host=facts).configuration
+        self.renewer = CertificateRenewer(
+            clock=self.clock,
+            configuration=self.configuration,
+            run_in_pool=at_once,
+            utc_now=self.now,
+            addresses=lambda: self.addresses,
+        )
+
+    def now(self) -> datetime:
+        """The time of day."""
+        return NOW + timedelta(seconds=self.clock.seconds())
+
+    def written(self, days: float = 0) -> set[str]:
+        """The files that a look changes, so many days later."""
+        self.clock.advance(days * 86400)
+        before = {each: each.read_bytes() for each in self.pki.iterdir()}
+        self.renewer.renew()
+        return {
+            each.name
+            for each in self.pki.iterdir()
+            if each.read_bytes() != before.get(each)
+        }
+
+    def certificate(self, kind: str):
+        """One of the three."""
+        return read_certificates(f"{self.pki}/{kind}.crt")[0]
+
+    def test_first(self) -> None:
+        """They are without fault, and last a year."""
+        self.assertEqual(examine_certificates(self.configuration, NOW), ())
+        days = {
+            each.kind: (each.expires_at - NOW).days
+            for each in certificate_expiries(self.configuration)
+        }
+        self.assertEqual(days, {"ca": 1000, "server": 365, "peer": 365, "client": 365})
+
+    def test_in_time(self) -> None:
+        """From 45 to 36 days before the end, with the same keys; see W-31."""
+        self.assertEqual(self.written(365 - 45), set())
+        self.assertEqual(self.written(9), CERTIFICATES)
+
+    def test_jitter(self) -> None:
+        """Certificates with the same end are renewed at different times."""
+        times = set()
+        for _ in range(8):
+            (self.pki / "peer.crt").unlink()
+            self.assertEqual(self.written(), {"peer.crt"})
+            times.add(renews_at(self.certificate("peer"), timedelta(30)))
+        self.assertGreater(len(times), 1)
+
+    def test_short_lived(self) -> None:
+        """Those of 30 seconds never come as far as a warning."""
+        self.configure("certs: {lifetime: 30s}")
+        self.written(400)
+        self.renewer.startService()
+        for _ in range(90):
+            self.clock.advance(1)
+            self.assertEqual(examine_certificates(self.configuration, self.now()), ())
+        self.successResultOf(self.renewer.stopService())
+        self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_configured_names(self) -> None:
+        """The original's defect W-30. Names stay that are no longer configured."""
+        self.configure("peerAddr: {host: 10.0.0.7, advertise: n1.example}")
+        self.assertEqual(self.written(), {"peer.crt", "server.crt"})
+        self.configure("")
+        self.written(360)
+        names = set(names_of(self.certificate("peer")))
+        self.assertLessEqual({"n1.example", "10.0.0.7", "10.0.0.9", "127.0.0.1"}, names)
+        self.assertNotIn("fe80::1", names)
+
+    def test_many_addresses(self) -> None:
+        """New ones are added up to a limit, and once."""
+        self.addresses = [f"10.1.0.{each}" for each in range(200)]
+        self.assertEqual(
+            (self.written(), self.written()), ({"peer.crt", "server.crt"}, set())
+        )
+        self.assertEqual(len(names_of(self.certificate("peer"))), MAX_NAMES)
+
+    def test_nothing_else(self) -> None:
+        """Not a link, a file that is no certificate, or one with another's key."""
+        (self.pki / "peer.crt").symlink_to(
+            (self.pki / "peer.crt").rename(self.pki / "x")
+        )
+        (self.pki / "server.crt").write_text("notes")
+        (self.pki / "client.key").write_bytes((self.pki / "peer.key").read_bytes())
+        self.assertEqual(self.written(360), set())
+
+    def test_not_those_of_another_ca(self) -> None:
+        """The other nodes may trust that one alone."""
+        self.make_ca()
+        self.assertEqual(self.written(360), set())
+
+    def test_end_of_the_ca(self) -> None:
+        """Certificates that end with it are not issued again and again."""
+        self.assertEqual((self.written(990), self.written(9)), (CERTIFICATES, set()))
+        self.written(2)
+        self.assertIn("e2d certs init --renew", self.renewer.warnings[0])
+
+    def test_keeps_its_user(self) -> None:
+        """Without a client certificate e2d was the user that the peer's names."""
+        (self.pki / "client.crt").unlink()
+        self.written()
+        self.assertEqual(
+            self.certificate("client").subject, self.certificate("peer").subject
+        )
+
+    def test_one_file_for_all(self) -> None:
+        """It holds the key too, and is good for every use."""
+        pair = f"{{cert: {self.pki}/all.pem, key: {self.pki}/all.pem}}"
+        self.configure(f"certs: {{server: {pair}, peer: {pair}, client: {pair}}}")
+        self.assertEqual(
+            (self.written(), self.written(360)), ({"all.pem"}, {"all.pem"})
+        )
+        self.assertEqual(examine_certificates(self.configuration, self.now()), ())
+        self.assertEqual((self.pki / "all.pem").stat().st_mode & 0o777, 0o600)
+
+    def test_cannot_write(self) -> None:
+        """That is a warning, and the others are issued."""
+        self.configure(
+            f"certs: {{server: {{cert: {self.pki}/ca.crt/a, key: {self.pki}/b}}}}"
+        )
+        self.assertEqual(self.written(360), {"client.crt", "peer.crt"})
+        self.assertIn("ca.crt/a can't be written", self.renewer.warnings[0])
