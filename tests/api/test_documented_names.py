@@ -70,7 +70,7 @@ def complete_report() -> Report:
         ),
         recovery=RecoveryReport(generation=2),
         certificates=(
-            CertificateExpiry(kind="ca", path="ca.crt", expires_at=serving_report().at),
+            CertificateExpiry(kind="ca", path="ca.crt", expires_at=report.at),
         ),
         jobs=(
             JobReport(
