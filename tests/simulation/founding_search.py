@@ -34,6 +34,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from functools import cache
 from itertools import combinations, product
 from typing import NamedTuple
 
@@ -173,6 +174,7 @@ class Search:
     sizes: tuple[int, ...] = (3,)
     strict: bool = True
     _after: dict[object, tuple[Record, ...]] = field(factory=dict, init=False)
+    _answers: dict[object, Record] = field(factory=dict, init=False)
 
     def run(self, limit: int = 20_000_000) -> Found:
         """
@@ -230,13 +232,13 @@ class Search:
 
     def _records(self, me: int, record: Record, state: State) -> tuple[Record, ...]:
         """Every record that a node may have next."""
+        if record.founding == NONE:
+            return tuple(self._bindings(me, record, state))
         about = [
             fact
             for fact in state.said
             if fact.who != me and fact.founding in (record.founding, NONE)
         ]
-        if record.founding == NONE:
-            return tuple(self._bindings(me, record, state))
         known = (me, record, frozenset(about), state.made[record.founding])
         if known not in self._after:
             self._after[known] = tuple(self._tried(me, record, about, state))
@@ -285,7 +287,10 @@ class Search:
         give_up: bool,
         refused: int = NONE,
     ) -> Record:
-        """The answer of the rules."""
+        """The answer of the rules. They are pure, so each question is asked once."""
+        question = (me, record, tuple(heard), state.made, give_up, refused)
+        if (known := self._answers.get(question)) is not None:
+            return known
         made = [
             self._founding(number, proposer, founders)
             for number, (proposer, founders) in enumerate(state.made)
@@ -299,7 +304,7 @@ class Search:
             give_up=give_up,
             refused=None if refused == NONE else made[refused],
         )
-        return _record(after)
+        return self._answers.setdefault(question, _record(after))
 
     def _founding(
         self, number: int, proposer: int, founders: tuple[int, ...]
@@ -348,12 +353,15 @@ def _step(
     )
 
 
-def _facts(me: int, record: Record) -> Iterator[Fact]:
+@cache
+def _facts(me: int, record: Record) -> frozenset[Fact]:
+    facts = set()
     for founding in range(max(record.founding + 1, record.withdrawn.bit_length())):
         told = min(record.phase, 1) if record.founding == founding else NONE
         withdrawn = bool(record.withdrawn >> founding & 1)
         if told != NONE or withdrawn:
-            yield Fact(me, founding, told, withdrawn)
+            facts.add(Fact(me, founding, told, withdrawn))
+    return frozenset(facts)
 
 
 def _with(
@@ -404,8 +412,9 @@ def _has_two_clusters(state: State) -> bool:
 
 def _begun_though_over(state: State) -> bool:
     """Whether a majority started a founding of which some node is free."""
+    begun = _begun(state)
     return any(
-        fact.withdrawn and fact.told == NONE and fact.founding in _begun(state)
+        fact.withdrawn and fact.told == NONE and fact.founding in begun
         for fact in state.said
     )
 
