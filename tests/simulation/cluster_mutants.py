@@ -165,7 +165,7 @@ class ClusterMutant:
         of the original].
     :param properties: the invariants of which one must notice it.
     :param scenario: the scenario in which it is tried.
-    :param took: how many seeds it took when it was listed.
+    :param took: how many seeds it took when it was listed. The last is tried first.
     :param besides: edits that make something happen more often. They must be harmless
         while the rule is unchanged.
     """
@@ -272,6 +272,7 @@ MUTANTS = (
         new="",
         properties={"aside", "idle"},
         scenario=CRASHES,
+        took=3,
     ),
     ClusterMutant(
         name="an empty cluster is founded although there may be a backup",
@@ -292,6 +293,7 @@ MUTANTS = (
         new="        Delete(key(member_id), b'\\0') for member_id in gone for key in (removal_request_key, leaving_key)",
         properties={"lost write"},
         scenario=LOSSES,
+        took=2,
     ),
     ClusterMutant(
         name="a removal needs no evidence of etcd's",
@@ -332,6 +334,7 @@ MUTANTS = (
         scenario=with_faults(
             "roll_out_size", "kill_machine", "replace_node", size=5, fault_seconds=600.0
         ),
+        took=5,
     ),
     ClusterMutant(
         name="evidence is not timed: absent is dead since ever",
@@ -375,7 +378,7 @@ MUTANTS = (
         new="        await leader.members()\n",
         properties={"haste", "floor"},
         scenario=RESIZED,
-        took=2,
+        took=3,
         besides=ALL_SHRINK,
     ),
     ClusterMutant(
@@ -385,6 +388,7 @@ MUTANTS = (
         new="",
         properties={"haste"},
         scenario=with_faults("pause_before_removal", fault_seconds=300.0, rate=0.02),
+        took=4,
     ),
     ClusterMutant(
         name="who joins votes at once, from one to two",
@@ -393,7 +397,7 @@ MUTANTS = (
         new="voter=True,",
         properties={"quorum"},
         scenario=with_faults("grow", size=1, fault_seconds=60.0, rate=0.1),
-        took=2,
+        took=5,
     ),
     ClusterMutant(
         name="seats are made without a bound",
@@ -479,7 +483,7 @@ MUTANTS = (
 """,
         properties={"idle"},
         scenario=POWER,
-        took=9,
+        took=12,
     ),
     ClusterMutant(
         name="a cluster of one does not start on its data",
@@ -502,7 +506,7 @@ MUTANTS = (
 """,
         properties={"convergence", "repair"},
         scenario=with_faults("grow", size=1, fault_seconds=60.0, rate=0.1),
-        took=2,
+        took=5,
     ),
     ClusterMutant(
         name="every cluster has the same token",
@@ -622,7 +626,7 @@ MUTANTS = (
         new="    if False:",
         properties={"two clusters"},
         scenario=CROWD,
-        took=4,
+        took=3,
     ),
     ClusterMutant(
         name="the key of a change has no end",
@@ -655,7 +659,7 @@ MUTANTS = (
         new="        gone,\n",
         properties={"convergence"},
         scenario=MOVES,
-        took=4,
+        took=9,
     ),
     ClusterMutant(
         name="who is back does not say so",

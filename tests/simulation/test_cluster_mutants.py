@@ -31,7 +31,9 @@ SLACK = 5
 def unnoticed(mutant: ClusterMutant) -> str | None:
     """Why the mutant is not caught; None: it is."""
     scenario = evolve(mutant.scenario, parts=mutant.load())
-    return not_noticed_by(scenario, SLACK * mutant.took, mutant.properties)
+    return not_noticed_by(
+        scenario, SLACK * mutant.took, mutant.properties, first=mutant.took - 1
+    )
 
 
 def unnoticed_disk(

@@ -21,7 +21,9 @@ SLACK = 5
 def unnoticed(mutant: Mutant) -> str | None:
     """Why the mutant is not caught; None: it is."""
     scenario = evolve(mutant.scenario, make=mutant.load())
-    return not_noticed_by(scenario, SLACK * mutant.took, mutant.properties)
+    return not_noticed_by(
+        scenario, SLACK * mutant.took, mutant.properties, first=mutant.took - 1
+    )
 
 
 def unnoticed_driving(mutant: tuple[RingScenario, frozenset[str]]) -> str | None:

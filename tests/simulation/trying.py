@@ -111,9 +111,15 @@ def _shares(cases: Mapping[str, _T], cores: int) -> Iterator[deque[tuple[str, _T
         yield deque(listed[first : first + share])
 
 
-def noticed_by(scenario: SeedScenario, seeds: int) -> tuple[str, int] | None:
-    """The invariant that is violated first, and after how many seeds; None: none is."""
-    for seed in range(seeds):
+def noticed_by(
+    scenario: SeedScenario, seeds: int, first: int = 0
+) -> tuple[str, int] | None:
+    """
+    The invariant that is violated first, and its seed counted from 1; None: none is.
+
+    :param first: the seed to begin with; the lower ones are tried last.
+    """
+    for seed in (*range(first, seeds), *range(first)):
         try:
             scenario.run(seed)
         except PropertyViolated as violation:
@@ -122,12 +128,12 @@ def noticed_by(scenario: SeedScenario, seeds: int) -> tuple[str, int] | None:
 
 
 def not_noticed_by(
-    scenario: SeedScenario, seeds: int, properties: Collection[str]
+    scenario: SeedScenario, seeds: int, properties: Collection[str], first: int = 0
 ) -> str | None:
     """
     Why none of these invariants is violated first within so many seeds; None: one is.
     """
-    found = noticed_by(scenario, seeds)
+    found = noticed_by(scenario, seeds, first)
     if found is None:
         return "nothing notices it"
     return None if found[0] in properties else f"it is {found[0]} that notices it"
