@@ -7,11 +7,16 @@ talk to the daemon (`daemon_access`, `daemon_client`) or render what it answers.
 
 from __future__ import annotations
 
+import atexit
+import gc
+
 __all__ = ["main"]
 
 
 def main() -> None:
     """Run ``e2d``, and exit with the code of its command."""
+    # At its exit Python would search all modules for garbage, for a tenth of a second.
+    atexit.register(gc.freeze)
     from e2d.cli.streams import replace_standard_streams
 
     replace_standard_streams()
