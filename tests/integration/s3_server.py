@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import tempfile
 from base64 import b64encode
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -150,9 +151,11 @@ def start_s3(host: str) -> S3Server:
     with (root / "log").open("wb") as log:
         process = subprocess.Popen(
             dying_with_parent([
-                binary, "server", f"-dir={root}/data", f"-ip={host}",
+                binary, f"-logdir={root}", "server", f"-dir={root}/data",
+                "-master.telemetry=false", f"-ip={host}",
                 f"-ip.bind={host}", "-filer", "-s3", f"-s3.config={root}/s3.json",
                 f"-s3.iam.config={root}/iam.json",
+                "-master.peers=none",  # or it waits twenty seconds for an election
                 "-master.volumeSizeLimitMB=64", "-volume.max=100",
                 *(f"-{name}={port}" for name, port in zip(names, ports, strict=True)),
             ]),
@@ -167,6 +170,11 @@ def start_s3(host: str) -> S3Server:
         process.kill()
         process.wait()
         shutil.rmtree(root, ignore_errors=True)
+        # No option moves the sockets of its gRPC services. They are named by our ports.
+        for port in ports:
+            for left in root.parent.glob(f"seaweedfs-*-{port}.sock"):
+                with suppress(OSError):
+                    left.unlink()
 
     atexit.register(end)
     server = S3Server(f"http://{host}:{ports[-1]}")
