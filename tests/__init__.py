@@ -1,7 +1,8 @@
 """The tests, a package for each of e2d's."""
 
-from hypothesis import settings
+import atexit
+import gc
 
-# How long an example takes says something of the machine, nothing of the code.
-settings.register_profile("e2d", deadline=None)
-settings.load_profile("e2d")
+# With the default of 700, collecting garbage takes a tenth of the time of the tests.
+gc.set_threshold(50_000)
+atexit.register(gc.freeze)

@@ -102,6 +102,7 @@ class GrownTests(ClusterTestCase):
             "it is to be three",
             lambda: first.e2d("scale", "3", "--yes").code == 0,
             FORMING,
+            1.0,
         )
         cluster.await_voters("n1", "n2", "n3")
         for each in cluster.running():

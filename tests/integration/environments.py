@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from functools import cache
 from importlib import metadata
+from importlib.util import cache_from_source
 from pathlib import Path
 
 from attrs import frozen
@@ -146,13 +147,22 @@ def packages() -> Path:
     wanted = lines(setup_cfg(), "options", "install_requires")
     for distribution in needed([*wanted, "setuptools"]).values():
         for file in distribution.files or ():
-            # What lies outside (../../bin/twistd) and what Python compiled is left.
+            # What lies outside (../../bin/twistd) is left.
             if file.parts[0] == ".." or file.suffix == ".pyc":
                 continue
             target = place / file
             target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(str(distribution.locate_file(file)), target)
+            _copy_with_bytecode(str(distribution.locate_file(file)), str(target))
     return place
+
+
+def _copy_with_bytecode(source: str, target: str) -> None:
+    """Copy a file. Its bytecode stays valid, because the copy keeps its time."""
+    shutil.copy2(source, target)
+    if source.endswith(".py") and os.path.exists(cache_from_source(source)):
+        compiled = Path(cache_from_source(target))
+        compiled.parent.mkdir(exist_ok=True)
+        shutil.copy(cache_from_source(source), compiled)
 
 
 @frozen
@@ -197,7 +207,7 @@ class Environment:
 
     def install(self, *what: str | Path) -> None:
         """Install with pip, from nothing but what is named."""
-        pip("--python", self.python, "install", *OFFLINE, *what)
+        pip("--python", self.python, "install", "--no-compile", *OFFLINE, *what)
 
     def also_from(self, place: Path) -> None:
         """Let it find packages in one more directory, as Debian's does."""

@@ -21,6 +21,7 @@ PATIENCE = 60.0
 """Seconds: the longest that anything is waited for, on a machine that is busy."""
 
 POLL = 0.02
+SLOW_POLL = 0.2
 
 
 def until(
@@ -32,18 +33,24 @@ def until(
     """
     Wait until a condition is true.
 
+    A look that takes long, such as a request to a daemon, is repeated less often as the
+    wait goes on. One at a file stays frequent, and so sees states that pass quickly.
+
     :param what: what is waited for, should it not come.
-    :param poll: seconds from one look to the next.
+    :param poll: seconds from one look to the next, at least.
     :return: the first answer of ``condition`` that is true.
     """
-    deadline = time.perf_counter() + seconds
+    began = time.perf_counter()
     while True:
+        asked = time.perf_counter()
         answer = condition()
         if answer:
             return answer
-        if time.perf_counter() > deadline:
+        now = time.perf_counter()
+        look, waited = now - asked, now - began
+        if waited > seconds:
             raise AssertionError(f"not within {seconds:g} s: {what}")
-        time.sleep(poll)
+        time.sleep(max(poll, min(50 * look, waited / 10, SLOW_POLL)))
 
 
 def is_running(pid: int) -> bool:

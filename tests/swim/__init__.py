@@ -1,1 +1,3 @@
 """Tests of the memberlist protocol."""
+
+import tests.properties  # noqa: F401 - sets up Hypothesis
