@@ -8,6 +8,7 @@ peer is one such process. It reports events and takes commands, which
 
 from __future__ import annotations
 
+import os
 import subprocess
 from functools import cache, partial
 from pathlib import Path
@@ -27,6 +28,7 @@ __all__ = [
     "newest_peer",
     "oldest_peer",
     "on_each_peer",
+    "on_newest_peer",
 ]
 
 C = TypeVar("C", bound=type)
@@ -97,6 +99,11 @@ def newest_peer() -> PeerLine:
 def on_each_peer(cls: C) -> C:
     """Make of each ``test_x(self, line)`` one ``test_x_0_2(self)`` a line."""
     return on_each(find_peers(), cls)
+
+
+def on_newest_peer(cls: C) -> C:
+    """As ``on_each_peer``, but for the newest alone unless ``E2D_LONG`` is set."""
+    return on_each(find_peers() if "E2D_LONG" in os.environ else find_peers()[-1:], cls)
 
 
 class GoPeer(CommandedPeer):

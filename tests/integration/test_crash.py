@@ -29,7 +29,7 @@ LONG = "E2D_LONG" in os.environ
 ROUNDS = 50 if LONG else 10
 KEYS_PER_ROUND = 20
 ATTEMPTS = 20
-KILLS_UNDER_LOAD = 20 if LONG else 4
+KILLS_UNDER_LOAD = 20 if LONG else 2
 FOUNDINGS = 8 if LONG else 3
 
 

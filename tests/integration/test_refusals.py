@@ -9,7 +9,7 @@ from typing import Any
 
 from tests.integration.daemon import Daemon, DaemonTestCase
 from tests.integration.etcds import EtcdLine
-from tests.integration.lines import on_each_line, on_newest_line
+from tests.integration.lines import on_newest_line
 
 
 def code(status: dict[str, Any]) -> str | None:
@@ -91,7 +91,7 @@ class AuthTests(DaemonTestCase):
         node.start()
 
 
-@on_each_line
+@on_newest_line
 class AlarmTests(DaemonTestCase):
     """The database reaches its quota."""
 

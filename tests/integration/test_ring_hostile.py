@@ -7,7 +7,7 @@ from itertools import pairwise
 from random import Random
 
 from tests.integration.commanded import CALM, FAST, CommandedPeer, PeerRefused
-from tests.integration.gopeers import GoPeer, PeerLine, on_each_peer
+from tests.integration.gopeers import GoPeer, PeerLine, on_newest_peer
 from tests.integration.ourpeers import OurPeer
 from tests.integration.peering import PeerTestCase, see_each_other
 from tests.integration.spans import moment, passes
@@ -54,7 +54,7 @@ class _AttackedTestCase(PeerTestCase):
         await see_each_other(a, x, newcomer)
 
 
-@on_each_peer
+@on_newest_peer
 class StrangerTests(_AttackedTestCase):
     """Connections and packets of those who are no peers."""
 
@@ -113,7 +113,7 @@ class StrangerTests(_AttackedTestCase):
         await self.is_well(a, x)
 
 
-@on_each_peer
+@on_newest_peer
 class SilentTests(_AttackedTestCase):
     """Who is joined, and is no peer."""
 
@@ -137,7 +137,7 @@ class SilentTests(_AttackedTestCase):
             await x.join(a.address)
 
 
-@on_each_peer
+@on_newest_peer
 class CrowdTests(PeerTestCase):
     """Many on one address."""
 

@@ -21,7 +21,7 @@ from tests.integration.load import Gateway
 from tests.integration.s3_server import CREDENTIALS
 from tests.integration.watching import PATIENCE, until
 
-ROUNDS = 50 if "E2D_LONG" in os.environ else 6
+ROUNDS = 50 if "E2D_LONG" in os.environ else 3
 MEGABYTES = 16
 PLANTED = "planted-in-plain-text "
 

@@ -253,53 +253,9 @@ class BadReleaseTests(BrokenTestCase):
         node.serve()
 
 
-@on_each_line
-class DataTests(BrokenTestCase):
-    """The data is in use, damaged, gone, or has no room."""
-
-    def test_foreign_etcd(self, etcd: EtcdLine) -> None:
-        """An etcd that somebody else started on our data is named, not touched."""
-        node = self.serving(etcd)
-        self.assertEqual(node.stop(), 0)
-        with (node.root / "foreign.log").open("wb") as log:
-            foreign = subprocess.Popen(
-                [
-                    etcd.binary("etcd"),
-                    f"--data-dir={node.data}",
-                    f"--listen-client-urls=http://127.0.0.1:{node.client}",
-                    f"--advertise-client-urls=http://127.0.0.1:{node.client}",
-                    f"--listen-peer-urls=http://127.0.0.1:{node.peer}",
-                ],
-                stdout=log,
-                stderr=log,
-            )
-        try:
-            until("it serves", lambda: _serves(node))
-            node.start()
-            self.assert_told(node, str(node.data), f"pid {foreign.pid}")
-            self.assertTrue(is_running(foreign.pid))
-        finally:
-            foreign.send_signal(signal.SIGTERM)
-            foreign.wait()
-        node.wait_ready(60)
-
-    def test_damaged_log(self, etcd: EtcdLine) -> None:
-        """Damage is said to be damage; e2d stays up and changes nothing."""
-        node = self.serving(etcd)
-        gateway = Gateway(node.client)
-        for number in range(50):
-            gateway.put(f"key/{number}", "x" * 1000)
-        node.kill()
-        node.kill_etcd()
-        (log,) = (node.data / "member" / "wal").glob("*-*.wal")
-        with log.open("r+b") as file:
-            file.seek(20_000)
-            file.write(b"damage" * 100)
-        damaged = log.read_bytes()
-        node.start()
-        self.assert_told(node, "damaged")
-        self.assertEqual(log.read_bytes(), damaged)
-        self.assertEqual(node.stop(), 0)
+@on_newest_line
+class RemovedDataTests(BrokenTestCase):
+    """The data is gone, which e2d sees without etcd."""
 
     def test_data_removed_by_hand(self, etcd: EtcdLine) -> None:
         """
@@ -344,6 +300,55 @@ class DataTests(BrokenTestCase):
         self.assertEqual(second.code, 1)
         self.assertIn("another e2d", second.err)
         self.assertEqual(node.status()["node"]["node_id"], identity)
+
+
+@on_each_line
+class DataTests(BrokenTestCase):
+    """The data is in use, damaged, or has no room."""
+
+    def test_foreign_etcd(self, etcd: EtcdLine) -> None:
+        """An etcd that somebody else started on our data is named, not touched."""
+        node = self.serving(etcd)
+        self.assertEqual(node.stop(), 0)
+        with (node.root / "foreign.log").open("wb") as log:
+            foreign = subprocess.Popen(
+                [
+                    etcd.binary("etcd"),
+                    f"--data-dir={node.data}",
+                    f"--listen-client-urls=http://127.0.0.1:{node.client}",
+                    f"--advertise-client-urls=http://127.0.0.1:{node.client}",
+                    f"--listen-peer-urls=http://127.0.0.1:{node.peer}",
+                ],
+                stdout=log,
+                stderr=log,
+            )
+        try:
+            until("it serves", lambda: _serves(node))
+            node.start()
+            self.assert_told(node, str(node.data), f"pid {foreign.pid}")
+            self.assertTrue(is_running(foreign.pid))
+        finally:
+            foreign.send_signal(signal.SIGTERM)
+            foreign.wait()
+        node.wait_ready(60)
+
+    def test_damaged_log(self, etcd: EtcdLine) -> None:
+        """Damage is said to be damage; e2d stays up and changes nothing."""
+        node = self.serving(etcd)
+        gateway = Gateway(node.client)
+        for number in range(50):
+            gateway.put(f"key/{number}", "x" * 1000)
+        node.kill()
+        node.kill_etcd()
+        (log,) = (node.data / "member" / "wal").glob("*-*.wal")
+        with log.open("r+b") as file:
+            file.seek(20_000)
+            file.write(b"damage" * 100)
+        damaged = log.read_bytes()
+        node.start()
+        self.assert_told(node, "damaged")
+        self.assertEqual(log.read_bytes(), damaged)
+        self.assertEqual(node.stop(), 0)
 
     def test_full_disk_at_the_start(self, etcd: EtcdLine) -> None:
         """A start without room for the log says so; with more room it goes on."""

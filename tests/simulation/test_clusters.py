@@ -447,7 +447,7 @@ class SeedTests(SynchronousTestCase):
 
     def test_three_nodes_on_gossip(self) -> None:
         """The usual cluster, in the daemon's own ring; see `on_gossip`."""
-        self.none_fails(on_gossip(3), range(1000 if LONG else 2))
+        self.none_fails(on_gossip(3), range(1000 if LONG else 1))
 
     def test_five_nodes_on_gossip(self) -> None:
         """A larger cluster in the daemon's own ring."""
