@@ -4,8 +4,8 @@
 PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
-# How many of the integration tests run at once, beside one cluster: they wait for most of
-# their time, but more of them on two cores turn seconds into minutes now and then.
+# How many of the integration tests run at once, beside as many clusters: they wait for most
+# of their time, but more on two cores turn seconds into minutes now and then.
 JOBS ?= 2
 export PYTHON VENV
 
@@ -20,8 +20,9 @@ units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
 # The few integration tests that `make test` runs: one real process of a kind.
 SMOKE := tests.integration.test_smoke tests.integration.test_readme
-# Those that only wait for the timers of gossip.
-IDLE := $(addprefix tests.integration.test_ring_,failures membership interop)
+# Those that only wait for the timers of gossip or etcd.
+IDLE := $(addprefix tests.integration.test_,ring_failures ring_membership ring_interop \
+	peers learners)
 integration := $(filter-out $(SMOKE) $(IDLE),$(patsubst tests/integration/%.py,\
 	tests.integration.%,$(wildcard tests/integration/test_*.py)))
 benchmarks := $(wildcard benchmarks/*.py)
@@ -45,7 +46,7 @@ test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(bin)/python scripts/run-tests --jobs $(JOBS) $(integration) \
-		--in-turn tests.clusters $(addprefix --idle ,$(IDLE))
+		--beside tests.clusters $(addprefix --idle ,$(IDLE))
 
 test-long: $(VENV)/.installed-test  ## every test, at its full length (an hour or more)
 	@scripts/fetch-radosgw || test -z "$$CI"
@@ -73,7 +74,8 @@ programs:
 		|| test -z "$$CI"
 
 # What several targets need and would install at the same time, were they started together.
-setup: $(VENV)/.installed-check $(VENV)/.installed-test
+setup: $(VENV)/.installed-check
+	@touch $(VENV)/.installed-test
 
 python_files := $(wildcard e2d simulation tests benchmarks twisted docs)
 check: $(VENV)/.installed-check  ## style, types, layers, documentation
