@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import shutil
-import tarfile
 from pathlib import Path
 
 from tests.integration.cluster_node import Places
 from tests.integration.clusters import FORMING, POLL, ClusterTestCase
 from tests.integration.lines import line_at_hand
 from tests.integration.watching import until
+from tests.tarballs import extract
 
 FIXTURE = Path(__file__).parents[1] / "fixtures/released/three-nodes-1.tar.xz"
 """
@@ -41,8 +41,7 @@ class FirstReleaseTests(ClusterTestCase):
             )
         )
         stored = Path(self.mktemp())
-        with tarfile.open(FIXTURE) as archive:
-            archive.extractall(stored, filter="data")
+        extract(FIXTURE, stored)
         for node in nodes:
             shutil.move(stored / node.name, node.data)
             node.configure(overrideName=None)

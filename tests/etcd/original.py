@@ -6,6 +6,8 @@ import tarfile
 from functools import cache
 from pathlib import Path
 
+from tests.tarballs import extract
+
 FIXTURES = Path(__file__).parents[1] / "fixtures" / "original"
 
 MEMBER_ID = 5777176122771983975
@@ -22,8 +24,7 @@ def unpack(destination: Path) -> Path:
 
     :return: the data directory, ``data`` in the destination.
     """
-    with tarfile.open(FIXTURES / "data-dir.tar.xz") as archive:
-        archive.extractall(destination, filter="data")
+    extract(FIXTURES / "data-dir.tar.xz", destination)
     return destination / "data"
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import tarfile
 from pathlib import Path
 
 from hypothesis import given
@@ -15,6 +14,7 @@ from e2d.etcd.data import membership
 from e2d.etcd.data.membership import read_membership
 from e2d.model import EtcdMember, EtcdRole
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
+from tests.tarballs import extract
 
 FIXTURE = Path(__file__).parents[1] / "fixtures" / "etcd-data" / "promoted.tar.xz"
 
@@ -30,8 +30,7 @@ class FixtureTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Given their data directories."""
         self.path = Path(self.mktemp())
-        with tarfile.open(FIXTURE) as archive:
-            archive.extractall(self.path, filter="data")
+        extract(FIXTURE, self.path)
 
     def check(self, line: str) -> None:
         """Check that all three are voters, with their names and their URLs."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tarfile
 from pathlib import Path
 
 from attrs import evolve
@@ -14,6 +13,7 @@ from e2d.etcd.process.upgrades import PeerEtcd, upgrade_problem
 from e2d.model import EtcdVersion, NodeName
 from tests.etcd.on_disk import locked_database
 from tests.etcd.test_membership import FIXTURE
+from tests.tarballs import extract
 
 ALONE = DataFormat(
     cluster_version=(3, 5),
@@ -133,8 +133,7 @@ class WrittenTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Given their data directories."""
         self.path = Path(self.mktemp())
-        with tarfile.open(FIXTURE) as archive:
-            archive.extractall(self.path, filter="data")
+        extract(FIXTURE, self.path)
 
     def check(self, name: str, minor: int, **changes: object) -> None:
         """The format of each minor version's data."""

@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import socket
-import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,6 +19,7 @@ from tests.integration.lines import number, on_each_line, on_newest_line
 from tests.integration.load import Gateway
 from tests.integration.ports import give_back, take
 from tests.integration.watching import get, is_running, loads, until
+from tests.tarballs import extract
 
 FIXTURES = Path(__file__).parents[1] / "fixtures" / "original"
 PEER_PORT = 2380
@@ -364,8 +364,7 @@ class TakeoverTests(DaemonTestCase):
         self.addCleanup(give_back, PEER_PORT)
         node = self.daemon(etcd)
         unpack(node.root)
-        with tarfile.open(FIXTURES / "pki.tar.gz") as archive:
-            archive.extractall(node.root, filter="data")
+        extract(FIXTURES / "pki.tar.gz", node.root)
         address = f"127.0.0.71:{node.client}"
         node.configure(
             apiVersion="e2d.crit.sh/v1alpha1",

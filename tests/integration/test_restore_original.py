@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import tarfile
 
 from tests.etcd.original import FIXTURES
 from tests.integration.clusters import FORMING, long
@@ -11,6 +10,7 @@ from tests.integration.restores import (
     RestoreTestCase,
     save,
 )
+from tests.tarballs import extract
 
 
 @long
@@ -44,8 +44,7 @@ class FormatTests(RestoreTestCase):
         file.write_bytes(content)
         cluster = self.backed_up(snapshot=snapshot, recovery={"after": "3s"})
         node = cluster.add("n1", requiredClusterSize=1, discovery=None)
-        with tarfile.open(FIXTURES / "pki.tar.gz") as archive:
-            archive.extractall(node.root, filter="data")
+        extract(FIXTURES / "pki.tar.gz", node.root)
         pki = node.root / "pki"
         node.configure(caCert=f"{pki}/ca.crt", caKey=f"{pki}/ca.key")
         node.options = (

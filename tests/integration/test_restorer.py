@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import os
 import shutil
-import tarfile
 
 from twisted.internet.defer import CancelledError, Deferred
 
@@ -18,6 +17,7 @@ from tests.integration.etcds import EtcdLine
 from tests.integration.lines import newest, on_newest_line
 from tests.integration.scratch import REACTOR, ScratchTestCase, eventually, processes_in
 from tests.snapshots.released import unpack
+from tests.tarballs import extract
 
 
 class BackupTests(ScratchTestCase):
@@ -80,8 +80,7 @@ class OtherSnapshotTests(ScratchTestCase):
     async def original(self, etcd: EtcdLine, content: bytes) -> None:
         """A node with the original's CA restores it, with no option for snapshots."""
         self.configure(etcd)
-        with tarfile.open(FIXTURES / "pki.tar.gz") as archive:
-            archive.extractall(self.root, filter="data")
+        extract(FIXTURES / "pki.tar.gz", self.root)
         tools = self.tools()
         (self.root / "etcd.snapshot").write_bytes(content)
         self.settings |= {

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import tarfile
 from pathlib import Path
 
 from tests.pki.samples import ca_key
+from tests.tarballs import extract
 
 __all__ = ["PASSPHRASE", "REVISIONS", "unpack"]
 
@@ -27,8 +27,7 @@ def unpack(directory: Path) -> dict[str, object]:
     :return: a configuration for them.
     """
     store = directory / "store"
-    with tarfile.open(FIXTURE) as archive:
-        archive.extractall(store, filter="data")
+    extract(FIXTURE, store)
     (directory / "ca.key").write_bytes(ca_key())
     (directory / "phrase").write_text(f"{PASSPHRASE}\n")
     return {
