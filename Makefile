@@ -79,8 +79,8 @@ setup: $(VENV)/.installed-check
 
 python_files := $(wildcard e2d simulation tests benchmarks twisted docs)
 check: $(VENV)/.installed-check  ## style, types, layers, documentation
-	$(bin)/ruff check $(python_files) scripts/run-tests
-	$(bin)/ruff format --check $(python_files) scripts/run-tests
+	$(bin)/ruff check $(python_files) scripts/run-tests scripts/build-manuals
+	$(bin)/ruff format --check $(python_files) scripts/run-tests scripts/build-manuals
 	$(bin)/mypy e2d simulation twisted/plugins $(benchmarks) $(wildcard benchmarks/*/*.py) \
 		scripts/run-tests
 	$(bin)/lint-imports --no-logo
