@@ -25,6 +25,8 @@ __all__ = [
     "Environment",
     "Outcome",
     "editable",
+    "git_url",
+    "installed",
     "must",
     "pip",
     "run",
@@ -55,6 +57,7 @@ def run(
     cwd: Path | str = "/",
     user: int | None = None,
     env: Mapping[str, str] | None = None,
+    seconds: float = TIMEOUT,
 ) -> Outcome:
     """
     Run a command to its end, from another directory than the source tree's.
@@ -74,7 +77,7 @@ def run(
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
-        timeout=TIMEOUT,
+        timeout=seconds,
         check=False,
     )
     return Outcome(code=done.returncode, out=done.stdout, err=done.stderr)
@@ -122,6 +125,16 @@ def wheel() -> Path:
     return built
 
 
+@cache
+def git_url() -> str:
+    """The URL of a repository with this tree, uncommitted changes included."""
+    source = source_copy("repository")
+    author = ("-c", "user.name=test", "-c", "user.email=test@localhost")
+    for step in (["init"], ["add", "."], [*author, "commit", "-m", "e2d"]):
+        must(run("git", *step, cwd=source, env={"GIT_CONFIG_GLOBAL": os.devnull}))
+    return source.as_uri()
+
+
 def needed(requirements: Iterable[str]) -> dict[str, metadata.Distribution]:
     """The installed distributions that these requirements need, by name."""
     found: dict[str, metadata.Distribution] = {}
@@ -141,11 +154,11 @@ def needed(requirements: Iterable[str]) -> dict[str, metadata.Distribution]:
 
 @cache
 def packages() -> Path:
-    """A site-packages with what e2d needs, and setuptools, but without e2d."""
+    """A site-packages with what e2d needs, pip and setuptools, but without e2d."""
     place = workshop() / "packages"
     place.mkdir()
     wanted = lines(setup_cfg(), "options", "install_requires")
-    for distribution in needed([*wanted, "setuptools"]).values():
+    for distribution in needed([*wanted, "pip", "setuptools"]).values():
         for file in distribution.files or ():
             # What lies outside (../../bin/twistd) is left.
             if file.parts[0] == ".." or file.suffix == ".pyc":
@@ -186,7 +199,11 @@ class Environment:
         must(run(interpreter, "-m", "venv", "--without-pip", path))
         environment = cls(path)
         site = environment.site_packages
-        shutil.copytree(packages(), site, dirs_exist_ok=True)
+        for each in packages().iterdir():
+            if each.name == "twisted":  # The only one that e2d adds a file to.
+                shutil.copytree(each, site / each.name, copy_function=os.link)
+            else:
+                (site / each.name).symlink_to(each)
         twistd = path / "bin" / "twistd"
         twistd.write_text(
             f"#!{path}/bin/python\nfrom twisted.scripts.twistd import run\nrun()\n"
@@ -207,7 +224,11 @@ class Environment:
 
     def install(self, *what: str | Path) -> None:
         """Install with pip, from nothing but what is named."""
-        pip("--python", self.python, "install", "--no-compile", *OFFLINE, *what)
+        self.pip("install", "--no-compile", *OFFLINE, *what)
+
+    def pip(self, *arguments: str | Path) -> None:
+        """Run its own pip, and insist that it succeeds."""
+        must(self.run("python", "-m", "pip", *arguments))
 
     def also_from(self, place: Path) -> None:
         """Let it find packages in one more directory, as Debian's does."""
@@ -224,4 +245,12 @@ def editable(name: str) -> Environment:
     """An environment with an editable install of a copy of the tree."""
     environment = Environment.make(name)
     environment.install("-e", source_copy(f"{name}-source"))
+    return environment
+
+
+@cache
+def installed() -> Environment:
+    """An environment with the wheel, for all tests that do not change it."""
+    environment = Environment.make("installed")
+    environment.install(wheel())
     return environment

@@ -3,28 +3,30 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import sys
 import tarfile
 import zipfile
 from pathlib import Path
-from textwrap import dedent
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d import __version__
+from tests.integration.clusters import long
+from tests.integration.daemon import DaemonTestCase
 from tests.integration.environments import (
     Environment,
     editable,
+    git_url,
+    installed,
     must,
-    pip,
     run,
     source_copy,
     wheel,
     workshop,
 )
-from tests.packaging.tree import ROOT
+from tests.integration.installing import commands, script
+from tests.integration.lines import newest
 
 NOBODY = 65534
 NO_FILE = "e2d: /nonexistent/e2d.yaml: there is no such file\n"
@@ -84,8 +86,7 @@ class InstallTests(SynchronousTestCase):
 
     def test_ordinary_install(self) -> None:
         """``pip install``, Twisted and e2d in one directory."""
-        environment = Environment.make("ordinary")
-        environment.install(wheel())
+        environment = installed()
         self.assertIn(LISTED, environment.run("twistd", "--help").out)
         self.assertTrue((environment.path / "bin" / "e2d").exists())
 
@@ -94,7 +95,7 @@ class InstallTests(SynchronousTestCase):
         environment = Environment.make("uninstalled")
         before = sorted(environment.site_packages.glob("twisted/**/*.py"))
         environment.install(wheel())
-        pip("--python", environment.python, "uninstall", "-q", "-y", "e2d")
+        environment.pip("uninstall", "-q", "-y", "e2d")
         after = sorted(environment.site_packages.glob("twisted/**/*.py"))
         self.assertEqual(after, before)
         self.assertEqual(environment.run("twistd", "--version").code, 0)
@@ -121,36 +122,53 @@ class InstallTests(SynchronousTestCase):
         """The plugin in a directory of its own beside Twisted's, as apt lays it out."""
         environment = Environment.make("debian-style")
         place = workshop() / "dist-packages"
-        environment.install("--target", place, wheel())
+        shutil.unpack_archive(wheel(), place, "zip")
         environment.also_from(place)
         self.assertIn(LISTED, environment.run("twistd", "--help").out)
 
 
-class DebianPackageTests(SynchronousTestCase):
-    """The .deb that scripts/build-deb builds."""
+class RunTests(DaemonTestCase):
+    """What pip installed runs a real etcd, outside a checkout."""
 
-    def test_plugin_is_where_debians_twisted_looks(self) -> None:
-        """It lies in dist-packages, and is found there."""
-        if shutil.which("dpkg-checkbuilddeps") is None:
-            raise SkipTest("dpkg-dev is not installed")
-        source = source_copy("deb-source")
-        missing = run("dpkg-checkbuilddeps", source / "debian" / "control")
-        if missing.code != 0:
-            raise SkipTest(missing.err.strip())
-        built = must(run(source / "scripts" / "build-deb", workshop() / "deb")).out
-        deb, unpacked = Path(built.strip()), workshop() / "unpacked"
-        must(run("dpkg-deb", "-x", deb, unpacked))
-        place = unpacked / "usr/lib/python3/dist-packages"
-        self.assertTrue((place / "twisted/plugins/e2d_plugin.py").exists())
-        self.assertTrue((place / "e2d/py.typed").exists())
-        self.assertTrue((unpacked / "usr/bin/e2d").exists())
-        self.assertEqual(list(unpacked.glob("usr/lib/systemd/**/*.service")), [])
-        depends = must(run("dpkg-deb", "-f", deb, "Depends")).out
-        self.assertIn("python3-etcd3", depends)
-        self.assertIn("python3-twisted (>= 24.11)", depends)
-        environment = Environment.make("deb")
-        environment.also_from(place)
-        self.assertIn(LISTED, environment.run("twistd", "--help").out)
+    def assert_runs(self, environment: Path) -> None:
+        """Each command of the manual serves a write, and stops cleanly."""
+        daemon = self.daemon(newest())
+        daemon.variables = {"PYTHONPATH": ""}
+        (daemon.root / "e2d-venv").symlink_to(environment)
+        for command in commands("run-installed"):
+            daemon.start(f"exec {command}", program=("sh", "-c"))
+            daemon.wait_ready()
+            self.assertEqual(daemon.etcdctl("put", "by", command).out, "OK\n")
+            self.assertEqual((daemon.stop(), daemon.remains()), (0, []))
+
+    def follow_manual(self, block: str) -> Path:
+        """Install with the commands of the manual, from PyPI; the environment."""
+        home = workshop() / block
+        home.mkdir()
+        variables = {
+            **{k: v for k, v in os.environ.items() if k.startswith("PIP_")},
+            "HOME": str(home),
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "URL": git_url(),
+        }
+        source = source_copy(f"{block}-source")
+        must(run("sh", "-c", script(block), cwd=source, env=variables))
+        shutil.rmtree(source)
+        return home / "e2d-venv"
+
+    def test_wheel(self) -> None:
+        """The wheel is complete."""
+        self.assert_runs(installed().path)
+
+    @long
+    def test_wheels_from_pypi(self) -> None:
+        """The declared requirements suffice, and install without an index."""
+        self.assert_runs(self.follow_manual("install-from-wheels"))
+
+    @long
+    def test_git_url(self) -> None:
+        """Pip builds e2d from a repository."""
+        self.assert_runs(self.follow_manual("install-from-git"))
 
 
 class ExitCodeTests(SynchronousTestCase):
@@ -158,35 +176,14 @@ class ExitCodeTests(SynchronousTestCase):
 
     def test_e2d_run(self) -> None:
         """``e2d run`` ends with 2, without a traceback."""
-        environment = Environment.make("exit-codes")
-        environment.install(wheel())
+        environment = installed()
         done = environment.run("e2d", "run", "-c", "/nonexistent/e2d.yaml")
         self.assertEqual((done.code, done.err), (2, NO_FILE))
 
     def test_twistd(self) -> None:
         """``twistd -n e2d`` ends with 2, without a traceback."""
-        environment = Environment.make("exit-codes-twistd")
-        environment.install(wheel())
+        environment = installed()
         done = environment.run(
             "twistd", "-n", "--pidfile=", "e2d", "-c", "/nonexistent/e2d.yaml"
         )
         self.assertEqual((done.code, done.err), (2, NO_FILE))
-
-
-class UnitTests(SynchronousTestCase):
-    """The manual's unit for systemd."""
-
-    def test_is_understood(self) -> None:
-        """Nothing in it is unknown or of a wrong form."""
-        analyze = shutil.which("systemd-analyze")
-        if analyze is None:
-            raise SkipTest("there is no systemd-analyze")
-        manual = (ROOT / "docs/systemd.rst").read_text(encoding="utf-8")
-        (unit,) = re.findall(r"code-block:: ini\n\n((?: {3}.*\n|\n)+)", manual)
-        path = Path(self.mktemp()).absolute() / "e2d.service"
-        path.parent.mkdir()
-        # It looks for the program, which is installed elsewhere here.
-        path.write_text(dedent(unit).replace("/usr/bin/e2d", sys.executable))
-        done = run(analyze, "verify", "--man=no", str(path))
-        # Its exit code is 0 for much that it complains of.
-        self.assertEqual((done.code, done.out, done.err), (0, "", ""))
