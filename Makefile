@@ -4,7 +4,7 @@
 PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
-# How many of the integration tests run at once, beside as many clusters: they wait for most
+# How many of the integration tests run at once, beside one cluster: they wait for most
 # of their time, but more on two cores turn seconds into minutes now and then.
 JOBS ?= 2
 export PYTHON VENV
@@ -46,7 +46,7 @@ test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(bin)/python scripts/run-tests --jobs $(JOBS) $(integration) \
-		--beside tests.clusters $(addprefix --idle ,$(IDLE))
+		--in-turn tests.clusters $(addprefix --idle ,$(IDLE))
 
 test-long: $(VENV)/.installed-test  ## every test, at its full length (an hour or more)
 	@scripts/fetch-radosgw || test -z "$$CI"
