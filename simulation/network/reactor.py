@@ -13,6 +13,7 @@ from typing import Any
 
 from attrs import define, field
 
+from twisted.internet.abstract import isIPAddress
 from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import (
@@ -78,7 +79,10 @@ class MemoryNames:
         self.asked.append(hostName)
         resolution = _Resolution(hostName)
         resolutionReceiver.resolutionBegan(resolution)
-        if hostName in self.hanging:
+        if isIPAddress(hostName):
+            resolutionReceiver.addressResolved(IPv4Address("TCP", hostName, portNumber))
+            resolutionReceiver.resolutionComplete()
+        elif hostName in self.hanging:
             self._waiting.append((hostName, resolutionReceiver))
         else:
             self._complete(hostName, resolutionReceiver)
@@ -254,6 +258,8 @@ class MemoryDaemonReactor(MemoryReactorClock):
 
     def __init__(self) -> None:
         super().__init__()
+        # Twisted 24.11 gives it none.
+        self.nameResolver = MemoryNames()
         self.processes: list[MemoryProcess] = []
         self.spawn_error: OSError | None = None
         self.datagram_ports: list[MemoryDatagramPort] = []

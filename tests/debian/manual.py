@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from textwrap import dedent
 
 from tests.debian.hosts import Host, package
+from tests.docs.pages import blocks
 from tests.packaging.tree import ROOT
 
 _, *_PARTS = re.split(r"(?m)^(.+)\n-+$", (ROOT / "docs/debian-package.rst").read_text())
@@ -14,7 +14,7 @@ _SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
 
 def commands(section: str) -> list[str]:
     """The commands that a section shows."""
-    return re.findall(r"(?m)^ +\$ (.*)", _SECTIONS[section])
+    return re.findall(r"(?m)^ +# (.*)", _SECTIONS[section])
 
 
 def follow(host: Host, section: str, deb: str | None = None) -> str:
@@ -24,5 +24,5 @@ def follow(host: Host, section: str, deb: str | None = None) -> str:
 
 def configuration() -> str:
     """The configuration for hosts 15, 16 and 17."""
-    (block,) = re.findall(r"yaml\n\n((?: {3}.*\n)+)", _SECTIONS["Start"])
-    return dedent(block).replace("10.0.2.", "10.77.0.")
+    (block,) = blocks("debian-package", "yaml")
+    return block.replace("10.0.2.", "10.77.0.")

@@ -44,15 +44,20 @@ class LibraryTests(DebianTestCase):
     Debian's versions of Python and of all libraries, which are the oldest allowed.
     """
 
-    def test_unit_tests(self) -> None:
+    def test_libraries(self) -> None:
         """Those of the code that uses libraries pass with them."""
         host = self.installed()
         host.install("python3-hypothesis python3-jsonschema")
         failed = []
         for each in ("api", "archive", "cli", "config", "convergence", "discovery",
-                     "etcd", "gossip", "pki", "snapshots"):  # fmt: skip
-            trial = "python3 -B -m twisted.trial --reporter=text"
-            done = host.attempt(f"cd {SHARED}/source; {trial} tests.{each}")
+                     "etcd", "gossip", "pki", "snapshots",
+                     "integration.test_etcd_client", "integration.test_drill",
+                     "clusters.test_issued_certificates", "clusters.test_snapshots",
+        ):  # fmt: skip
+            trial = "timeout 290 python3 -m twisted.trial --reporter=text"
+            done = host.attempt(
+                f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
+            )
             if done.code != 0:
                 failed.append(done.out)
-        self.assertFalse(failed, "\n".join(failed))
+        self.assertEqual(len(failed), 0, "\n".join(failed))

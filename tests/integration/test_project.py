@@ -40,11 +40,13 @@ class ScriptTestCase(SynchronousTestCase):
 class ContinuousIntegrationTests(ScriptTestCase):
     """``.ci/run``, with a ``make`` that says what the tests want it to."""
 
-    def ci(self, body: str) -> Outcome:
+    def ci(self, body: str, uid: int = 1000) -> Outcome:
         """Run a copy of it, for it leaves its logs beside itself."""
         (self.directory / ".ci").mkdir()
         script = shutil.copy(ROOT / ".ci" / "run", self.directory / ".ci" / "run")
         self.command("make", body)
+        self.command("id", f"echo {uid}")
+        self.command("apt-get", "true")
         return self.run_here(script)
 
     def last_line(self, outcome: Outcome) -> str:
@@ -56,6 +58,11 @@ class ContinuousIntegrationTests(ScriptTestCase):
         done = self.ci('echo "PASSED (skips=2, successes=5)"')
         self.assertEqual(self.last_line(done), "10 passed, 0 failed, 4 skipped")
         self.assertEqual(done.code, 0)
+
+    def test_root_tests_the_package(self) -> None:
+        """That is a third run."""
+        done = self.ci('echo "PASSED (successes=5)"', uid=0)
+        self.assertEqual(self.last_line(done), "15 passed, 0 failed, 0 skipped")
 
     def test_counts_errors_as_failures(self) -> None:
         """An error is not less than a failure."""
