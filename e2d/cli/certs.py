@@ -48,13 +48,17 @@ _DAYS = click.IntRange(1, 36500)
 _USAGE_WORDS = {SERVER_AUTH: "server", CLIENT_AUTH: "client"}
 
 _directory_option = click.option(
-    "--cert-dir", metavar="DIR", help="Where the files are. Default: here."
+    "--cert-dir",
+    metavar="DIR",
+    type=click.Path(readable=False),
+    help="Where the files are. Default: here.",
 )
 _config_option = click.option(
     "-c",
     "--config",
     "path",
     metavar="FILE",
+    type=click.Path(readable=False),
     help="Take the files and the names from this configuration instead.",
 )
 _key_option = click.option(
@@ -208,6 +212,7 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
 @click.option(
     "--out-dir",
     metavar="DIR",
+    type=click.Path(readable=False),
     help="For another host: write there, with ca.crt and without this host's names.",
 )
 @click.option("--client-cn", metavar="USER", help="The client's user in etcd.")

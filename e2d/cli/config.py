@@ -35,6 +35,7 @@ _file_option = click.option(
     "--config",
     "path",
     metavar="FILE",
+    type=click.Path(readable=False),
     help="The file; - for standard input. Default: config.yaml here, if there is one.",
 )
 _json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")

@@ -76,12 +76,16 @@ def daemon_options(command: F) -> F:
     # The option that is added last comes first in the help.
     decorated: Any = called
     decorated = click.option(
-        "--socket", metavar="PATH", help="The daemon's control socket."
+        "--socket",
+        metavar="PATH",
+        type=click.Path(readable=False),
+        help="The daemon's control socket.",
     )(decorated)
     return click.option(  # type: ignore[no-any-return]
         "-c",
         "--config",
         metavar="FILE",
+        type=click.Path(readable=False),
         help="The daemon's configuration file, to find its socket.",
     )(decorated)
 

@@ -41,6 +41,7 @@ key_options = (
     click.option(
         "--key-file",
         metavar="FILE",
+        type=click.Path(readable=False),
         help="The key, base64 or hexadecimal; - for standard input.",
     ),
     click.option(

@@ -31,6 +31,7 @@ def _original_flags(command: Callable[..., Any]) -> Callable[..., Any]:
     "-c",
     "--config",
     metavar="FILE",
+    type=click.Path(readable=False),
     help="Configuration; - for standard input. Default: config.yaml here, or a single"
     " node on loopback if there is none.",
 )

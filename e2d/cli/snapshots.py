@@ -56,6 +56,7 @@ _config = click.option(
     "-c",
     "--config",
     metavar="FILE",
+    type=click.Path(readable=False),
     help="The configuration that says where snapshots are. Default: config.yaml here.",
 )
 _json = click.option("--json", "as_json", is_flag=True, help="For machines.")
@@ -78,6 +79,7 @@ def _key_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "--key",
         "--open-with",
         metavar="FILE",
+        type=click.Path(readable=False),
         multiple=True,
         help="A file with a key that opens it, such as an older caKey.",
     )(decorated)
@@ -216,7 +218,13 @@ def verify(
 
 @snapshot.command()
 @_version
-@click.option("--output", required=True, metavar="FILE", help="Where to write it.")
+@click.option(
+    "--output",
+    required=True,
+    metavar="FILE",
+    type=click.Path(readable=False),
+    help="Where to write it.",
+)
 @_config
 @_json
 @_key_options
