@@ -63,8 +63,7 @@ FOLLOWED = {
     "E2D-W26": "clusters.test_rolling_restart.TroubleTests.test_does_not_come_back",
     "E2D-W30": "clusters.test_certificates.CertificateTests"
     ".test_a_node_at_another_address",
-    "E2D-W31": "clusters.test_certificates.CertificateTests"
-    ".test_tls_for_a_cluster_without",
+    "E2D-W31": "clusters.test_tls_migration.MigrationTests.test_under_load",
 }
 """The test that does what the page says, below ``tests``."""
 

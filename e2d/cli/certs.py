@@ -17,6 +17,7 @@ from e2d import config
 from e2d.cli.config import load
 from e2d.cli.terminal import WrongUsage, print_json
 from e2d.cli.text import format_days_left, format_time, paragraph, printable
+from e2d.cli.tls_migration import migration
 from e2d.config.configuration import Configuration
 from e2d.etcd.certs.leaves import leaves_of
 from e2d.etcd.certs.pem_files import (
@@ -72,6 +73,9 @@ _key_option = click.option(
 @click.group()
 def certs() -> None:
     """Make, show and rotate certificates."""
+
+
+certs.add_command(migration)
 
 
 def _now() -> datetime:

@@ -231,22 +231,12 @@ def _files_to_be_issued(loaded: Loaded, now: datetime) -> list[str]:
 
 
 def _mixed_tls_problems(loaded: Loaded) -> Iterator[Problem]:
-    from e2d.cluster.diagnosis.tls import differs_in_tls, remedy_of
-    from e2d.etcd.process.command_line import EtcdSettings, address_flags
-    from e2d.etcd.process.recorded_peers import recorded_peer_urls
+    from e2d.etcd.data.stage_check import skipped_stage
 
     configuration = loaded.configuration
-    data_dir = os.path.abspath(configuration.data_dir)
-    flags = address_flags(EtcdSettings.from_configuration(configuration, data_dir))
-    peer_url = flags["initial-advertise-peer-urls"]
-    if differs_in_tls(peer_url, recorded_peer_urls(data_dir, peer_url)):
-        has = "has TLS" if configuration.tls else "has no TLS"
-        message = (
-            f"`caCert`: this {has}, and the cluster whose data is in {data_dir} is of"
-            " the other kind: members with TLS and without do not reach each other, and"
-            " when all nodes have changed nobody is served"
-        )
-        yield _tls_problem(loaded, message, remedy_of(peer_url))
+    refusal = skipped_stage(configuration.data_dir, configuration.tls_stage)
+    if refusal is not None:
+        yield _tls_problem(loaded, refusal, "")
 
 
 def _tls_problem(loaded: Loaded, message: str, suggestion: str) -> Problem:

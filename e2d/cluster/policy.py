@@ -69,6 +69,7 @@ class Policy:
     :param max_backup_age: ``recovery.maxAge``, in seconds; None for any age.
     :param serves_at_once: ``recovery.serve: immediately``.
     :param starts_paused: ``recovery.observe``: paused until a person resumes.
+    :param switches_to_tls: whether ``certs.migration`` is set.
     :param missing_patience: seconds to wait for a disk that is not mounted before a
         person is called (ten minutes).
     :param answer_patience: seconds that an etcd found running may take to answer: it
@@ -82,6 +83,7 @@ class Policy:
     discovery_keys: tuple[str, ...] = ()
     unsupported_discovery: tuple[str, ...] = ()
     allows_originals: bool = False
+    switches_to_tls: bool = False
     bootstrap_timeout: float = 1800.0
     evict_after: float = 300.0
     keep_seat: float = 1800.0

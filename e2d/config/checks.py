@@ -170,12 +170,26 @@ def _check_tls(node: Configuration, report: _Report) -> None:
         )
 
 
+def _check_migration(node: Configuration, report: _Report) -> None:
+    if not node.tls_stage.is_mixed:
+        return
+    report.refuse_both("certs.migration", "gossip.compat")
+    gossip = node.gossip_ring.enabled and node.gossip_migrates
+    report.findings.warn(
+        report.settings.place("certs.migration"),
+        "certs.migration",
+        f"`certs.migration`: TLS protects nothing yet, since clients"
+        f"{' and gossip' if gossip else ''} are still accepted in plaintext",
+        "`e2d certs migration` shows the next step",
+    )
+
+
 def _check_gossip_keys(node: Configuration, report: _Report) -> None:
     ring = node.gossip_ring
     keyed = bool(ring.keys) or ring.keys_file is not None
     report.refuse_both("gossip.keys", "gossip.keysFile")
     _check_number_of_keys(report, [parse_ring_key(key.reveal()) for key in ring.keys])
-    if ring.insecure and (keyed or node.ca_key is not None):
+    if ring.insecure and (keyed or node.ca_key) and not node.gossip_migrates:
         why = "there are keys" if keyed else "a key is derived from the CA's"
         report.warn("gossip.insecure", f"`gossip.insecure` has no effect: {why}")
     if not ring.enabled or keyed or node.ca_key is not None:
@@ -422,6 +436,7 @@ _CHECKS: tuple[Callable[[Configuration, _Report], None], ...] = (
     _check_size,
     _check_discovery,
     _check_tls,
+    _check_migration,
     _check_gossip_keys,
     _check_gossip_label,
     _check_auth,

@@ -31,6 +31,7 @@ from e2d.config.sections.membership import Membership
 from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
+from e2d.model.tls_stage import TLSStage
 
 __all__ = ["KEYS", "SECTIONS", "Api", "Configuration"]
 
@@ -196,6 +197,21 @@ class Configuration:
     def tls(self) -> bool:
         """Whether etcd's listeners speak TLS."""
         return self.ca_cert is not None
+
+    @property
+    def tls_stage(self) -> TLSStage:
+        """How far this node is on the way from plaintext to TLS."""
+        if not self.tls:
+            return TLSStage.PLAINTEXT
+        migration = self.certs.migration
+        return TLSStage.TLS if migration is None else TLSStage[migration.name]
+
+    @property
+    def gossip_migrates(self) -> bool:
+        """Whether gossip gets its first key by a switch to TLS that is under way."""
+        ring = self.gossip_ring
+        keyed = bool(ring.keys) or ring.keys_file is not None
+        return self.tls_stage.is_mixed and (ring.insecure or not keyed)
 
 
 SECTIONS = {

@@ -32,6 +32,8 @@ class RingSettings:
     :param client_url: where this node's etcd serves clients.
     :param peer_url: where this node's etcd serves other members.
     :param compat: which original e2d shares the ring, None for none.
+    :param verify_incoming: refuse plain messages if there is a key.
+    :param verify_outgoing: encrypt if there is a key.
     """
 
     listen: Address
@@ -43,6 +45,8 @@ class RingSettings:
     peer_url: str
     e2d_version: str
     compat: GossipCompatibility | None
+    verify_incoming: bool = True
+    verify_outgoing: bool = True
 
 
 @frozen

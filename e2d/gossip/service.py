@@ -117,7 +117,11 @@ class GossipService(Service):
 
     def __attrs_post_init__(self) -> None:
         settings = self._settings
-        self._framing = Framing(label=(settings.label or "").encode())
+        self._framing = Framing(
+            label=(settings.label or "").encode(),
+            verify_incoming=settings.verify_incoming,
+            verify_outgoing=settings.verify_outgoing,
+        )
         stream_options = StreamOptions(
             clock=self._reactor,
             run_in_pool=self._run_in_pool,
@@ -253,7 +257,8 @@ class GossipService(Service):
             reports=(),
             clashes=(),
             unreached_addresses=unreached.unreached_addresses,
-            encrypted=self._framing.keyring is not None,
+            encrypted=self._framing.keyring is not None
+            and self._framing.verify_incoming,
             health_score=0,
             queue_length=0,
             traffic=self._traffic.snapshot(),

@@ -30,6 +30,7 @@ from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_config
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
 from e2d.discovery.host import host_address
+from e2d.etcd.data.stage_check import skipped_stage
 from e2d.interfaces import (
     ConfigurationRefused,
     DataDirectoryError,
@@ -166,6 +167,11 @@ class Daemon(Service):
         :raises SystemExit: after a line on standard error: 1 if the data directory
             can't be used, 2 if the configuration can't be carried out.
         """
+        node = self._loaded.configuration
+        if node.gossip_ring.enabled and (
+            refusal := skipped_stage(node.data_dir, node.tls_stage)
+        ):
+            raise _exit_with(refusal, EXIT_CONFIGURATION)
         super().startService()
         self._clock.start(self._reactor)
         try:

@@ -110,6 +110,7 @@ def policy_of(configuration: Configuration) -> Policy:
     return Policy(
         required_size=configuration.required_cluster_size,
         peer_url=etcd_url(configuration, configuration.peer.advertise),
+        switches_to_tls=configuration.tls_stage.is_mixed,
         cluster_name=configuration.cluster_name,
         discovery_keys=tuple(listens_for),
         bootstrap_timeout=discovery.bootstrap_timeout,
@@ -141,4 +142,4 @@ def _store_fingerprint(store: str | None) -> str | None:
 
 def etcd_url(configuration: Configuration, address: Address) -> str:
     """The URL of one of etcd's addresses."""
-    return f"{'https' if configuration.tls else 'http'}://{address}"
+    return f"{configuration.tls_stage.scheme}://{address}"

@@ -138,7 +138,8 @@ def etcd_parts(
     peers = EtcdPeers(
         reactor,
         network,
-        tls=client_tls(configuration),
+        tls=client_tls(configuration) if configuration.tls_stage.uses_tls else None,
+        any_scheme=configuration.tls_stage.is_mixed,
         login=etcd_login(configuration),
         sessions=sessions,
         own=OwnEtcd(

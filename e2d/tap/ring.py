@@ -171,6 +171,7 @@ def ring_parts(
         wall_clock=wall_clock,
         grace=timedelta(seconds=configuration.gossip_ring.key_grace),
         on_keyring=take_keyring,
+        read_only=configuration.gossip_migrates,
         log=log,
     )
     keys = RingKeysService(
@@ -217,7 +218,8 @@ def _failed_discovery(lookups: DiscoveryService) -> tuple[str, ...]:
 def ring_settings(configuration: Configuration) -> RingSettings:
     """The settings of the ring, from the configuration."""
     ring = configuration.gossip_ring
-    scheme = "https" if configuration.tls else "http"
+    stage, migrates = configuration.tls_stage, configuration.gossip_migrates
+    scheme = stage.scheme
     return RingSettings(
         listen=_numeric_address(configuration.gossip.listen),
         advertise=_numeric_address(configuration.gossip.advertise),
@@ -228,6 +230,8 @@ def ring_settings(configuration: Configuration) -> RingSettings:
         peer_url=f"{scheme}://{configuration.peer.advertise}",
         e2d_version=__version__,
         compat=ring.compat,
+        verify_incoming=not migrates,
+        verify_outgoing=not migrates or stage.uses_tls,
     )
 
 

@@ -11,7 +11,7 @@ from e2d.cluster.diagnosis.tls import certificate_warnings, differs_in_tls
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import RestartMember, Wait
+from e2d.cluster.steps import RestartMember, UpdatePeerURL, Wait
 from e2d.model import (
     CertificateFinding,
     ChildFailed,
@@ -40,6 +40,7 @@ from tests.cluster.builders import (
     step,
     url,
     voter_list,
+    with_member,
     with_node,
 )
 
@@ -170,3 +171,26 @@ class MixedTests(SynchronousTestCase):
         meta = evolve(switched.meta, peer_url=secure(3))  # type: ignore[type-var]
         seen = mute(with_node(cluster(3), evolve(switched, meta=meta)), 3)
         self.assertIsNone(change(lasting(seen, 30.0), THREE))
+
+
+class SwitchingTests(SynchronousTestCase):
+    """With ``certs.migration``."""
+
+    def test_own_url(self) -> None:
+        """The first member with TLS tells etcd of its new peer URL."""
+        found = step(cluster(3), evolve(SWITCHED, switches_to_tls=True))
+        assert isinstance(found, UpdatePeerURL)
+        self.assertEqual(found.peer_url, secure(1))
+
+    def test_not_listed(self) -> None:
+        """Without a quorum for that, it names the stage to go back to."""
+        seen = evolve(STARTING, voter_list=voter_list(1, 2, 3))
+        found = step(seen, evolve(SWITCHED, switches_to_tls=True))
+        assert isinstance(found, Wait)
+        self.assertIn("certs.migration: accept", found.remedy or "")
+
+    def test_gossip_takes_no_tls_away(self) -> None:
+        """A silent member stays listed with TLS, whatever its node announces."""
+        third = evolve((cluster(3).members or ())[2], peer_urls=(secure(3),))
+        seen = lasting(mute(with_member(cluster(3), third), 3), 30.0)
+        self.assertIsNone(change(seen, evolve(THREE, switches_to_tls=True)))

@@ -68,29 +68,3 @@ class CertificateTests(ClusterTestCase):
         nodes = cluster.found()
         cluster.write(nodes[0])
         cluster.replace(nodes[2], "n4")
-
-    def test_tls_for_a_cluster_without(self) -> None:
-        """If TLS is enabled in a cluster without it, each node names the remedy."""
-        cluster = self.cluster(evictAfter="5m")
-        nodes = cluster.found()
-        cluster.write(nodes[0])
-        with_tls = self.tls().keys()
-        nodes[0].configure(**with_tls)
-        checked = nodes[0].e2d("config", "check")
-        self.assertEqual(checked.code, 2, checked)
-        self.assertIn("take caCert, caKey and certs out of", checked.err)
-        for node in nodes:
-            node.configure(**with_tls)
-            node.stop()
-            node.start()
-        for node in nodes:
-            plan = self.told(node, "E2D-W31")
-            self.assertIn("take caCert, caKey and certs out of", plan["remedy"])
-        for node in nodes:
-            node.configure(caCert=None, certs=None)
-            checked = node.e2d("config", "check")
-            self.assertEqual(checked.code, 0, checked)
-            node.stop()
-            node.start()
-        cluster.await_voters("n1", "n2", "n3")
-        cluster.check(*nodes)

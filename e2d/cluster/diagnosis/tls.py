@@ -7,7 +7,8 @@ etcd's list has a URL for each member, whose scheme says whether it uses TLS. A 
 that was started with the other scheme cannot be reached, whatever the list says.
 Members with TLS ask for a certificate, and those without TLS have neither a certificate
 nor a CA to check one. So the other scheme is not a new address to write to the list:
-that would only hide the fault.
+that would only hide the fault. With ``certs.migration`` it is one, since members of
+both schemes have certificates then (`e2d.cluster.tls_migration`).
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ __all__ = [
     "certificate_warnings",
     "differs_in_tls",
     "explain_by_tls",
+    "is_secure",
     "mixed_tls",
     "remedy_of",
 ]
@@ -44,12 +46,13 @@ def differs_in_tls(peer_url: str, others: Iterable[tuple[str, ...]]) -> bool:
 
     :param others: the peer URLs of each other member.
     """
-    known = [_is_secure(urls) for urls in others if urls]
-    apart = known.count(not _is_secure((peer_url,)))
+    known = [is_secure(urls) for urls in others if urls]
+    apart = known.count(not is_secure((peer_url,)))
     return apart > len(known) // 2
 
 
-def _is_secure(urls: tuple[str, ...]) -> bool:
+def is_secure(urls: tuple[str, ...]) -> bool:
+    """Whether a member with these peer URLs uses TLS."""
     return any(url.startswith(_SECURE) for url in urls)
 
 
@@ -59,11 +62,11 @@ def remedy_of(peer_url: str) -> str:
 
     :param peer_url: the peer URL of that node.
     """
-    if _is_secure((peer_url,)):
+    if is_secure((peer_url,)):
         return (
             "take caCert, caKey and certs out of the configuration of every node that"
             " has them, and restart e2d there: the cluster serves as before, with all"
-            " its data. TLS is chosen when a cluster is founded"
+            " its data. Then e2d certs migration leads to TLS"
         )
     return (
         "give this node caCert, caKey and certs as the other nodes have them, and"
@@ -77,10 +80,13 @@ def mixed_tls(situation: Situation) -> Wait | None:
     if voter_list is None:
         return None
     local_id, peer_url = local_member_id(situation.observation), own_peer_url(situation)
+    if situation.policy.switches_to_tls:
+        own = [e.peer_urls for e in voter_list.voters if e.member_id == local_id]
+        return _not_listed(peer_url) if differs_in_tls(peer_url, own) else None
     others = [each for each in voter_list.voters if each.member_id != local_id]
     if not differs_in_tls(peer_url, (each.peer_urls for each in others)):
         return None
-    has = "has TLS (caCert)" if _is_secure((peer_url,)) else "has no TLS (caCert)"
+    has = "has TLS (caCert)" if is_secure((peer_url,)) else "has no TLS (caCert)"
     peer_urls = list_names(", ".join(each.peer_urls) for each in others)
     return Wait(
         code=Code.MIXED_TLS,
@@ -88,6 +94,17 @@ def mixed_tls(situation: Situation) -> Wait | None:
         f" list has them at {peer_urls}; they do not reach each other, and when no"
         " majority is left of either kind nobody is served",
         remedy=remedy_of(peer_url),
+    )
+
+
+def _not_listed(peer_url: str) -> Wait:
+    before = "accept" if is_secure((peer_url,)) else "prefer"
+    return Wait(
+        code=Code.MIXED_TLS,
+        reason=f"etcd's list does not have this member at {peer_url} yet, which takes a"
+        " quorum and no pause: change no other node meanwhile",
+        remedy="e2d resume where a node is paused; if this lasts, set certs.migration:"
+        f" {before} here again, and restart e2d",
     )
 
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d.cluster.conditions import AddressMoved, Condition
-from e2d.cluster.diagnosis.tls import differs_in_tls
+from e2d.cluster.diagnosis.tls import differs_in_tls, is_secure
 from e2d.cluster.membership.members import Membership, MemberView
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import UpdatePeerURL
@@ -67,7 +67,12 @@ def _new_address(view: MemberView, membership: Membership) -> str | None:
         other.member.peer_urls for other in membership.members if other is not view
     ]
     taken = any(peer_url in urls for urls in (*others, view.member.peer_urls))
-    if not peer_url or taken or differs_in_tls(peer_url, others):
+    if membership.policy.switches_to_tls:
+        # Gossip may be plain now, so it never takes TLS away from a member.
+        unfit = is_secure(view.member.peer_urls) and not is_secure((peer_url,))
+    else:
+        unfit = differs_in_tls(peer_url, others)
+    if not peer_url or taken or unfit:
         return None
     if not membership.is_silent(view.member_id):
         return None

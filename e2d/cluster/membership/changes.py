@@ -377,7 +377,7 @@ def new_peer_url(situation: Situation) -> Step | None:
     if view is None or not view.voter or view.member.peer_urls == (policy.peer_url,):
         return None
     others = (other.member.peer_urls for other in membership.members if not other.local)
-    if differs_in_tls(policy.peer_url, others):
+    if not policy.switches_to_tls and differs_in_tls(policy.peer_url, others):
         return None  # see Note [Neither hears the other]
     refused = _disk_copied(situation.observation, view) or _address_taken(
         membership, view

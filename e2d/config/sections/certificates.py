@@ -2,15 +2,23 @@
 
 from __future__ import annotations
 
+from enum import Enum
 from pathlib import PurePosixPath
 
 from attrs import evolve, frozen
 
 from e2d.config.keys import key
-from e2d.config.kinds import PATH, Boolean, ListOf, Text
+from e2d.config.kinds import PATH, Boolean, Choice, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
-__all__ = ["CertificatePair", "Certificates"]
+__all__ = ["CertificatePair", "Certificates", "Migration"]
+
+
+class Migration(Enum):
+    """The stages between plaintext and TLS: see `e2d.model.tls_stage.TLSStage`."""
+
+    ACCEPT = "accept"
+    PREFER = "prefer"
 
 
 @frozen(kw_only=True)
@@ -97,6 +105,13 @@ class Certificates:
         about="Whether clients use etcd's JSON gateway, for which the server"
         " certificate must be good for a client too.",
     )
+    migration: Migration | None = key(
+        "certs.migration",
+        Choice(choices=Migration),
+        default=None,
+        about="Switches a running cluster to TLS: `accept` on all nodes, then `prefer`,"
+        " then none. While it is set, clients are served without TLS too.",
+    )
 
     def next_to(self, ca_cert: str) -> Certificates:
         """The same, with the files that are not named next to the CA's certificate."""
@@ -110,6 +125,15 @@ class Certificates:
             client_cert=self.client_cert or str(folder / "client.crt"),
             client_key=self.client_key or str(folder / "client.key"),
         )
+
+    @property
+    def serves_json(self) -> bool:
+        """
+        Whether the server certificate is issued for etcd's JSON gateway.
+
+        On a port with both schemes, the gateway needs it for plaintext clients too.
+        """
+        return self.json_gateway or self.migration is not None
 
     @property
     def server(self) -> CertificatePair | None:

@@ -140,7 +140,7 @@ def leaves_of(
             subject=_client_subject(configuration)
             if LeafKind.CLIENT in kinds
             else None,
-            more_usages=(*usages, *([CLIENT_AUTH] if certs.json_gateway else [])),
+            more_usages=(*usages, *([CLIENT_AUTH] if certs.serves_json else [])),
             names=names if is_dialled else (),
             detected=detected if is_dialled else (),
             lifetime=timedelta(seconds=certs.lifetime),

@@ -73,7 +73,7 @@ class EtcdPeers:
     """
     Makes clients of other members, and keeps them for the next time.
 
-    A URL is used only if its scheme is the one that this node uses with its own etcd.
+    A URL is used only if its scheme is the one that this node uses with other members.
     So a password never goes over plain text in a cluster with certificates.
 
     :param pool: runs already; stop it after `close`. See `EtcdClient`.
@@ -83,6 +83,8 @@ class EtcdPeers:
     :param sessions: the sessions with the members of the cluster; the clients add
         theirs.
     :param own: this node's own etcd, None to reach it like the others.
+    :param any_scheme: take the address of any URL, as during a switch to TLS, when a
+        port serves both. ``tls`` alone decides how it is called.
     """
 
     _reactor: IDaemonReactor
@@ -92,6 +94,7 @@ class EtcdPeers:
     _timeouts: Timeouts | None = field(default=None, kw_only=True)
     _sessions: ClusterSessions = field(factory=ClusterSessions, kw_only=True)
     _own: OwnEtcd | None = field(default=None, kw_only=True)
+    _any_scheme: bool = field(default=False, kw_only=True)
     _clients: OrderedDict[Address, EtcdClient] = field(factory=OrderedDict, init=False)
     _last_used: dict[Address, float] = field(factory=dict, init=False)
     _closing: set[Deferred[None]] = field(factory=set, init=False)
@@ -157,7 +160,11 @@ class EtcdPeers:
     # -- clients ----------------------------------------------------------------
 
     def _usable_address(self, client_urls: Sequence[str]) -> Address | None:
-        return usable_address(client_urls, secure=self._tls is not None)
+        secure = self._tls is not None
+        address = usable_address(client_urls, secure=secure)
+        if address is None and self._any_scheme:
+            return usable_address(client_urls, secure=not secure)
+        return address
 
     def _connect(self, address: Address) -> EtcdClient:
         own = self._own

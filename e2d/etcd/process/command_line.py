@@ -44,6 +44,7 @@ from e2d.etcd.process.versions import (
     line_of,
 )
 from e2d.model import Address, EtcdStart, EtcdVersion
+from e2d.model.tls_stage import TLSStage
 
 __all__ = [
     "LAUNCH_VARIABLE",
@@ -127,6 +128,7 @@ class EtcdSettings:
     :param options: the rest, as configured.
     :param cluster_size: ``requiredClusterSize``.
     :param spares: ``membership.spares``.
+    :param migration: the stage of a switch to TLS; None if none is under way.
     """
 
     binary: str
@@ -139,6 +141,7 @@ class EtcdSettings:
     options: EtcdOptions
     cluster_size: int
     spares: int = 0
+    migration: TLSStage | None = None
 
     @classmethod
     def from_configuration(
@@ -157,6 +160,7 @@ class EtcdSettings:
             return TLSFiles(ca=ca, cert=cert, key=key)
 
         server, peer = certs.server, certs.peer
+        stage = configuration.tls_stage
         return cls(
             binary=configuration.etcd.binary or "etcd",
             data_dir=data_dir,
@@ -168,6 +172,7 @@ class EtcdSettings:
             options=configuration.etcd,
             cluster_size=configuration.required_cluster_size,
             spares=configuration.membership.spares,
+            migration=stage if stage.is_mixed else None,
         )
 
     @property
@@ -222,7 +227,8 @@ def stop_timeout_seconds(settings: EtcdSettings) -> float:
     given = dict(settings.options.extra_args).get("election-timeout") or ""
     election_ms = int(given) if given.isdecimal() else _ELECTION_TIMEOUT_MS
     request = 5.0 + 2 * min(election_ms, _LONGEST_ELECTION_MS) / 1000
-    waits = len(settings.client.listen_addresses) + 1
+    schemes = 1 if settings.migration is None else 2
+    waits = schemes * len(settings.client.listen_addresses) + 1
     return waits * request + _STOP_MARGIN_SECONDS
 
 
@@ -241,13 +247,21 @@ def _duration(seconds: float) -> str:
     return f"{round(seconds * 1000)}ms" if seconds % 1 else f"{round(seconds)}s"
 
 
+def _client_urls(settings: EtcdSettings, *addresses: Address) -> str:
+    if settings.migration is not None:
+        # Both on one port: see configureClientListeners in etcd's server/embed/etcd.go.
+        return f"{_urls('http', addresses)},{_urls('https', addresses)}"
+    return _urls("https" if settings.client_tls else "http", addresses)
+
+
 def address_flags(settings: EtcdSettings) -> dict[str, str]:
     """The flags with etcd's addresses."""
-    client = "https" if settings.client_tls else "http"
-    peer = "https" if settings.peer_tls else "http"
+    # With an http URL, etcd still uses its peer certificate to dial https URLs.
+    secure = settings.peer_tls and settings.migration is not TLSStage.ACCEPT
+    peer = "https" if secure else "http"
     return {
-        "listen-client-urls": _urls(client, settings.client.listen_addresses),
-        "advertise-client-urls": _url(client, settings.client.advertise),
+        "listen-client-urls": _client_urls(settings, *settings.client.listen_addresses),
+        "advertise-client-urls": _client_urls(settings, settings.client.advertise),
         "listen-peer-urls": _url(peer, settings.peer.listen),
         "initial-advertise-peer-urls": _url(peer, settings.peer.advertise),
     }
@@ -257,8 +271,9 @@ def start_address_flags(settings: EtcdSettings, start: EtcdStart) -> dict[str, s
     """The flags with etcd's addresses for one start; see Note [Quarantine]."""
     flags = address_flags(settings)
     if start.quarantined:
-        scheme = "https" if settings.client_tls else "http"
-        flags["listen-client-urls"] = _url(scheme, settings.quarantine_address)
+        flags["listen-client-urls"] = _client_urls(
+            settings, settings.quarantine_address
+        )
     return flags
 
 
@@ -289,7 +304,7 @@ def _metrics_flags(settings: EtcdSettings) -> dict[str, str | None]:
     metrics = settings.metrics
     if metrics is not None:
         secure = settings.client_tls is not None and not metrics.disable_auth
-        scheme = "https" if secure else "http"
+        scheme = "https" if secure and settings.migration is None else "http"
         flags["listen-metrics-urls"] = _urls(scheme, metrics.endpoint.listen_addresses)
     return flags
 

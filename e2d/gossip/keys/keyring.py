@@ -268,6 +268,8 @@ class KeyringStore:
     :param clock: for the timeout of locks.
     :param grace: for how long a replaced key is still accepted.
     :param on_keyring: called with each new keyring.
+    :param read_only: refuse changes. While plain gossip is accepted, anybody could ask
+        for one, or read the new key.
     """
 
     _clock: IReactorTime
@@ -277,6 +279,7 @@ class KeyringStore:
     _grace: timedelta
     _on_keyring: Callable[[Keyring], None]
     _log: Logger
+    _read_only: bool = False
     _state: KeyringState | None = field(default=None, init=False)
     _operation_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _lock_owner: bytes | None = field(default=None, init=False)
@@ -311,6 +314,8 @@ class KeyringStore:
             state = self._state
             if state is None:
                 raise KeyOperationRefused("this node seals nothing")
+            if self._read_only and request.operation is not KeyOperation.LIST:
+                raise KeyOperationRefused("finish the switch to TLS first")
             self._check_lock(request)
             changed = self._apply(state, request)
             if changed != state:

@@ -1,0 +1,82 @@
+"""``e2d certs migration``: how far the switch to TLS is, and what to do next."""
+
+from __future__ import annotations
+
+import click
+from attrs import asdict
+
+from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.rendering import Document
+from e2d.cli.terminal import NotUnderstood, print_json
+from e2d.cli.text import printable
+from e2d.cluster.tls_migration import MemberStage, next_action, stage_of
+from e2d.model.tls_stage import TLSStage
+
+__all__ = ["migration", "migration_document"]
+
+_UNSIGNED = (
+    "caKey signs backups, and unsigned ones from before are restored only with"
+    " --unsigned: run e2d snapshot save once"
+)
+
+
+@click.command()
+@daemon_options
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def migration(where: DaemonLocation, *, as_json: bool) -> None:
+    """Show how far the switch to TLS is, and the next step."""
+    status = ask_daemon(where, lambda daemon: daemon.status())
+    try:
+        document = migration_document(status)
+    except (KeyError, TypeError):
+        raise NotUnderstood from None
+    if as_json:
+        print_json(document)
+        return
+    width = max(len(each["name"]) for each in document["members"])
+    for each in document["members"]:
+        click.echo(f"{printable(each['name']):{width}}  {each['stage'] or 'unstarted'}")
+    for line in document["notes"]:
+        click.echo(f"note: {line}")
+    click.echo(printable(f"next: {document['next']['text']}"))
+
+
+def migration_document(status: Document) -> Document:
+    """
+    What ``--json`` prints, from a daemon's status.
+
+    :raises click.ClickException: its member list may be out of date.
+    """
+    cluster = status["cluster"]
+    if not (cluster["quorum"] and cluster["members"]):
+        reason = printable(status["plan"]["reason"])
+        raise click.ClickException(f"ask on a voter that serves; here, {reason}")
+    members = [_member(each, status["gossip"]) for each in cluster["members"]]
+    members.sort(key=lambda each: each.name)
+    action, name, text = next_action(members)
+    just_keyed = all(each.stage is TLSStage.ACCEPT for each in members)
+    return {
+        "members": [
+            {**asdict(each), "stage": None if each.stage is None else each.stage.word}
+            for each in members
+        ],
+        "next": {"action": action, "member": name, "text": text},
+        "notes": [_UNSIGNED] if just_keyed and status["snapshots"] else [],
+    }
+
+
+def _member(member: Document, ring: Document | None) -> MemberStage:
+    nodes = [
+        each
+        for each in (ring and ring["members"]) or ()
+        if each["member_id"] == member["member_id"] and each["rank"] == "alive"
+    ]
+    runs = any(each["status"] in {"running", "learning"} for each in nodes)
+    return MemberStage(
+        name=member["name"] or member["member_id"],
+        member_id=member["member_id"],
+        stage=stage_of(member["peer_urls"], member["client_urls"]),
+        learner=member["role"] == "learner",
+        serves=ring is None or runs,
+        url_outdated=any(each["peer_url"] not in member["peer_urls"] for each in nodes),
+    )

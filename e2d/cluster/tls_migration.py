@@ -1,0 +1,129 @@
+"""
+Which stage of the switch to TLS a member is at, and which it may take next.
+
+Note [Stages in the member list]
+
+Only its configuration sets the stage of a node, so nothing that it hears can take TLS
+away. The others read the stage from etcd's member list: a member publishes its client
+URLs whenever it starts, and its e2d corrects the peer URL. So the stages are in every
+member's log, also those of members that are down.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from e2d.cluster.wording import list_names
+from e2d.model import EtcdMember, MemberID
+from e2d.model.tls_stage import TLSStage
+
+__all__ = ["MemberStage", "next_action", "stage_of", "stage_refusal"]
+
+_SETTINGS = {
+    TLSStage.PLAINTEXT: "take caCert, caKey and certs out",
+    TLSStage.ACCEPT: "set caCert, caKey and certs.migration: accept",
+    TLSStage.PREFER: "set certs.migration: prefer",
+    TLSStage.TLS: "keep caCert and take certs.migration out",
+}
+
+
+def stage_of(peer_urls: Sequence[str], client_urls: Sequence[str]) -> TLSStage | None:
+    """The stage of a member with these URLs; None if it has never started."""
+    if not client_urls:
+        return None
+    if _has("https", peer_urls):
+        return TLSStage.PREFER if _has("http", client_urls) else TLSStage.TLS
+    return TLSStage.ACCEPT if _has("https", client_urls) else TLSStage.PLAINTEXT
+
+
+def _has(scheme: str, urls: Sequence[str]) -> bool:
+    return any(url.startswith(f"{scheme}://") for url in urls)
+
+
+def stage_refusal(
+    wanted: TLSStage, local_id: MemberID, members: Sequence[EtcdMember]
+) -> str | None:
+    """
+    Why this member must not start at a stage, and what to do; None if it may.
+
+    It may always start as it ran before: its list may be out of date.
+    """
+    stages = {
+        each: stage
+        for each in members
+        if (stage := stage_of(each.peer_urls, each.client_urls)) is not None
+    }
+    own = next((stages[each] for each in stages if each.member_id == local_id), None)
+    apart = {
+        each.name: stage
+        for each, stage in stages.items()
+        if each.member_id != local_id and abs(stage - wanted) > 1
+    }
+    if wanted is own or not apart:
+        return None
+    farthest = max(apart.values(), key=lambda stage: abs(stage - wanted))
+    names = list_names(f"{name} ({apart[name].word})" for name in sorted(apart))
+    if farthest < wanted:
+        remedy = f"{_SETTINGS[TLSStage(farthest + 1)]}, on all nodes first"
+    else:
+        remedy = "give it caCert, caKey and certs as they have them"
+    return (
+        f"this node is configured for the stage {wanted.word} of the switch to TLS, and"
+        f" would be cut off from {names}; {remedy} (e2d explain E2D-W31)"
+    )
+
+
+@frozen(kw_only=True)
+class MemberStage:
+    """
+    How far a member is.
+
+    :param member_id: as etcd's tools print it.
+    :param stage: None if it has never started.
+    :param serves: whether its node is alive in the ring and says that etcd runs.
+    :param url_outdated: whether its node announces a peer URL that is not listed.
+    """
+
+    name: str
+    member_id: str
+    stage: TLSStage | None
+    learner: bool = False
+    serves: bool = True
+    url_outdated: bool = False
+
+
+def next_action(members: Sequence[MemberStage]) -> tuple[str, str | None, str]:
+    """
+    What the operator is to do next.
+
+    :return: ``wait``, ``remove``, ``configure`` or ``done``; the name of the member
+        that it is about; and a line for people.
+    """
+    if all(each.stage is TLSStage.TLS for each in members):
+        return "done", None, "nothing: all members require TLS"
+    for each in members:
+        if (obstacle := _obstacle(each)) is not None:
+            return obstacle
+    stage, name = min((m.stage, m.name) for m in members if m.stage is not None)
+    line = f"on {name}, {_SETTINGS[TLSStage(stage + 1)]}, and restart e2d"
+    if stage is TLSStage.PREFER:
+        line = f"move all clients to TLS, for this shuts the others out: {line}"
+    return "configure", name, line
+
+
+def _obstacle(member: MemberStage) -> tuple[str, str, str] | None:
+    name = member.name
+    if member.url_outdated and member.learner:
+        line = (
+            f"{name} is a learner, whose peer URL cannot be changed: etcdctl member"
+            f" remove {member.member_id}, and it joins again"
+        )
+        return "remove", name, line
+    if member.stage is None or not member.serves:
+        return "wait", name, f"wait until {name} serves and is alive in the gossip ring"
+    if member.url_outdated:
+        line = f"wait until etcd lists the new peer URL of {name}; a pause prevents it"
+        return "wait", name, line
+    return None
