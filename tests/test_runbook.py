@@ -61,6 +61,8 @@ FOLLOWED = {
     "E2D-W24": f"{BY_HAND}.test_stopped",
     "E2D-W25": "clusters.test_survivors.ByHandTests.test_one_is_left",
     "E2D-W26": "clusters.test_rolling_restart.TroubleTests.test_does_not_come_back",
+    "E2D-W27": "clusters.test_ca_rotation.TroubleTests.test_leaves_only",
+    "E2D-W28": "clusters.test_ca_rotation.ChangedFileTests.test_broken_then_renewed",
     "E2D-W30": "clusters.test_certificates.CertificateTests"
     ".test_a_node_at_another_address",
     "E2D-W31": "clusters.test_tls_migration.MigrationTests.test_under_load",

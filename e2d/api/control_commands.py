@@ -7,7 +7,7 @@ answer. `e2d.api.service` says at which paths they are.
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import asdict, frozen
 
 from e2d.api.answers import Answer, json_answer
 from e2d.api.documents import Document, preview_document, snapshot_document
@@ -19,6 +19,7 @@ from e2d.api.request_parsing import (
     parse_member,
     parse_recovery,
     parse_size,
+    parse_stage,
 )
 from e2d.interfaces import (
     ClusterChangeRefused,
@@ -26,6 +27,7 @@ from e2d.interfaces import (
     IRecoveryControl,
     IRestartControl,
     IRingKeys,
+    IRotationControl,
     ISnapshotControl,
     KeyChangeRefused,
 )
@@ -36,6 +38,7 @@ __all__ = [
     "MemberCommands",
     "RecoveryCommands",
     "RestartCommands",
+    "RotationCommands",
     "SnapshotCommands",
 ]
 
@@ -205,3 +208,28 @@ class RestartCommands:
         """Cancel the one that is under way, if any."""
         parse_empty(body)
         return json_answer({"cancelled": await self._restarts.cancel(str(peer))})
+
+
+@frozen
+class RotationCommands:
+    """
+    Orders the steps in a rotation of the CA. The status has their progress.
+
+    :param rotation: None without TLS.
+    """
+
+    _rotation: IRotationControl | None
+
+    async def preview(self, body: bytes, _peer: Peer) -> Answer:
+        """Answer what would be ordered, and change nothing."""
+        return json_answer(asdict(await self._require_tls().preview(parse_stage(body))))
+
+    async def order(self, body: bytes, peer: Peer) -> Answer:
+        """Order a step; answer once that is on disk."""
+        ordered = await self._require_tls().order(parse_stage(body), str(peer))
+        return json_answer(asdict(ordered))
+
+    def _require_tls(self) -> IRotationControl:
+        if self._rotation is None:
+            raise ClusterChangeRefused("this node has no caCert, so no CA to rotate")
+        return self._rotation

@@ -112,6 +112,9 @@ def status_document(report: Report) -> Document:
         "pause": pause_document(pause_in_force(report)),
         "snapshots": _snapshots(report),
         "recovery": asdict(report.recovery),
+        "ca_rotation": None
+        if report.ca_rotation is None
+        else asdict(report.ca_rotation),
         "restart": None if report.restart is None else asdict(report.restart),
         "certificates": [
             {

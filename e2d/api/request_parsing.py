@@ -22,6 +22,7 @@ from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.interfaces import ORIGINAL
 from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
+from e2d.model.trust import Stage
 
 __all__ = [
     "DEFAULT_PAUSE_SECONDS",
@@ -36,6 +37,7 @@ __all__ = [
     "parse_pause",
     "parse_recovery",
     "parse_size",
+    "parse_stage",
     "parse_time",
 ]
 
@@ -143,6 +145,19 @@ def parse_member(body: bytes) -> str:
     :raises BadRequest: there is no valid name or ID.
     """
     return _parse_member_name(_parse_object(body, {"member"}).get("member"), "member")
+
+
+def parse_stage(body: bytes) -> Stage:
+    """
+    Parse a step in a rotation of the CA: an object with ``step``.
+
+    :raises BadRequest: there is no such step.
+    """
+    word = _parse_object(body, {"step"}).get("step")
+    for stage in Stage:
+        if stage.word == word:
+            return stage
+    raise BadRequest("step must be trust, issue, drop or old")
 
 
 def parse_size(body: bytes) -> tuple[int, tuple[str, ...]]:

@@ -27,6 +27,7 @@ from e2d.api.control_commands import (
     MemberCommands,
     RecoveryCommands,
     RestartCommands,
+    RotationCommands,
     SnapshotCommands,
 )
 from e2d.api.control_socket import ControlSocket, SocketLink
@@ -44,6 +45,7 @@ from e2d.interfaces import (
     IRecoveryControl,
     IRestartControl,
     IRingKeys,
+    IRotationControl,
     ISnapshotControl,
 )
 from e2d.model import Address
@@ -113,6 +115,7 @@ class ApiService(Service):
     :param recovery: restores the cluster; None if this node manages no cluster.
     :param more_pages: further commands, by path.
     :param restarts: orders rolling restarts; None likewise.
+    :param rotation: rotates the CA; None without TLS.
     """
 
     _log = Logger()
@@ -130,6 +133,7 @@ class ApiService(Service):
         recovery: IRecoveryControl | None = None,
         more_pages: Mapping[str, Page] | None = None,
         restarts: IRestartControl | None = None,
+        rotation: IRotationControl | None = None,
     ) -> None:
         self._reactor = reactor
         self._settings = settings
@@ -143,6 +147,7 @@ class ApiService(Service):
                 **member_pages(cluster),
                 **snapshot_pages(snapshots),
                 **({} if recovery is None else recovery_pages(recovery)),
+                **rotation_pages(rotation),
                 **(more_pages or {}),
                 **({} if restarts is None else restart_pages(restarts)),
             }
@@ -299,6 +304,17 @@ def restart_pages(restarts: IRestartControl) -> dict[str, Page]:
         "/restart/rolling": CommandPage("restart all members", commands.order, peer_of),
         "/restart/cancel": CommandPage(
             "cancel a rolling restart", commands.cancel, peer_of
+        ),
+    }
+
+
+def rotation_pages(rotation: IRotationControl | None) -> dict[str, Page]:
+    """The commands about a rotation of the CA, by path."""
+    commands = RotationCommands(rotation)
+    return {
+        "/certs/rotate": CommandPage("rotate the CA", commands.order, peer_of),
+        "/certs/rotate/preview": CommandPage(
+            "preview a rotation", commands.preview, peer_of
         ),
     }
 

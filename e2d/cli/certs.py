@@ -14,6 +14,7 @@ from attrs import evolve
 from cryptography import x509
 
 from e2d import config
+from e2d.cli.ca_rotation import rotate
 from e2d.cli.config import load
 from e2d.cli.terminal import WrongUsage, print_json
 from e2d.cli.text import format_days_left, format_time, paragraph, printable
@@ -76,6 +77,7 @@ def certs() -> None:
 
 
 certs.add_command(migration)
+certs.add_command(rotate)
 
 
 def _now() -> datetime:

@@ -154,6 +154,16 @@ class DaemonClient:
             raise NotUnderstood
         return answer
 
+    async def preview_rotation(self, step: str) -> Document:
+        """Ask what a step in a rotation of the CA would do."""
+        return await self._post(
+            "certs/rotate/preview", {"step": step}, STOP_TIMEOUT_SECONDS
+        )
+
+    async def order_rotation(self, step: str) -> Document:
+        """Order a step in a rotation of the CA."""
+        return await self._post("certs/rotate", {"step": step}, STOP_TIMEOUT_SECONDS)
+
     async def cancel_restarts(self) -> Document:
         """Cancel a rolling restart."""
         return await self._post("restart/cancel", {}, STOP_TIMEOUT_SECONDS)

@@ -191,6 +191,7 @@ def own_state(
         voter_list=_voter_list_to_report(situation, data, before),
         recovery=situation.recovery.report,
         follows_restarts=True,
+        trust=None if observation.ca_file is None else observation.ca_file.report,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

@@ -95,6 +95,12 @@ class Code(Enum):
     RESTART_DUE = "E2D-W26"
     """etcd waits for its turn in a rolling restart, or has just had it."""
 
+    CA_ROTATION = "E2D-W27"
+    """A rotation of the CA waits for a node, or for the operator's next command."""
+
+    CA_NOT_LOADED = "E2D-W28"
+    """The CA file has changed, and a restart with it would cut this member off."""
+
     CERTIFICATE = "E2D-W30"
     """A certificate is refused on a connection that the cluster needs."""
 

@@ -35,6 +35,7 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
+from e2d.model.trust import CAFile
 
 __all__ = ["LastHeard", "Observation"]
 
@@ -118,6 +119,7 @@ class Observation:
     :param linked_since: the members that the leader hears, and since when without a
         gap.
     :param certificates: faults of this node's certificates.
+    :param ca_file: None without TLS, and before it was read.
     :param store: the last answer of the snapshot store; None if there is none yet.
     :param recovery_record: this node's record of recoveries.
     :param recovery_problem: why that cannot be read; it is an empty one then.
@@ -168,6 +170,7 @@ class Observation:
     silent_since: Mapping[MemberID, float] | None = None
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
+    ca_file: CAFile | None = None
     store: StoreAnswer | None = None
     recovery_record: RecoveryRecord = RecoveryRecord()
     recovery_problem: str | None = None

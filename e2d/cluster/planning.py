@@ -65,6 +65,7 @@ from e2d.cluster.startup import (
     wait_for_stop,
 )
 from e2d.cluster.steps import Plan, Step
+from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
 
 __all__ = ["conditions", "plan"]
@@ -100,12 +101,14 @@ WHILE_STARTING: tuple[Rule, ...] = (
     set_aside_removed,
     adopted_etcd_hangs,
     restart_stalled_learner,
+    reload_without_lock,
     no_quorum,
     wait_for_start,
 )
 
 WHILE_SERVING: tuple[Rule, ...] = (
     data_vanished,
+    reload_without_lock,
     not_answering,
     record_member,
     learner_waits,

@@ -73,6 +73,7 @@ from e2d.model import (
     StoreAnswer,
     Unreadable,
 )
+from e2d.model.trust import CAFile
 
 __all__ = ["Observer"]
 
@@ -97,6 +98,7 @@ class Observer:
     :param nonce: returns so many random bytes, for the id of a bootstrap proposal.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
+    :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
     :param jobs: the last job of each kind.
     """
@@ -112,6 +114,7 @@ class Observer:
     _nonce: Callable[[int], bytes]
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
+    _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _log: Logger = field(factory=Logger)
@@ -196,6 +199,7 @@ class Observer:
             keys=answers.keys,
             answers=answers.others,
             certificates=self._certificates(),
+            ca_file=self._ca_file(),
             store=self._ask_store(data),
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
@@ -225,7 +229,7 @@ class Observer:
             had_quorum=await self._had_quorum(seen),
             data_holders=self._data_holders.update(peers, is_over),
             peers_ever_heard=heard,
-            restart_reasons=restart_reasons(seen),
+            restart_reasons=restart_reasons(situation),
             undecodable_nodes=self._peers_heard.undecodable_nodes,
             last_heard=self._last_heard.update(peers, is_over),
             reported_holders=self._peers_heard.reported_holders,

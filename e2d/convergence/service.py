@@ -75,6 +75,7 @@ from e2d.status.report import (
     NodeReport,
     RecoveryReport,
     Report,
+    RotationReport,
     SnapshotReport,
 )
 from e2d.status.restart_status import restart_report
@@ -127,6 +128,7 @@ class ConvergenceService(Service):
     :param snapshots: returns what this node does about snapshots; None: no store.
     :param store_fails: whether the last heartbeat could not be written.
     :param jobs: returns the last job of each kind.
+    :param ca_rotation: returns the last rotation of the CA.
     :param expiries: returns when this node's certificates end.
     """
 
@@ -146,6 +148,7 @@ class ConvergenceService(Service):
     _snapshots: Callable[[], SnapshotReport | None] = lambda: None
     _store_fails: Callable[[], bool] = lambda: False
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
+    _ca_rotation: Callable[[], RotationReport | None] = lambda: None
     _expiries: Callable[[], tuple[CertificateExpiry, ...]] = tuple
     _log: Logger = field(factory=Logger)
     _waiting_for_turn: list[Deferred[Situation]] = field(factory=list, init=False)
@@ -198,6 +201,10 @@ class ConvergenceService(Service):
     def wake(self) -> None:
         """Take a turn now."""
         self._repeater.wake()
+
+    def last_situation(self) -> Situation | None:
+        """What the last turn has seen; None before the first."""
+        return self._situation
 
     async def next_situation(self) -> Situation:
         """Take a turn, and return what it has seen. Turns that act are passed over."""
@@ -360,6 +367,7 @@ class ConvergenceService(Service):
             if situation is None
             else recovery_report(situation, self._step_runner.restores),
             restart=None if situation is None else restart_report(situation),
+            ca_rotation=self._ca_rotation(),
             certificates=self._expiries(),
             jobs=job_reports(self._jobs().values(), now),
             snapshots=snapshots,

@@ -16,6 +16,7 @@ from e2d.interfaces.daemon import (
     IDaemonView,
     IRecoveryControl,
     IRestartControl,
+    IRotationControl,
     ISnapshotControl,
     SnapshotFailed,
 )
@@ -96,6 +97,7 @@ __all__ = [
     "IRestartControl",
     "IRestorer",
     "IRingKeys",
+    "IRotationControl",
     "ISnapshotControl",
     "ISnapshotStore",
     "IUpload",

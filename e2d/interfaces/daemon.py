@@ -9,7 +9,8 @@ from zope.interface import Interface
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.model import EtcdMember, Pause
-from e2d.status.report import Decision, Report
+from e2d.model.trust import Stage
+from e2d.status.report import Decision, Report, RotationReport
 
 __all__ = [
     "ClusterChangeRefused",
@@ -19,6 +20,7 @@ __all__ = [
     "IDaemonView",
     "IRecoveryControl",
     "IRestartControl",
+    "IRotationControl",
     "ISnapshotControl",
     "SnapshotFailed",
 ]
@@ -151,6 +153,24 @@ class IClusterControl(Interface):
         :return: what will happen, in one line.
         :raises ClusterChangeRefused: as for `members_to_remove`, or etcd did not take
             the request.
+        """
+
+
+class IRotationControl(Interface):
+    """Rotates the CA."""
+
+    async def preview(goal: Stage) -> RotationReport:
+        """
+        Say what `order` would order.
+
+        :raises ClusterChangeRefused: it is not possible now.
+        """
+
+    async def order(goal: Stage, by: str) -> RotationReport:
+        """
+        Order all nodes to go to a stage. Repeating it changes nothing.
+
+        :raises ClusterChangeRefused: it is not possible now.
         """
 
 

@@ -11,6 +11,7 @@ from e2d.model.etcd import LogPosition
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 from e2d.model.recovery import RecoveryState
+from e2d.model.trust import TrustReport
 
 __all__ = [
     "DataKind",
@@ -109,6 +110,7 @@ class PeerState:
     :param max_learners: how many learners its etcd allows in the cluster.
     :param recovery: what it knows of recoveries; None: nothing.
     :param follows_restarts: whether its e2d knows rolling restarts.
+    :param trust: its CA, and its part in a rotation; None: no TLS, or not known.
     """
 
     data: DataKind | None
@@ -126,6 +128,7 @@ class PeerState:
     max_learners: int = 1
     recovery: RecoveryState | None = None
     follows_restarts: bool = False
+    trust: TrustReport | None = None
 
 
 @frozen(kw_only=True)

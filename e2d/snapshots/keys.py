@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from glob import glob
+from pathlib import Path
 
 from attrs import define, field, frozen
 
@@ -17,6 +19,7 @@ from e2d.archive.recipients import (
     parse_key,
 )
 from e2d.config.configuration import Configuration
+from e2d.config.sections.certificates import ASIDE_DIRECTORY, NEXT_DIRECTORY
 from e2d.interfaces import StoreError
 from e2d.pki.derived_keys import (
     CAKeyError,
@@ -100,6 +103,10 @@ def load_keys(
             continue
         with suppress(BadKey):  # this CA key may be unfit: others seal, it only signs
             keys[path] = parse_key(content)
+    for path, content in _other_ca_keys(configuration):
+        found[path] = content
+        with suppress(BadKey):
+            keys[path] = parse_key(content)
     phrases = _passphrase(files, configuration, nonce)
     signing = {
         path: _derived_signing_key(each, keys.get(path)) for path, each in found.items()
@@ -157,6 +164,18 @@ class _KeyFiles:
         if not line:
             raise StoreError(f"{path}: its first line is to be a secret, and is empty")
         return line
+
+
+def _other_ca_keys(configuration: Configuration) -> Iterator[tuple[str, bytes]]:
+    """The keys of earlier CAs, and of the next, which other nodes may use already."""
+    if configuration.ca_cert is None:
+        return
+    directory = Path(configuration.ca_cert).parent
+    for pattern in (f"{NEXT_DIRECTORY}/ca.key", f"{ASIDE_DIRECTORY}/*/ca.key"):
+        for name in sorted(glob(pattern, root_dir=directory)):
+            path = str(directory / name)
+            with suppress(StoreError):
+                yield path, _read(path)
 
 
 def _sealing_files(configuration: Configuration) -> tuple[str, ...]:

@@ -34,6 +34,7 @@ __all__ = [
     "RecoveryReport",
     "Report",
     "RestartReport",
+    "RotationReport",
     "SnapshotReport",
 ]
 
@@ -249,6 +250,28 @@ class RecoveryReport:
 
 
 @frozen(kw_only=True)
+class RotationReport:
+    """
+    The last order in a rotation of the CA; see `e2d.model.trust.RotationOrder`.
+
+    :param step: its goal: ``trust``, ``issue``, ``drop``, or ``old`` for an abort.
+    :param finished: whether the whole rotation is over.
+    :param waits_for: why the step is not done, a line each.
+    :param nodes: the names of those that take part.
+    :param ca_cert: the path of this node's CA file.
+    """
+
+    order: int
+    old: str
+    new: str
+    step: str
+    finished: bool
+    waits_for: tuple[str, ...]
+    nodes: tuple[str, ...]
+    ca_cert: str
+
+
+@frozen(kw_only=True)
 class RestartReport:
     """
     The last rolling restart; see `e2d.cluster.restarts.record.RestartRecord`.
@@ -278,6 +301,7 @@ class Report:
     :param warnings: what an operator should know, a line each.
     :param ring: the gossip ring; None: this node does not take part in any.
     :param snapshots: None: no store is configured.
+    :param ca_rotation: None: the CA was never rotated, or not known.
     :param restart: None: there was no rolling restart, or not known.
     :param last_snapshot: the newest of the cluster; None: there is none, or not known.
     """
@@ -299,6 +323,7 @@ class Report:
     certificates: tuple[CertificateExpiry, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     restart: RestartReport | None = None
+    ca_rotation: RotationReport | None = None
 
     @property
     def ready(self) -> bool:

@@ -54,6 +54,7 @@ from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
+    from e2d.etcd.certs.rotator import CARotator
     from e2d.tap.backups import BackupParts
     from e2d.tap.ring import RingParts
 
@@ -116,6 +117,7 @@ class Composition:
     _reload_configuration: Callable[[], Sequence[str]]
     _reexec: Reexec | None = None
     _api: ApiService | None = field(default=None, init=False)
+    _rotator: CARotator | None = field(default=None, init=False)
     _warnings: tuple[str, ...] | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
 
@@ -136,6 +138,13 @@ class Composition:
         ring = None if ring_parts is None else ring_parts.gossip
         etcd = etcd_parts(reactor, configuration, ring)
         backups = self._make_backups(etcd.client, lambda: loop)
+        if configuration.tls:
+            # Imported here: without TLS there is no need to load cryptography.
+            from e2d.tap.rotation import make_rotator
+
+            self._rotator = make_rotator(
+                reactor, configuration, etcd, ring_parts, lambda: loop
+            )
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
             server=etcd.server,
@@ -168,6 +177,7 @@ class Composition:
             released(etcd.server.stop),
             released(self._jobs.stop),
             loop,
+            *filter(None, [self._rotator]),
             *(() if backups is None else backups.services),
             *self._reporting_services(
                 loop,
@@ -244,6 +254,7 @@ class Composition:
             nonce=secrets.token_bytes,
             ring=ring,
             certificates=etcd.certificates.findings,
+            ca_file=lambda: self._rotator.ca_file() if self._rotator else None,
             store=_no_store if backups is None else backups.store_check.current_answer,
             jobs=self._jobs.jobs,
         )
@@ -298,12 +309,14 @@ class Composition:
                 *etcd.directory.warnings,
                 *(() if etcd.renewer is None else etcd.renewer.warnings),
                 *(() if backups is None else backups.warnings()),
+                *(() if self._rotator is None else self._rotator.warnings()),
                 *self._api_warnings(),
             ),
             reload_configuration=self._reload_configuration,
             ring=ring,
             snapshots=_no_snapshots if backups is None else backups.report,
             store_fails=lambda: backups is not None and backups.store_fails(),
+            ca_rotation=lambda: self._rotator.report() if self._rotator else None,
             expiries=lambda: etcd.certificates.expiries,
             jobs=self._jobs.jobs,
         )
@@ -402,6 +415,7 @@ class Composition:
             if self._reexec is None
             else reexec_pages(partial(self._reexec.request, self._jobs.jobs)),
             restarts,
+            self._rotator,
         )
         return self._api
 

@@ -76,6 +76,7 @@ class EtcdParts:
     peers: EtcdPeers
     certificates: CertificateMonitor
     renewer: CertificateRenewer | None
+    on_disk: RunInPool
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -163,7 +164,9 @@ def etcd_parts(
     if renewer is not None:
         # The first time before anything else goes on: etcd needs the files to start.
         services += [ResourceService(renewer.renew, lambda: None), renewer]
-    return EtcdParts(services, directory, server, client, peers, certificates, renewer)
+    return EtcdParts(
+        services, directory, server, client, peers, certificates, renewer, on_disk
+    )
 
 
 def _make_renewer(

@@ -33,6 +33,7 @@ from e2d.discovery.service import DiscoveryService
 from e2d.files import RunInPool
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
+from e2d.gossip.keys.derived import DerivedKeys
 from e2d.gossip.keys.keyring import KeyringStore
 from e2d.gossip.keys.service import RingKeysService
 from e2d.gossip.local_node import LocalNode, RingSettings
@@ -93,12 +94,14 @@ class RingParts:
 
     :param services: in the order in which they start.
     :param current_keys: returns the keys that gossip uses now; None: none.
+    :param derived_keys: None unless the key derives from ``caKey``.
     """
 
     services: tuple[IService, ...]
     gossip: GossipService
     keys: RingKeysService
     current_keys: Callable[[], NodeKeys | None]
+    derived_keys: DerivedKeys | None
 
 
 def ring_parts(
@@ -196,7 +199,27 @@ def ring_parts(
         log=log,
     )
     services = (ResourceService(pool.start, pool.stop), ring, keys, rejoining, lookups)
-    return RingParts(services, ring, keys, lambda: keyring_store.node_keys)
+    return RingParts(
+        services,
+        ring,
+        keys,
+        lambda: keyring_store.node_keys,
+        _derived_keys(configuration, keyring_store, in_pool),
+    )
+
+
+def _derived_keys(
+    configuration: Configuration, store: KeyringStore, run_in_pool: RunInPool
+) -> DerivedKeys | None:
+    ring = configuration.gossip_ring
+    if configuration.ca_key is None or ring.keys or ring.keys_file is not None:
+        return None
+    return DerivedKeys(
+        ring=ring,
+        store=store,
+        run_in_pool=run_in_pool,
+        read_configured=lambda: _read_keys(configuration),
+    )
 
 
 def _discovery_sources(

@@ -7,6 +7,7 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import ssl
 import threading
 import time
 from collections.abc import Iterator
@@ -29,11 +30,18 @@ class Gateway:
     milliseconds, which a gRPC client doesn't.
 
     :param timeout: seconds that an answer may take.
+    :param tls: None for plain HTTP.
     """
 
-    def __init__(self, port: int, timeout: float = 30.0) -> None:
-        self._connection = http.client.HTTPConnection(
-            "127.0.0.1", port, timeout=timeout
+    def __init__(
+        self, port: int, timeout: float = 30.0, tls: ssl.SSLContext | None = None
+    ) -> None:
+        self._connection = (
+            http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)
+            if tls is None
+            else http.client.HTTPSConnection(
+                "127.0.0.1", port, timeout=timeout, context=tls
+            )
         )
 
     def call(self, path: str, **body: Any) -> dict[str, Any]:  # noqa: ANN401 - JSON

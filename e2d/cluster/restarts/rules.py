@@ -19,6 +19,7 @@ from e2d.cluster.restarts.steps import ReleaseRestartLock, RestartReason, StopFo
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
+from e2d.cluster.trust.reloading import wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Serving
 
@@ -44,9 +45,12 @@ UNDECODABLE = (
 )
 
 
-def restart_reasons(observation: Observation) -> tuple[RestartReason, ...]:
+def restart_reasons(situation: Situation) -> tuple[RestartReason, ...]:
     """Why this node's etcd wants a restart. Each reason must end with the restart."""
-    holds = {RestartReason.ORDERED: _is_ordered(observation)}
+    holds = {
+        RestartReason.ORDERED: _is_ordered(situation.observation),
+        RestartReason.CA_CHANGED: wants_reload(situation),
+    }
     return tuple(reason for reason in RestartReason if holds[reason])
 
 

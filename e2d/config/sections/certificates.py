@@ -11,7 +11,13 @@ from e2d.config.keys import key
 from e2d.config.kinds import PATH, Boolean, Choice, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
-__all__ = ["CertificatePair", "Certificates", "Migration"]
+__all__ = [
+    "ASIDE_DIRECTORY",
+    "NEXT_DIRECTORY",
+    "CertificatePair",
+    "Certificates",
+    "Migration",
+]
 
 
 class Migration(Enum):
@@ -19,6 +25,13 @@ class Migration(Enum):
 
     ACCEPT = "accept"
     PREFER = "prefer"
+
+
+NEXT_DIRECTORY = "next"
+"""Beside ``caCert``: where an operator puts the CA to rotate to."""
+
+ASIDE_DIRECTORY = "aside"
+"""Beside ``caCert``: has a directory for each CA that a rotation has replaced."""
 
 
 @frozen(kw_only=True)

@@ -13,6 +13,8 @@ from datetime import datetime
 from cryptography import x509
 
 from e2d.files import hand_over, sync_directory
+from e2d.model.trust import TrustedCAs
+from e2d.pki.authorities import trusted_in
 from e2d.pki.certificate_checks import CertificateFile, may_sign
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_of
 from e2d.pki.issuing import Authority
@@ -23,8 +25,10 @@ __all__ = [
     "load_authority",
     "locked",
     "read_certificates",
+    "read_content",
     "read_key",
     "read_pem",
+    "read_trusted",
     "replace_files",
 ]
 
@@ -60,7 +64,8 @@ def read_pem(path: str) -> CertificateFile:
     return CertificateFile(path=path, content=content)
 
 
-def _content(path: str) -> bytes:
+def read_content(path: str) -> bytes:
+    """:raises CertificateError: the file can't be read."""
     file = read_pem(path)
     if file.content is None:
         raise _unusable(path, file.problem)
@@ -81,7 +86,7 @@ def read_certificates(path: str) -> tuple[x509.Certificate, ...]:
     :raises CertificateError: there is none.
     """
     try:
-        found = certificates_in(_content(path))
+        found = certificates_in(read_content(path))
         names_of(found[0])
     except EXTENSION_ERRORS:
         raise _unusable(
@@ -90,10 +95,17 @@ def read_certificates(path: str) -> tuple[x509.Certificate, ...]:
     return found
 
 
+def read_trusted(path: str) -> TrustedCAs | None:
+    """The CAs in a file; None if it can't be read."""
+    with suppress(CertificateError):
+        return trusted_in(read_certificates(path))
+    return None
+
+
 def read_key(path: str) -> PrivateKey:
     """:raises CertificateError: the file holds no private key that can be used."""
     try:
-        return load_key(_content(path))
+        return load_key(read_content(path))
     except ValueError as error:
         raise _unusable(path, str(error)) from None
 

@@ -29,6 +29,7 @@ from e2d.etcd.process.command_line import (
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.etcd.process.versions import line_of
 from e2d.model import AddressDrift, EtcdStart, EtcdVersion, InitialState, NodeName
+from e2d.model.trust import TrustedCAs
 
 __all__ = ["LaunchRecord", "Orphan", "address_drift", "find_orphan", "settings_warning"]
 
@@ -50,6 +51,7 @@ class LaunchRecord:
     :param boot_id: identifies the boot of the machine.
     :param version: the version of the binary, as text; None if it is not known.
     :param command: the program and its arguments.
+    :param trusted_cas: what its CA file held; None without TLS, or if not known.
     :param pid: None until the process was started.
     :param start_time: of the process, in clock ticks since the boot.
     """
@@ -59,6 +61,7 @@ class LaunchRecord:
     version: str | None
     command: tuple[str, ...]
     start: EtcdStart
+    trusted_cas: TrustedCAs | None = None
     pid: int | None = None
     start_time: int | None = None
 
@@ -79,6 +82,7 @@ class LaunchRecord:
                 "token": self.start.token,
                 "state": self.start.state.value,
             },
+            **({"trusted_cas": dict(self.trusted_cas)} if self.trusted_cas else {}),
             "pid": self.pid,
             "start_time": self.start_time,
         }
@@ -126,6 +130,7 @@ class LaunchRecord:
                 version=_text(record["version"]),
                 command=command,
                 start=_start(record["start"], command),
+                trusted_cas=_trusted_cas(record.get("trusted_cas")),
                 pid=_number(record.get("pid")),
                 start_time=_number(record.get("start_time")),
             )
@@ -278,6 +283,12 @@ def _start(value: object, command: Sequence[str]) -> EtcdStart:
         state=InitialState(value["state"]),
         quarantined=_is_quarantined(command),
     )
+
+
+def _trusted_cas(value: object) -> TrustedCAs | None:
+    if isinstance(value, dict) and all(isinstance(end, int) for end in value.values()):
+        return value
+    return None
 
 
 def _peer(text: str) -> tuple[NodeName, str]:

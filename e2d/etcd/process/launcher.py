@@ -53,6 +53,7 @@ from e2d.model import (
     InitialState,
     ProblemKind,
 )
+from e2d.model.trust import TrustedCAs
 
 __all__ = [
     "AdoptedEtcd",
@@ -81,6 +82,13 @@ _PROBLEM_KINDS = {
 def log_path(data_dir: str) -> str:
     """The path of etcd's log: ``<dataDir>/e2d/etcd.log``."""
     return os.path.join(data_dir, "e2d", "etcd.log")
+
+
+def _read_cas(path: str) -> TrustedCAs | None:
+    # Imported late: without TLS there is no need to load cryptography.
+    from e2d.etcd.certs import pem_files  # noqa: PLC0415
+
+    return pem_files.read_trusted(path)
 
 
 class LaunchFailed(Exception):
@@ -149,6 +157,7 @@ class Launcher:
     :param inherited: e2d's environment.
     :param make_id: returns 16 or more random hexadecimal digits, new each time.
     :param peers: returns the other nodes of the cluster, as far as they are known.
+    :ivar trusted_cas: of the etcd that was last started or adopted, if known.
     """
 
     _reactor: IDaemonReactor
@@ -159,6 +168,7 @@ class Launcher:
     _inherited: Mapping[str, str]
     _make_id: Callable[[], str]
     _peers: Callable[[], Iterable[PeerEtcd]]
+    trusted_cas: TrustedCAs | None = field(default=None, init=False)
     _version: EtcdVersion | None = field(default=None, init=False)
     _launch_id: str | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
@@ -269,7 +279,12 @@ class Launcher:
             )
         command = (binary.path, *etcd_arguments(settings, start, binary.version))
         self._check_version(start, binary.version, written, command)
+        tls = settings.peer_tls or settings.client_tls
+        self.trusted_cas = (
+            None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
+        )
         launch = LaunchRecord(
+            trusted_cas=self.trusted_cas,
             launch_id=self._make_id(),
             boot_id=self._processes.boot_id(),
             version=str(binary.version),
@@ -427,6 +442,7 @@ class Launcher:
         self._launch_id = found.launch_id
         self._prefer_for_oom_kill(None)
         launch = found.launch
+        self.trusted_cas = None if launch is None else launch.trusted_cas
         self._command = () if launch is None else launch.command
         drift = None if launch is None else address_drift(launch, self._settings)
         return AdoptedEtcd(child=child, launch=launch, address_drift=drift)

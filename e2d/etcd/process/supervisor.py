@@ -69,6 +69,7 @@ from e2d.model import (
     Starting,
     format_id,
 )
+from e2d.model.trust import TrustedCAs
 from e2d.services import Backoff
 
 __all__ = ["EtcdSupervisor", "SupervisionLimits"]
@@ -161,6 +162,10 @@ class EtcdSupervisor:
     def version(self) -> EtcdVersion | None:
         """The version of the etcd binary, None until the binary was asked."""
         return self._launcher.version
+
+    def trusted_cas(self) -> TrustedCAs | None:
+        """The CAs that the etcd which runs has read; None if they are not known."""
+        return self._launcher.trusted_cas
 
     def max_learners(self) -> int:
         """``--max-learners`` of the etcd that runs, or else of one started now."""

@@ -50,6 +50,7 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
+from e2d.model.trust import TrustReport
 
 __all__ = ["MAX_STORE_BYTES", "peer_state_values", "read_peer_state"]
 
@@ -147,6 +148,8 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
 def _optional_values(state: PeerState) -> Sequence[object]:
     """The last values, without those at the end that have their default."""
     recovery = None if state.recovery is None else _recovery_value(state.recovery)
+    if state.trust is not None:
+        return recovery, state.follows_restarts, state.trust.values()
     if state.follows_restarts:
         return recovery, True
     return () if recovery is None else (recovery,)
@@ -196,6 +199,7 @@ def read_peer_state(value: object) -> PeerState:
         max_learners=read_number(learners, "how many learners its etcd takes"),
         recovery=_read_recovery(recovery),
         follows_restarts=follows is True,
+        trust=TrustReport.from_values(next(iter(value[15:]), None)),
     )
 
 

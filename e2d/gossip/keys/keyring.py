@@ -281,6 +281,7 @@ class KeyringStore:
     _log: Logger
     _read_only: bool = False
     _state: KeyringState | None = field(default=None, init=False)
+    _also_accepted: Sequence[bytes] = field(default=(), init=False, repr=False)
     _operation_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _lock_owner: bytes | None = field(default=None, init=False)
     _lock_expires: float = field(default=0.0, init=False)
@@ -301,7 +302,33 @@ class KeyringStore:
             self._state = None
             return None
         self._state = await self._load_state(configured)
-        return self._state.keyring
+        return self._keyring(self._state)
+
+    def also_accept(self, keys: Sequence[bytes]) -> None:
+        """Accept these keys too, until the next call. They are not stored."""
+        self._also_accepted = keys
+        if self._state is not None:
+            self._on_keyring(self._keyring(self._state))
+
+    async def use_configured(self, key: bytes) -> None:
+        """
+        Encrypt with the key that is configured now. The one before gets its grace.
+
+        :raises KeyOperationRefused: the result could not be stored.
+        """
+        async with self._operation_lock:
+            state = self._state
+            if state is None:
+                return
+            keys = tuple(dict.fromkeys((*state.keys[: MAX_KEYS - 1], key)))
+            changed = evolve(state, keys=keys, configured_digest=_digest([key]))
+            changed = changed.use(name_key(key), self._wall_clock() + self._grace)
+            if changed != state:
+                await self._write(changed)
+                self._set_state(changed)
+
+    def _keyring(self, state: KeyringState) -> Keyring:
+        return Keyring(tuple(dict.fromkeys((*state.keys, *self._also_accepted))))
 
     async def perform(self, request: KeyRequest) -> NodeKeys:
         """
@@ -383,7 +410,7 @@ class KeyringStore:
                 primary=state.node_keys.primary,
                 accepted=", ".join(state.node_keys.names),
             )
-            self._on_keyring(state.keyring)
+            self._on_keyring(self._keyring(state))
 
     async def _load_state(self, configured: tuple[bytes, ...]) -> KeyringState:
         try:

@@ -1,0 +1,91 @@
+"""When etcd is restarted because its CA file has changed: it reads that only once."""
+
+from __future__ import annotations
+
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import NoQuorum
+from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.situation import Situation
+from e2d.model import EtcdRole, Serving, Starting
+from e2d.model.trust import CAFile
+
+__all__ = ["reload_warnings", "reload_without_lock", "wants_reload"]
+
+NO_QUORUM_SECONDS = 10.0
+"""Longer than an election, or one request that times out."""
+
+
+def wants_reload(situation: Situation) -> bool:
+    """Whether the CA file has changed, and etcd can be restarted with it."""
+    file = situation.observation.ca_file
+    return (
+        file is not None and not file.report.loaded and not _obstacle(file, situation)
+    )
+
+
+def reload_warnings(situation: Situation) -> tuple[str, ...]:
+    """Why a changed CA file is not taken up, if it is not."""
+    file = situation.observation.ca_file
+    why = None if file is None or file.report.loaded else _obstacle(file, situation)
+    if why is None:
+        return ()
+    return (
+        f"{Code.CA_NOT_LOADED.value}: caCert has changed, and etcd is not restarted"
+        f" for it: {why}",
+    )
+
+
+def _obstacle(file: CAFile, situation: Situation) -> str | None:
+    observation = situation.observation
+    if file.defect is not None:
+        return file.defect
+    issuers = {
+        peer.name: peer.state.trust.issuer if peer.state and peer.state.trust else None
+        for peer in situation.peers
+        if peer.alive and peer.member_id is not None
+    }
+    for name, issuer in issuers.items():
+        if issuer is not None and issuer not in file.trusted:
+            return f"it lacks the CA {issuer}, which {name} uses"
+    size = len(observation.members or ()) or situation.policy.required_size
+    if size == 1 or file.started_with is None:
+        return None
+    drops = file.started_with.keys() - file.trusted.keys()
+    if drops and (not issuers or None in issuers.values()):
+        return f"it lacks the CA {min(drops)}, which other members may use"
+    if observation.quorum and file.report.issuer not in file.started_with:
+        return f"the other members may not trust the CA {file.report.issuer} yet"
+    return None
+
+
+def reload_without_lock(situation: Situation) -> StopEtcd | None:
+    """
+    Restart an etcd that serves nobody, and so need not wait for its turn.
+
+    That is a learner, a member without quorum, and one whose CA has expired. The last
+    may still have a quorum on old connections, but would refuse a restarted member.
+    """
+    observation = situation.observation
+    file, child, status = observation.ca_file, observation.child, observation.status
+    if file is None or not wants_reload(situation):
+        return None
+    if not isinstance(child, Starting | Serving) or not _may_stop(situation):
+        return None
+    end = (file.started_with or {}).get(file.report.issuer or "")
+    if (
+        (end is not None and end < observation.now_at.timestamp())
+        or (status is not None and status.role is EtcdRole.LEARNER)
+        or (observation.lasted(NoQuorum()) or 0.0) >= NO_QUORUM_SECONDS
+    ):
+        return StopEtcd(because="it is started again, to read its changed CA file")
+    return None
+
+
+def _may_stop(situation: Situation) -> bool:
+    observation = situation.observation
+    return (
+        not observation.cannot_act
+        and observation.recovery_problem is None
+        and situation.pause is None
+        and not any(peer.paused for peer in situation.peers)
+    )

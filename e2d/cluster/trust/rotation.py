@@ -1,0 +1,183 @@
+"""
+When a node takes the next step in a rotation of the CA.
+
+There is no leader. The order spreads by gossip, and each node writes it to disk before
+it reports it. A node steps towards the goal only if all report the same order, so their
+reports may be old: under one order, all move in one direction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from attrs import evolve, frozen
+
+from e2d.cluster.guards import paused_anywhere
+from e2d.cluster.membership.members import title
+from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.restarts.rules import restart_under_way
+from e2d.cluster.situation import Situation
+from e2d.model import Starting
+from e2d.model.trust import RotationOrder, Stage, TrustReport
+
+__all__ = ["Rotation", "rotation_of"]
+
+
+@frozen(kw_only=True)
+class Rotation:
+    """
+    A rotation as one node sees it.
+
+    :param others: the nodes to wait for, by name; None for one that reports nothing.
+    :param quorum: whether the members are known, so that none that serves is left out.
+    :param paused: why nothing is changed now.
+    :param restarting: whether an etcd is not back from its restart.
+    """
+
+    name: str
+    own: TrustReport
+    others: Mapping[str, TrustReport | None]
+    quorum: bool
+    paused: str | None = None
+    restarting: bool = False
+
+    @property
+    def nodes(self) -> Mapping[str, TrustReport | None]:
+        """This node and the others."""
+        return {self.name: self.own, **self.others}
+
+    def newest_order(self) -> RotationOrder | None:
+        """The order to follow. That of a node with other CAs by now is obsolete."""
+        heard = [
+            each.order
+            for each in self.others.values()
+            if each and each.stage is not None
+        ]
+        return max(filter(None, [self.own.order, *heard]), default=None)
+
+    def next_stage(self) -> Stage | None:
+        """The stage that this node enters now, if any."""
+        order, stage = self.own.order, self.own.stage
+        if order is None or stage is None or self.paused or any(self._not_ready()):
+            return None
+        if self._ahead(self.own, order.goal) >= 0:
+            return None
+        target = Stage(stage - 1 if order.goal is Stage.OLD else stage + 1)
+        # An abort need not wait until etcd has loaded what is taken out again.
+        needs_loaded = stage.trusts_both and target is not Stage.OLD
+        for each in filter(None, self.nodes.values()):
+            ahead = self._ahead(each, stage)
+            if ahead < 0 or (ahead == 0 and needs_loaded and not each.loaded):
+                return None
+        return target if self._is_backed(target) else None
+
+    def waits_for(self) -> list[str]:
+        """Why the goal is not reached, a line each; empty once it is."""
+        order = self.own.order
+        if order is None:
+            return []
+        lines = list(self._not_ready()) or [
+            f"{name} has yet to "
+            + ("change its files" if each.loaded else "restart its etcd")
+            for name, each in self.nodes.items()
+            if each and (self._ahead(each, order.goal) < 0 or not each.loaded)
+        ]
+        if self.restarting and not lines:
+            lines.append("an etcd is not back from its restart")
+        if not self._is_backed(order.goal) and not lines:
+            lines.append(f"{self.name} has no quorum")
+        return [self.paused, *lines] if lines and self.paused else lines
+
+    def _ahead(self, report: TrustReport, stage: Stage) -> int:
+        """By how many stages a node is beyond one, in the direction of the order."""
+        assert report.stage is not None
+        assert self.own.order is not None
+        aborts = self.own.order.goal is Stage.OLD
+        return stage - report.stage if aborts else report.stage - stage
+
+    def _is_backed(self, stage: Stage) -> bool:
+        """A node without quorum may not hear all others, so it only follows them."""
+        return self.quorum or any(
+            each and each.stage is not None and self._ahead(each, stage) >= 0
+            for each in self.others.values()
+        )
+
+    def _not_ready(self) -> Iterator[str]:
+        for name, each in self.nodes.items():
+            if each is None:
+                yield f"the e2d of {name} is not heard, or too old"
+            elif each.problem is not None:
+                yield f"on {name}, {each.problem}"
+            elif each.order != self.own.order or each.stage is None:
+                yield f"{name} has not acknowledged the order"
+
+    def command(
+        self, goal: Stage, new: str | None, serial: int
+    ) -> RotationOrder | Refusal:
+        """
+        The order for an operator's command; the present one if that is repeated.
+
+        :param new: the CA that lies ready on this node, unless a rotation is under way.
+        :param serial: milliseconds since 1970.
+        """
+        order = self.own.order
+        if order != self.newest_order():
+            return Refusal("another command was just given: try again")
+        serial = max(serial, order.serial + 1 if order else 1)
+        if order is not None and order.goal is goal:
+            return order
+        if order is None or not order.goal.trusts_both:
+            return self._begin(goal, new, serial)
+        following, waits = Stage(order.goal + 1), self.waits_for()
+        if goal is Stage.OLD or (goal is following and not waits):
+            return evolve(order, serial=serial, goal=goal)
+        return Refusal(
+            f"the step {order.goal.word} is not done: {waits[0]}"
+            if waits
+            else f"the next step is e2d certs rotate {following.word}"
+        )
+
+    def _begin(
+        self, goal: Stage, new: str | None, serial: int
+    ) -> RotationOrder | Refusal:
+        old = self.own.issuer
+        if goal is not Stage.TRUST or new is None:
+            return Refusal(
+                "no rotation is under way, or its last step was ordered; one begins"
+                " with e2d certs rotate trust"
+            )
+        if not self.quorum or old is None:
+            return Refusal("this node does not serve with a quorum: see e2d status")
+        if new == old:
+            return Refusal(f"the CA {new} in next/ is in use: put a new one there")
+        for name, each in self.nodes.items():
+            if each and (not each.loaded or (each.stage and each.stage.trusts_both)):
+                return Refusal(
+                    f"{name} has not finished the last change of the CA: see e2d"
+                    " status there"
+                )
+        return RotationOrder(serial=serial, old=old, new=new, goal=goal)
+
+
+def rotation_of(situation: Situation, own: TrustReport) -> Rotation:
+    """Live nodes are waited for, and members whose etcd may run without its e2d."""
+    observation, membership = situation.observation, situation.membership
+    others: dict[str, TrustReport | None] = {
+        peer.name: None if peer.state is None else peer.state.trust
+        for peer in situation.peers
+        if peer.alive
+    }
+    for view in () if membership is None else membership.voters:
+        is_down = observation.answers.get(view.member_id, "not asked") is None
+        if not (view.local or is_down or (view.peer and view.peer.alive)):
+            others[title(view.member)] = None
+    paused = paused_anywhere(situation, "no file is changed")
+    return Rotation(
+        name=observation.local_name,
+        own=own,
+        others=others,
+        quorum=membership is not None,
+        restarting=restart_under_way(observation)
+        or isinstance(observation.child, Starting),
+        paused=None if paused is None else paused.reason,
+    )

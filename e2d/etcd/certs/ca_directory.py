@@ -1,0 +1,296 @@
+"""
+The files of a rotation of the CA, beside ``caCert``. Everything here blocks.
+
+Note [The CA file is the stage]
+    It holds the old CA; the old and the new; the new and the old; or the new. So one
+    rename enters a stage. While it holds both, ``caKey`` and the leaves are made to fit
+    the first before the stage is reported, which also repairs what a crash has left.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import datetime
+from typing import Any
+
+from attrs import evolve, frozen
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from e2d.config.configuration import Configuration
+from e2d.config.sections.certificates import ASIDE_DIRECTORY, NEXT_DIRECTORY
+from e2d.etcd.certs.leaves import Leaf, leaves_of
+from e2d.etcd.certs.pem_files import (
+    CertificateError,
+    load_authority,
+    read_certificates,
+    read_content,
+    read_key,
+    read_trusted,
+    replace_files,
+)
+from e2d.etcd.client.certificates import examine_certificates
+from e2d.model.trust import RotationOrder, Stage, TrustedCAs
+from e2d.pki.authorities import ca_id, issuer_of, trusted_in
+from e2d.pki.derived_keys import CAKeyError, derive_original_key
+from e2d.pki.issuing import LeafKind, certificate_pem
+from e2d.pki.keys import belongs_to
+
+__all__ = ["CADirectory", "first_defect"]
+
+RECORD = "rotation.json"
+
+
+def first_defect(configuration: Configuration, now: datetime) -> str | None:
+    """Why etcd would not work with the files of a configuration, if it would not."""
+    findings = examine_certificates(configuration, now)
+    return next((str(each) for each in findings if each.stops), None)
+
+
+@frozen
+class CADirectory:
+    """Reads and changes the files. Methods raise `CertificateError`."""
+
+    configuration: Configuration
+
+    @property
+    def ca_cert(self) -> str:
+        """The path of the CA file."""
+        assert self.configuration.ca_cert is not None
+        return os.path.abspath(self.configuration.ca_cert)
+
+    def path(self, *names: str) -> str:
+        """A path beside the CA file."""
+        return os.path.join(os.path.dirname(self.ca_cert), *names)
+
+    def trusted(self) -> TrustedCAs:
+        """The CAs in the CA file; none if it can't be read."""
+        return read_trusted(self.ca_cert) or {}
+
+    def issuer(self) -> str | None:
+        """Which of them has signed the peer certificate, if any."""
+        with suppress(CertificateError):
+            chain = read_certificates(self.configuration.certs.peer_cert or "")
+            return issuer_of(chain, read_certificates(self.ca_cert))
+        return None
+
+    def stage(self, order: RotationOrder) -> Stage | None:
+        """See Note [The CA file is the stage]."""
+        old, new = order.old, order.new
+        stages = dict(zip([(old,), (old, new), (new, old), (new,)], Stage, strict=True))
+        held = tuple(each for each in self.trusted() if each in {old, new})
+        return stages.get(held) if self.issuer() in held else None
+
+    def next_ca(self, now: datetime) -> str:
+        """The CA in ``next/``, if this node could change to it."""
+        return self._examine(self.path(NEXT_DIRECTORY), now)
+
+    def ca_keys(self, order: RotationOrder | None) -> list[bytes]:
+        """The keys of the next CA, and of both of an order, if they are here."""
+        paths = [self.path(NEXT_DIRECTORY, "ca.key")]
+        if order is not None:
+            paths.append(self.path(ASIDE_DIRECTORY, order.old, "ca.key"))
+            paths += filter(None, [self.configuration.ca_key])
+        keys = []
+        for path in paths:
+            with suppress(CertificateError):
+                keys.append(read_content(path))
+        return keys
+
+    # -- the record -------------------------------------------------------------------
+
+    def record(self) -> tuple[RotationOrder | None, bool]:
+        """The last order, and whether it is finished: then it changes no file again."""
+        path = self.path(RECORD)
+        if not os.path.lexists(path):
+            return None, True
+        try:
+            fields = json.loads(read_content(path))
+            return RotationOrder.from_values(fields["order"]), fields[
+                "finished"
+            ] is True
+        except (KeyError, TypeError, ValueError, RecursionError):
+            raise CertificateError(f"{path} is not understood; remove it") from None
+
+    def _write_record(self, order: RotationOrder, *, finished: bool) -> None:
+        text = json.dumps({"order": order.values(), "finished": finished})
+        replace_files({self.path(RECORD): f"{text}\n".encode()})
+
+    def adopt(self, order: RotationOrder) -> None:
+        """Record an order."""
+        before, finished = self.record()
+        pair, issuer = {order.old, order.new}, self.issuer()
+        earlier = set() if before is None or finished else {before.old, before.new}
+        if earlier != pair and issuer is not None and issuer in pair:
+            # The node may have missed the end of the rotation before, and a person may
+            # have put both CAs into the file in any order.
+            held = self.trusted().keys()
+            if pair <= held or (earlier - pair) & held:
+                self._write_bundle(issuer, drop=earlier - pair)
+        self._write_record(order, finished=False)
+
+    def finish(self, order: RotationOrder) -> None:
+        """End a rotation, and make room for the next."""
+        used = self.path(NEXT_DIRECTORY)
+        with suppress(OSError, CertificateError):  # it may be gone, or mounted
+            if ca_id(read_certificates(f"{used}/ca.crt")[0]) == self.issuer():
+                os.rename(used, self.path(ASIDE_DIRECTORY, f"next-{order.serial}"))
+        self._write_record(order, finished=True)
+
+    # -- the steps --------------------------------------------------------------------
+
+    def prepare(self, order: RotationOrder, now: datetime) -> None:
+        """Complete the present stage, and check the files for those to come."""
+        stage = self.stage(order)
+        if stage is None:
+            raise CertificateError(
+                f"the certificates are of neither the CA {order.old} nor {order.new};"
+                f" replace the files in {self.path()} by those for a new node, and"
+                " restart e2d"
+            )
+        used = order.new if stage >= Stage.ISSUE else order.old
+        if stage.trusts_both:
+            self._use(used, order, now)
+        wanted = order.old if order.goal is Stage.OLD else order.new
+        if wanted != used:
+            self._source(wanted, order, now)
+
+    def enter(self, stage: Stage, order: RotationOrder, now: datetime) -> None:
+        """Go to a neighbouring stage; `prepare` completes it."""
+        first, second = order.old, order.new
+        if stage >= Stage.ISSUE:
+            first, second = second, first
+        if not stage.trusts_both:
+            self._write_bundle(first, drop={second})
+        elif second in self.trusted():
+            self._write_bundle(first)
+        else:
+            source = self._source(second, order, now)
+            self._write_bundle(first, add=read_certificates(f"{source}/ca.crt"))
+
+    def _write_bundle(
+        self, first: str, add: Iterable[x509.Certificate] = (), drop: Iterable[str] = ()
+    ) -> None:
+        """CAs that are not named stay in the file."""
+        self._check_replaceable()
+        bundle = [*read_certificates(self.ca_cert), *add]
+        kept = [each for each in bundle if ca_id(each) not in drop]
+        kept.sort(key=lambda each: ca_id(each) != first)
+        aside = {
+            self.path(ASIDE_DIRECTORY, ca_id(each), "ca.crt"): certificate_pem(each)
+            for each in sorted(bundle, key=lambda each: each.not_valid_after_utc)
+            if ca_id(each) in {self.issuer(), *drop}
+        }
+        replace_files({**aside, self.ca_cert: b"".join(map(certificate_pem, kept))})
+
+    def _use(self, ca: str, order: RotationOrder, now: datetime) -> None:
+        """Replace the key and the leaves of the order's other CA."""
+        other = order.old if ca == order.new else order.new
+        key_path, bundle = self.configuration.ca_key, read_certificates(self.ca_cert)
+        if key_path is not None and (held := ca_id(read_key(key_path))) != ca:
+            key = read_content(f"{self._source(ca, order, now)}/ca.key")
+            self._set_aside(held, {"ca.key": key_path})
+            replace_files({key_path: key})
+        for leaf in self._leaves():
+            if issuer_of(leaf.chain(), bundle) != other:
+                continue
+            if key_path is None:
+                self._copy(leaf, self._source(ca, order, now), other)
+            else:
+                leaf.issue(load_authority(self.ca_cert, key_path, now), now)
+
+    def _copy(self, leaf: Leaf, source: str, replaced_ca: str) -> None:
+        files, name = leaf.files, leaf.needs.kind.value
+        cert, key = (read_content(f"{source}/{name}.{end}") for end in ("crt", "key"))
+        if belongs_to(read_key(files.key), leaf.chain()[0]):  # not so after a crash
+            self._set_aside(
+                replaced_ca, {f"{name}.crt": files.cert, f"{name}.key": files.key}
+            )
+        if files.cert == files.key and cert != key:
+            cert += key
+        replace_files({files.key: key, files.cert: cert})
+
+    def _set_aside(self, ca: str, paths: dict[str, str]) -> None:
+        replace_files(
+            {
+                self.path(ASIDE_DIRECTORY, ca, name): read_content(path)
+                for name, path in paths.items()
+            }
+        )
+
+    def _leaves(self) -> list[Leaf]:
+        """Each pair of files once. One with several uses counts as the peer's."""
+        leaves = leaves_of(self.configuration, None)
+        leaves.sort(key=lambda each: each.needs.kind is LeafKind.PEER)
+        return list({each.files: each for each in leaves}.values())
+
+    def _source(self, ca: str, order: RotationOrder, now: datetime) -> str:
+        """The directory with this node's files for a CA, after they were checked."""
+        names = [NEXT_DIRECTORY] if ca == order.new else [ASIDE_DIRECTORY, ca]
+        directory = self.path(*names)
+        found = self._examine(directory, now)
+        if found != ca:
+            raise CertificateError(
+                f"{directory} has the CA {found}; put the files of the CA {ca} there"
+            )
+        return directory
+
+    def _examine(self, directory: str, now: datetime) -> str:
+        configuration, cert = self.configuration, f"{directory}/ca.crt"
+        ca, *more = trusted_in(read_certificates(cert))
+        if more:
+            raise CertificateError(f"{cert} holds several CAs; leave only the new one")
+        self._check_replaceable()
+        if configuration.ca_key is not None:
+            load_authority(cert, f"{directory}/ca.key", now)
+            self._check_key(f"{directory}/ca.key")
+            return ca
+        names = {each.files: each.needs.kind.value for each in self._leaves()}
+        paths: dict[str, Any] = {}
+        for leaf in leaves_of(configuration, None):
+            kind, stem = leaf.needs.kind.value, f"{directory}/{names[leaf.files]}"
+            paths |= {f"{kind}_cert": f"{stem}.crt", f"{kind}_key": f"{stem}.key"}
+            if leaf.chain():
+                read_certificates(f"{stem}.crt")
+                read_key(f"{stem}.key")
+        certs = evolve(configuration.certs, **paths)
+        defect = first_defect(evolve(configuration, ca_cert=cert, certs=certs), now)
+        if defect is not None:
+            raise CertificateError(defect)
+        return ca
+
+    def _check_key(self, path: str) -> None:
+        """Gossip and backups take fewer types of key than TLS does."""
+        ring, content = self.configuration.gossip_ring, read_content(path)
+        try:
+            if self.configuration.snapshot.encryption and isinstance(
+                read_key(path), Ed25519PrivateKey
+            ):
+                raise CertificateError(
+                    f"{path} can't seal backups; make a CA with RSA or ECDSA"
+                )
+            if ring.compat is not None and not (ring.keys or ring.keys_file):
+                derive_original_key(content)
+        except CAKeyError as error:
+            raise CertificateError(f"{path}: {error}") from None
+
+    def _check_replaceable(self) -> None:
+        if b"PRIVATE KEY" in read_content(self.ca_cert):
+            raise CertificateError(
+                f"{self.ca_cert} holds a private key; give that a file of its own"
+            )
+        leaves = [
+            path
+            for each in self._leaves()
+            for path in (each.files.cert, each.files.key)
+        ]
+        for path in filter(None, [self.ca_cert, self.configuration.ca_key, *leaves]):
+            directory = os.path.dirname(os.path.abspath(path))
+            if os.path.islink(path) or not os.access(directory, os.W_OK):
+                raise CertificateError(
+                    f"{path} can't be replaced; make it a file, not a link, in a"
+                    " directory that the user that e2d runs as can write to"
+                )

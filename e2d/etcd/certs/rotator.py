@@ -1,0 +1,264 @@
+"""Watches the CA file, and takes this node's steps in a rotation of the CA."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import TypeVar
+
+from attrs import define, evolve, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.codes import Code
+from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.situation import Situation
+from e2d.cluster.trust.reloading import reload_warnings
+from e2d.cluster.trust.rotation import Rotation, rotation_of
+from e2d.etcd.certs.ca_directory import CADirectory, first_defect
+from e2d.etcd.certs.pem_files import CertificateError, locked
+from e2d.files import RunInPool
+from e2d.interfaces import ClusterChangeRefused, IRotationControl, KeyChangeRefused
+from e2d.model import Absent, ChildFailed, ChildState, HoldsMember
+from e2d.model.trust import CAFile, RotationOrder, Stage, TrustedCAs, TrustReport
+from e2d.services import Repeater
+from e2d.status.report import RotationReport
+
+__all__ = ["CARotator"]
+
+_T = TypeVar("_T")
+
+BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0
+
+
+@implementer(IRotationControl)
+@define(eq=False, kw_only=True)
+class CARotator(Service):
+    """
+    Works beside the loop, since the files may be on a share that hangs.
+
+    :param situation: returns what the loop has last seen.
+    :param wake: starts a turn of the loop.
+    :param child: returns the state of etcd's process.
+    :param started_with: returns the CAs of the etcd that runs, if they are known.
+    :param accept_keys: makes gossip accept the keys that derive from these CA keys.
+    :param use_key: makes gossip use the key that derives from ``caKey``.
+    """
+
+    _clock: IReactorTime
+    _files: CADirectory
+    _run_in_pool: RunInPool
+    _utc_now: Callable[[], datetime]
+    _situation: Callable[[], Situation | None]
+    _wake: Callable[[], None]
+    _child: Callable[[], ChildState]
+    _started_with: Callable[[], TrustedCAs | None]
+    _accept_keys: Callable[[Sequence[bytes]], Awaitable[None]]
+    _use_key: Callable[[], Awaitable[None]]
+    _log: Logger = field(factory=Logger)
+    _file: CAFile | None = field(default=None, init=False)
+    _finished: bool = field(default=True, init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _repeater: Repeater = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(clock=self._clock, turn=self._turn)
+
+    def startService(self) -> None:
+        """Look at the files every few seconds."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Fires when no file is being written."""
+        super().stopService()
+        return self._repeater.stop()
+
+    def ca_file(self) -> CAFile | None:
+        """The CA file as it was last read; None before that."""
+        file, running = self._file, self._started_with()
+        if file is None:
+            return None
+        situation, stage = self._situation(), file.report.stage
+        is_down = isinstance(self._child(), Absent | ChildFailed)
+        if (
+            is_down
+            and situation
+            and not isinstance(situation.observation.data, HoldsMember | None)
+        ):
+            loaded = True  # it is no member, and a start reads the file
+        elif running is None:
+            # An etcd whose CAs are not known is restarted only for a rotation.
+            loaded = self._finished or stage is None or not stage.trusts_both
+        else:
+            loaded = running == file.trusted
+        # The file may have changed once more, before an etcd that has just started.
+        defect = file.defect if running == file.started_with else "it is being read"
+        return evolve(file, report=evolve(file.report, loaded=loaded), defect=defect)
+
+    def report(self) -> RotationReport | None:
+        """The status of the last rotation; None if there was none."""
+        rotation = self._rotation()
+        order = None if rotation is None else rotation.own.order
+        return (
+            None if rotation is None or order is None else self._report(rotation, order)
+        )
+
+    def _report(self, rotation: Rotation, order: RotationOrder) -> RotationReport:
+        finished = self._finished and order == rotation.own.order
+        waits = [] if finished or order != rotation.own.order else rotation.waits_for()
+        return RotationReport(
+            order=order.serial,
+            old=order.old,
+            new=order.new,
+            step=order.goal.word,
+            finished=finished,
+            waits_for=tuple(waits),
+            nodes=tuple(sorted(rotation.nodes)),
+            ca_cert=self._files.ca_cert,
+        )
+
+    def warnings(self) -> Sequence[str]:
+        """What a rotation waits for, and why etcd keeps an old CA file."""
+        situation, report = self._situation(), self.report()
+        lines = () if situation is None else reload_warnings(situation)
+        problem = None if self._file is None else self._file.report.problem
+        if problem is None and report is not None and not report.finished:
+            problem = (
+                "; ".join(report.waits_for[:3])
+                or f"the step {report.step} is done; e2d certs rotate says what is next"
+            )
+        if problem is None:
+            return lines
+        return (*lines, f"{Code.CA_ROTATION.value}: the CA is being rotated: {problem}")
+
+    async def preview(self, goal: Stage) -> RotationReport:
+        """See `IRotationControl.preview`."""
+        return self._report(*await self._decide(goal))
+
+    async def order(self, goal: Stage, by: str) -> RotationReport:
+        """See `IRotationControl.order`."""
+        async with self._lock:
+            rotation, order = await self._decide(goal)
+            if order != rotation.own.order:
+                try:
+                    await self._on_disk(partial(self._files.adopt, order))
+                except CertificateError as error:
+                    raise ClusterChangeRefused(str(error)) from None
+                self._log.info(
+                    "{by} orders the stage {stage} of the CA's rotation",
+                    by=by,
+                    stage=goal.word,
+                )
+                await self._look(None)
+        self._repeater.wake()
+        return self._report(self._rotation() or rotation, order)
+
+    async def _decide(self, goal: Stage) -> tuple[Rotation, RotationOrder]:
+        rotation, now, new = self._rotation(), self._utc_now(), None
+        if rotation is None:
+            raise ClusterChangeRefused("e2d has only just started: try again")
+        if goal is Stage.TRUST:
+            try:
+                new = await self._on_disk(partial(self._files.next_ca, now))
+            except CertificateError as error:
+                raise ClusterChangeRefused(str(error)) from None
+        order = rotation.command(goal, new, int(now.timestamp() * 1000))
+        if isinstance(order, Refusal):
+            raise ClusterChangeRefused(order.reason)
+        return rotation, order
+
+    def _rotation(self) -> Rotation | None:
+        situation, file = self._situation(), self.ca_file()
+        return (
+            None
+            if situation is None or file is None
+            else rotation_of(situation, file.report)
+        )
+
+    async def _on_disk(self, work: Callable[[], _T]) -> _T:
+        def with_lock() -> _T:
+            with locked(self._files.ca_cert):
+                return work()
+
+        return await self._run_in_pool(with_lock)
+
+    async def _turn(self) -> float:
+        async with self._lock:
+            problem = None
+            try:
+                await self._step()
+            except (CertificateError, KeyChangeRefused) as error:
+                problem = str(error)
+            file = await self._look(problem)
+        return IDLE_SECONDS if self._finished and file.report.loaded else BUSY_SECONDS
+
+    async def _step(self) -> None:
+        rotation = self._rotation()
+        order = None if rotation is None else rotation.newest_order()
+        if rotation is None or order is None:
+            return
+        if order != rotation.own.order:
+            await self._on_disk(partial(self._files.adopt, order))
+        elif self._finished:
+            return
+        elif (stage := rotation.next_stage()) is not None:
+            await self._on_disk(
+                partial(self._files.enter, stage, order, self._utc_now())
+            )
+            self._log.info(
+                "Rotation from the CA {old} to {new}: entered the stage {stage}",
+                old=order.old,
+                new=order.new,
+                stage=stage.word,
+            )
+        elif not order.goal.trusts_both and not rotation.waits_for():
+            await self._use_key()
+            await self._on_disk(partial(self._files.finish, order))
+
+    async def _look(self, problem: str | None) -> CAFile:
+        """Complete the present stage, and only then report it."""
+        files, order, finished = self._files, None, True
+        try:
+            order, finished = await self._on_disk(files.record)
+            await self._complete(None if finished else order)
+        except (CertificateError, KeyChangeRefused) as error:
+            problem = str(error)
+        report = TrustReport(order=order, problem=problem)
+        file = await self._on_disk(partial(self._read, report, self._started_with()))
+        before, self._file, self._finished = self._file, file, finished
+        if problem and (before is None or before.report.problem != problem):
+            self._log.warn("The CA's rotation waits: {problem}", problem=problem)
+        if file != before:
+            self._wake()
+        return file
+
+    async def _complete(self, order: RotationOrder | None) -> None:
+        files = self._files
+        try:
+            if order is not None:
+                await self._on_disk(partial(files.prepare, order, self._utc_now()))
+        finally:
+            # Also without an order: a node that has slept hears of it by the next key.
+            await self._accept_keys(await self._on_disk(partial(files.ca_keys, order)))
+        before = None if self._file is None else self._file.report.issuer
+        if order and before not in {None, await self._on_disk(files.issuer)}:
+            await self._use_key()
+
+    def _read(self, report: TrustReport, running: TrustedCAs | None) -> CAFile:
+        files, trusted = self._files, self._files.trusted()
+        stage = None if report.order is None else files.stage(report.order)
+        loaded = running == trusted if running else not (stage and stage.trusts_both)
+        return CAFile(
+            report=evolve(report, issuer=files.issuer(), stage=stage, loaded=loaded),
+            trusted=trusted,
+            started_with=running,
+            defect=None
+            if loaded
+            else first_defect(files.configuration, self._utc_now()),
+        )
