@@ -78,6 +78,7 @@ class ReadsTests(ReadsCase):
                 "jobs": [],
                 "certificates": [],
                 "restart": None,
+                "ca_rotation": None,
                 "recovery": [
                     "by",
                     "committed",

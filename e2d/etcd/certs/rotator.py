@@ -163,6 +163,8 @@ class CARotator(Service):
         rotation, now, new = self._rotation(), self._utc_now(), None
         if rotation is None:
             raise ClusterChangeRefused("e2d has only just started: try again")
+        if self._files.configuration.tls_stage.is_mixed:
+            raise ClusterChangeRefused("finish the switch to TLS first")
         if goal is Stage.TRUST:
             try:
                 new = await self._on_disk(partial(self._files.next_ca, now))
@@ -199,6 +201,8 @@ class CARotator(Service):
         return IDLE_SECONDS if self._finished and file.report.loaded else BUSY_SECONDS
 
     async def _step(self) -> None:
+        if self._files.configuration.tls_stage.is_mixed:
+            return  # gossip may be plain, so anybody could have sent an order
         rotation = self._rotation()
         order = None if rotation is None else rotation.newest_order()
         if rotation is None or order is None:
