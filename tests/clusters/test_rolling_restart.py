@@ -60,6 +60,8 @@ def write(nodes: Sequence[Node], first: int, stop: threading.Event) -> dict[str,
             try:
                 gateways[0].put(key, "value")
             except GatewayError:
+                for each in gateways:  # idle ones may be older than a restart
+                    each.close()
                 gateways.rotate()
                 if not answers(gateways[0]):
                     gateways.rotate()

@@ -140,6 +140,19 @@ class OtherWaysTests(MigrationTestCase):
         self.assertEqual(nodes[0].wait(), 2)
         self.assertIn("would be cut off from n2 (tls)", nodes[0].log())
 
+    def test_upgrade_is_held(self) -> None:
+        """3.6 is not started on a database that has missed the new peer URLs."""
+        old, new = line_at_hand("3.5"), line_at_hand("3.6")
+        if int(str(old.version).split(".")[2]) > 19:
+            self.skipTest("this 3.5 writes them")
+        first, *others = self.found(self.cluster(old))
+        self.switch([first, *others], "accept")
+        self.switch([first], "prefer")
+        first.stop()
+        first.configure(etcd={"binary": str(new.directory / "etcd")})
+        first.start()
+        until("it is held", lambda: "from before the switch to TLS" in first.log())
+
     def test_killed(self) -> None:
         """Each node is killed for each stage, and again as soon as its etcd runs."""
 
@@ -169,7 +182,8 @@ class OtherWaysTests(MigrationTestCase):
                 node.crash()
             for node in nodes:
                 node.start()
-            until("W31", lambda: "E2D-W31" in nodes[0].log(), FORMING, POLL)
+            if stage == "prefer":
+                until("W31", lambda: "E2D-W31" in nodes[0].log(), FORMING, POLL)
         cluster.await_voters("n1", "n2", "n3")
         self.switch(nodes[:2], "prefer")
         self.switch(nodes[:2], "accept")

@@ -121,6 +121,12 @@ class UpgradeProblemTests(SynchronousTestCase):
         self.check(5, one, run_first=None)
         self.check(6, evolve(one, storage_version=(3, 6)), run_first=None)
 
+    def test_stale_schemes(self) -> None:
+        """Nor if it would call the other members without their TLS."""
+        self.check(6, three(5, has_stale_schemes=True), run_first="3.5.26")
+        self.check(5, three(5, has_stale_schemes=True), run_first=None)
+        self.check(6, evolve(ALONE, has_stale_schemes=True), run_first=None)
+
     def test_old_requests(self) -> None:
         """3.7 must not start if the log has requests of version 2."""
         self.check(7, three(6, has_v2_requests=True), run_first="3.6")

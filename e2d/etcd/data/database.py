@@ -170,6 +170,8 @@ class DataFormat:
     :param promoted_count: how many of those learners are really voters.
     :param has_v2_requests: etcd would have to replay requests that only versions up to
         3.6 understand; False if the log was not read.
+    :param has_stale_schemes: the database has missed a switch of peer URLs to or from
+        TLS; False if that was not compared.
     """
 
     cluster_version: MinorVersion | None
@@ -178,13 +180,17 @@ class DataFormat:
     learner_count: int
     promoted_count: int
     has_v2_requests: bool
+    has_stale_schemes: bool = False
 
 
-def read_data_format(data_dir: str, *, read_log: bool) -> DataFormat | None:
+def read_data_format(
+    data_dir: str, *, read_log: bool, compare_schemes: bool = False
+) -> DataFormat | None:
     """
     Read the format of a data directory. Blocks, but does not wait for locks.
 
     :param read_log: read the log, too, which takes longer.
+    :param compare_schemes: compare with the log, if 3.6 has not run on this data yet.
     :return: None if there is no database, or if it can't be read.
     """
     member = os.path.join(data_dir, "member")
@@ -206,7 +212,21 @@ def read_data_format(data_dir: str, *, read_log: bool) -> DataFormat | None:
         learner_count=len(learners),
         promoted_count=len(learners & _voters(read_membership(wal))) if learners else 0,
         has_v2_requests=read_log and has_v2_requests(wal),
+        has_stale_schemes=compare_schemes
+        and storage is None
+        and _schemes_differ(members, read_membership(wal) or ()),
     )
+
+
+def _schemes_differ(stored: Iterable[EtcdMember], logged: Iterable[EtcdMember]) -> bool:
+    def schemes(members: Iterable[EtcdMember]) -> dict[MemberID, set[str]]:
+        return {
+            each.member_id: {url.partition(":")[0] for url in each.peer_urls}
+            for each in members
+        }
+
+    old, new = schemes(stored), schemes(logged)
+    return any(old[each] != new[each] for each in old.keys() & new.keys())
 
 
 def _stored_version(

@@ -41,7 +41,12 @@ from e2d.etcd.process.launch_record import (
 from e2d.etcd.process.log_file import open_log
 from e2d.etcd.process.preflight import data_in_use_problem, start_obstacle
 from e2d.etcd.process.procfs import Processes
-from e2d.etcd.process.upgrades import PeerEtcd, must_read_log, upgrade_problem
+from e2d.etcd.process.upgrades import (
+    PeerEtcd,
+    must_read_log,
+    reads_members_from_database,
+    upgrade_problem,
+)
 from e2d.etcd.process.versions import line_of, version_refusal, version_warnings
 from e2d.files import RunInPool
 from e2d.interfaces import DataDirectoryError, IDaemonReactor
@@ -268,8 +273,9 @@ class Launcher:
         if obstacle is not None:
             raise LaunchFailed(obstacle)
         data_dir, log = settings.data_dir, must_read_log(binary.version)
+        compare = reads_members_from_database(binary.version)
         written = await self._run_in_pool(
-            lambda: read_data_format(data_dir, read_log=log)
+            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
         )
         if written is not None and written.storage_version is not None:
             # Learners beyond the configured spares may be removed already, but the

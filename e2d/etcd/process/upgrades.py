@@ -17,6 +17,8 @@ Pure. Etcd supports upgrades by one minor version at a time
   database (https://github.com/etcd-io/etcd/issues/19557). 3.6 counts the learners
   there, and exits if there are too many. If there are fewer, it lists voters as
   learners until its first start after its next snapshot (SyncLearnerPromotionIfNeeded).
+- Peer URLs: the same versions do not write a changed one either. After a switch to TLS,
+  3.6 would call all members without it.
 - Requests of version 2: members up to 3.5 publish their names by them. 3.7 no longer
   knows them (https://github.com/etcd-io/etcd/pull/21263), and panics if one is in its
   log.
@@ -31,7 +33,12 @@ from attrs import frozen
 from e2d.etcd.data.database import DataFormat, MinorVersion
 from e2d.model import ChildProblem, EtcdVersion, NodeName, ProblemKind
 
-__all__ = ["PeerEtcd", "must_read_log", "upgrade_problem"]
+__all__ = [
+    "PeerEtcd",
+    "must_read_log",
+    "reads_members_from_database",
+    "upgrade_problem",
+]
 
 _DATABASE_HAS_MEMBERS: MinorVersion = (3, 6)
 """The first version that reads the members from the database."""
@@ -70,6 +77,11 @@ def must_read_log(version: EtcdVersion) -> bool:
     Whether this version needs `DataFormat.has_v2_requests`, which is slow to read.
     """
     return version.line >= _WITHOUT_V2_REQUESTS
+
+
+def reads_members_from_database(version: EtcdVersion) -> bool:
+    """Whether this version needs `DataFormat.has_stale_schemes`, which is slow too."""
+    return version.line >= _DATABASE_HAS_MEMBERS
 
 
 def upgrade_problem(
@@ -136,6 +148,14 @@ def _data_format_problem(
             " write down in its database that a learner was promoted",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
             " then say e2d restart on each",
+        )
+    stale = data.has_stale_schemes and data.member_count > 1
+    if reads_members_from_database(version) and stale:
+        return _problem(
+            f"etcd {version} would use the peer URLs from before the switch to TLS: up"
+            " to 3.5.19 etcd does not write changed ones into its database",
+            f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
+            " repeat each voter's URL: etcdctl member update ID --peer-urls=URL",
         )
     if must_read_log(version) and data.has_v2_requests:
         return _problem(
