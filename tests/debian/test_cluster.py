@@ -61,7 +61,7 @@ class ClusterTests(DebianTestCase):
         """The service waits for them, and the boot does not."""
         follow(host, "Start")
         host.reboot()
-        host.wait("systemctl show e2d | grep 'StatusText=NOT serving.* 3'")
+        host.wait("systemctl show e2d | grep 'StatusText=NOT serving.*10.77.0.17'")
         self.assertEqual(host.unit("ActiveState"), "activating")
         self.assertEqual(host.unit("TimeoutStartUSec"), "infinity")
 
