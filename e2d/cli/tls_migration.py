@@ -51,7 +51,7 @@ def migration_document(status: Document) -> Document:
     if not (cluster["quorum"] and cluster["members"]):
         reason = printable(status["plan"]["reason"])
         raise click.ClickException(f"ask on a voter that serves; here, {reason}")
-    members = [_member(each, status["gossip"]) for each in cluster["members"]]
+    members = [_member(each, status) for each in cluster["members"]]
     members.sort(key=lambda each: each.name)
     action, name, text = next_action(members)
     just_keyed = all(each.stage is TLSStage.ACCEPT for each in members)
@@ -65,7 +65,9 @@ def migration_document(status: Document) -> Document:
     }
 
 
-def _member(member: Document, ring: Document | None) -> MemberStage:
+def _member(member: Document, status: Document) -> MemberStage:
+    ring, restart = status["gossip"], status["restart"]
+    restarts = restart is not None and restart["restarting"] == member["name"]
     nodes = [
         each
         for each in (ring and ring["members"]) or ()
@@ -77,6 +79,6 @@ def _member(member: Document, ring: Document | None) -> MemberStage:
         member_id=member["member_id"],
         stage=stage_of(member["peer_urls"], member["client_urls"]),
         learner=member["role"] == "learner",
-        serves=ring is None or runs,
+        serves=(ring is None or runs) and not restarts,
         url_outdated=any(each["peer_url"] not in member["peer_urls"] for each in nodes),
     )

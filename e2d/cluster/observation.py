@@ -119,6 +119,7 @@ class Observation:
     :param linked_since: the members that the leader hears, and since when without a
         gap.
     :param certificates: faults of this node's certificates.
+    :param refuses_plaintext: etcd is to serve both schemes, and serves only TLS.
     :param ca_file: None without TLS, and before it was read.
     :param store: the last answer of the snapshot store; None if there is none yet.
     :param recovery_record: this node's record of recoveries.
@@ -170,6 +171,7 @@ class Observation:
     silent_since: Mapping[MemberID, float] | None = None
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
+    refuses_plaintext: bool = False
     ca_file: CAFile | None = None
     store: StoreAnswer | None = None
     recovery_record: RecoveryRecord = RecoveryRecord()

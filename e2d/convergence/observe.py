@@ -98,6 +98,7 @@ class Observer:
     :param nonce: returns so many random bytes, for the id of a bootstrap proposal.
     :param ring: None where this node does not gossip.
     :param certificates: the problems of this node's certificates.
+    :param refuses_plaintext: as in `Observation`.
     :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
     :param jobs: the last job of each kind.
@@ -114,6 +115,7 @@ class Observer:
     _nonce: Callable[[int], bytes]
     _ring: IGossipRing | None = None
     _certificates: Callable[[], tuple[CertificateFinding, ...]] = tuple
+    _refuses_plaintext: Callable[[], bool] = lambda: False
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
@@ -199,6 +201,7 @@ class Observer:
             keys=answers.keys,
             answers=answers.others,
             certificates=self._certificates(),
+            refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),
             store=self._ask_store(data),
             recovery_record=recovery_record,

@@ -254,6 +254,7 @@ class Composition:
             nonce=secrets.token_bytes,
             ring=ring,
             certificates=etcd.certificates.findings,
+            refuses_plaintext=etcd.server.refuses_plaintext,
             ca_file=lambda: self._rotator.ca_file() if self._rotator else None,
             store=_no_store if backups is None else backups.store_check.current_answer,
             jobs=self._jobs.jobs,

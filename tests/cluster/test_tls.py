@@ -10,6 +10,8 @@ from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.tls import certificate_warnings, differs_in_tls
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
+from e2d.cluster.restarts.rules import restart_reasons
+from e2d.cluster.restarts.steps import RestartReason
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RestartMember, UpdatePeerURL, Wait
 from e2d.model import (
@@ -181,6 +183,11 @@ class SwitchingTests(SynchronousTestCase):
         found = step(cluster(3), evolve(SWITCHED, switches_to_tls=True))
         assert isinstance(found, UpdatePeerURL)
         self.assertEqual(found.peer_url, secure(1))
+
+    def test_plaintext_refused(self) -> None:
+        """An etcd that shuts plaintext clients out too early is restarted."""
+        seen = Situation(evolve(cluster(3), refuses_plaintext=True), THREE)
+        self.assertEqual(restart_reasons(seen), (RestartReason.REFUSES_PLAINTEXT,))
 
     def test_not_listed(self) -> None:
         """Without a quorum for that, it names the stage to go back to."""

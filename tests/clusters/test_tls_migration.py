@@ -7,15 +7,17 @@ import shutil
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 from e2d.cli.tls_migration import migration_document
-from tests.clusters.test_rolling_restart import write
+from tests.clusters.test_rolling_restart import answers, write
 from tests.integration.cluster_node import Node
 from tests.integration.clusters import FORMING, POLL, Cluster, ClusterTestCase, long
 from tests.integration.daemon import E2D
 from tests.integration.lines import line_at_hand
+from tests.integration.load import Gateway
 from tests.integration.watching import until
 
 NO_KEYS = {"profile": "local"}
@@ -84,6 +86,9 @@ class MigrationTestCase(ClusterTestCase):
             self.configure(node, stage)
             stop(node)
             node.start()
+            if stage != "tls":
+                with closing(Gateway(node.client)) as gateway:
+                    until("plaintext", partial(answers, gateway), FORMING, POLL)
             last = stage == "tls" and node is nodes[-1]
             await_next(node, "done" if last else "configure", stage, node)
 

@@ -50,6 +50,7 @@ def restart_reasons(situation: Situation) -> tuple[RestartReason, ...]:
     holds = {
         RestartReason.ORDERED: _is_ordered(situation.observation),
         RestartReason.CA_CHANGED: wants_reload(situation),
+        RestartReason.REFUSES_PLAINTEXT: situation.observation.refuses_plaintext,
     }
     return tuple(reason for reason in RestartReason if holds[reason])
 

@@ -16,6 +16,7 @@ class RestartReason(Enum):
     """Why an etcd that serves wants a restart. The values are for people."""
 
     ORDERED = "an operator ordered it"
+    REFUSES_PLAINTEXT = "it refuses plaintext clients before the switch to TLS is over"
     CA_CHANGED = "its CA file has changed"
 
 

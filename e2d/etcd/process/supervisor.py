@@ -78,6 +78,12 @@ _LINES_KEPT = 200
 _LOG_READ_SECONDS = 2.0
 _COMPARISON_END_SECONDS = 2.0
 
+_PLAINTEXT_AT_TLS_SERVER = "grpc: Server.Serve failed to complete security handshake"
+"""
+After some starts, etcd 3.4.23 gives the plaintext connections of a port with both
+schemes to its gRPC server for TLS. Its own gateway then causes this line at once.
+"""
+
 
 @implementer(IEtcdServer)
 class EtcdSupervisor:
@@ -170,6 +176,15 @@ class EtcdSupervisor:
     def max_learners(self) -> int:
         """``--max-learners`` of the etcd that runs, or else of one started now."""
         return self._launcher.max_learners
+
+    def refuses_plaintext(self) -> bool:
+        """Whether this run of etcd is to serve both schemes, and serves only TLS."""
+        settings = self._settings
+        # With this flag gRPC makes all handshakes, so any client can cause the line.
+        split = "listen-client-http-urls" in dict(settings.options.extra_args)
+        if settings.migration is None or split:
+            return False
+        return any(_PLAINTEXT_AT_TLS_SERVER in each.text for each in self._last_lines)
 
     def warnings(self) -> Sequence[str]:
         """Warnings for the operator, one line each."""
