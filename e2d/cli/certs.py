@@ -29,6 +29,7 @@ from e2d.etcd.certs.pem_files import (
     read_key,
     replace_files,
 )
+from e2d.pki.authorities import ca_id
 from e2d.pki.certificates import EXTENSION_ERRORS, names_of
 from e2d.pki.issuing import (
     CLIENT_AUTH,
@@ -160,6 +161,8 @@ def init(
     if renew and (force or key_type):
         raise WrongUsage("--renew keeps the key: leave --force and --key-type out")
     cert_path, key_path = _ca_files(_configuration(path, cert_dir))
+    if os.path.realpath(cert_path) == os.path.realpath(key_path):
+        raise WrongUsage(f"{cert_path} would lose its key; give that a file of its own")
     with suppress(OSError):  # for the lock; writing says what is wrong
         os.makedirs(os.path.dirname(cert_path), 0o755)
     with _issuing(cert_path):
@@ -263,6 +266,8 @@ def generate(
         authority = load_authority(cert_path, key_path, _now())
         if out_dir is not None:
             configuration = _with_options(_configuration(None, out_dir), **options)
+            if kind != "client":
+                _warn_without_names(configuration)
             _copy_ca(cert_path, configuration)
         leaves = leaves_of(configuration, None if out_dir else available_addresses())
         chosen = {
@@ -288,13 +293,24 @@ certs.add_command(
 )
 
 
+def _warn_without_names(other_host: Configuration) -> None:
+    if not (
+        other_host.certs.alt_names or os.path.exists(other_host.certs.peer_cert or "")
+    ):
+        click.echo(
+            "warning: without --alt-names they are good for loopback only", err=True
+        )
+
+
 def _copy_ca(source: str, destination: Configuration) -> None:
     cert_path, key_path = _ca_files(destination)
     if os.path.lexists(key_path):
         raise CertificateError(f"{key_path} exists; name an --out-dir without a CA")
-    replace_files(
-        {cert_path: b"".join(map(certificate_pem, read_certificates(source)))}
-    )
+    ours = read_certificates(source)
+    theirs = read_certificates(cert_path) if os.path.lexists(cert_path) else ours
+    if set(map(ca_id, ours)).isdisjoint(map(ca_id, theirs)):
+        raise CertificateError(f"{cert_path} is another CA; name another --out-dir")
+    replace_files({cert_path: b"".join(map(certificate_pem, ours))})
 
 
 def _with_options(

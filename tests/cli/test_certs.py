@@ -65,6 +65,16 @@ class InitTests(CertsTestCase):
         days = {kind: round(left) for kind, left in self.shown("days_left").items()}
         self.assertEqual(days, {"ca": 3650, "peer": 100})
 
+    def test_renew_keeps_a_key_in_the_same_file(self) -> None:
+        """That file is refused."""
+        self.certs("init")
+        cert, key = self.pki / "ca.crt", self.pki / "ca.key"
+        cert.write_text(cert.read_text() + key.read_text())
+        key.unlink()
+        key.symlink_to(cert)
+        self.certs("init", "--renew", code=2)
+        self.assertIn("PRIVATE KEY", key.read_text())
+
     def test_for_the_original(self) -> None:
         """An RSA key is in the form that the original reads."""
         self.certs("init", "--key-type", "rsa2048")
@@ -137,6 +147,13 @@ class GenerateTests(CertsTestCase):
             self.shown("names", out)["peer"], ["127.0.0.1", "n1.example", "::5"]
         )
         self.assertFalse((out / "ca.key").exists())
+
+    def test_directory_of_another_ca(self) -> None:
+        """Its files stay."""
+        words = ("generate", "all", "--out-dir", str(self.pki.parent / "n1"))
+        self.assertIn("loopback only", self.certs(*words))
+        self.certs("init", "--force")
+        self.assertIn("is another CA", self.certs(*words, code=1))
 
     def test_again(self) -> None:
         """The key is new, and the rest stays."""

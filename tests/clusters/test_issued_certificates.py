@@ -84,7 +84,7 @@ class IssuedTests(ClusterTestCase):
 
     @long
     def test_server_restart_cert_renewal(self) -> None:
-        """The original's scenario: the CA and all files are replaced, all restart."""
+        """The original's ServerRestartCertRenewal: all files are new, all restart."""
         cluster = self.cluster(evictAfter="5m")
         nodes = cluster.prepare(3)
         give_ca(nodes)
