@@ -370,7 +370,7 @@ def _parse_answer(code: int, body: bytes) -> Document:
     if code == HTTPStatus.BAD_REQUEST:
         raise WrongUsage(message)
     if code == HTTPStatus.NOT_FOUND:
-        raise _NoSuchCommand(message)
+        raise _NoSuchCommand("the running e2d is older than this command: restart it")
     raise click.ClickException(message)
 
 

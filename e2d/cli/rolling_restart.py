@@ -112,6 +112,9 @@ class RestartProgress:
         restart, etcd = status["restart"], status["etcd"]
         if etcd["state"] == "failed" and status["plan"]["kind"] == "halt":
             raise _failure(f"etcd does not start here: {etcd['problem']}; {_STANDS}")
+        if etcd["state"] == "failed" and etcd["problem"] not in self._shown:
+            self._shown.add(etcd["problem"])
+            self._show(f"on this node: {etcd['problem']}")
         if restart is None or restart["order"] < self._order:
             return f"on this node, {status['plan']['reason']}"
         self._show_news(restart, now)

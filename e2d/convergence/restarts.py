@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from attrs import define, evolve, field
 
+from twisted.internet.defer import succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -57,6 +58,7 @@ class RestartRunner:
     :param client: of this node's own member.
     :param check_fresh: raises `StepRefused` if this turn's decision is too old.
     :param reload_configuration: raises `ConfigurationRefused` if it has errors.
+    :param restart_problem: returns why etcd would not start again, if that is known.
     """
 
     _server: IEtcdServer
@@ -65,6 +67,7 @@ class RestartRunner:
     _node_id: Callable[[], NodeID | None]
     _check_fresh: Callable[[], None]
     _reload_configuration: Callable[[], object]
+    _restart_problem: Callable[[], Awaitable[str | None]] = lambda: succeed(None)
 
     async def perform(self, step: StopForRestart | ReleaseRestartLock) -> None:
         """
@@ -103,10 +106,16 @@ class RestartRunner:
         try:
             self._reload_configuration()
         except ConfigurationRefused as error:
-            if step.member.member_id in step.record.due:
-                ended = f"at {step.member.name}, {error.reason}"
-                await _write(self._client, evolve(step.record, ended=ended))
-            raise StepRefused(error.reason) from error
+            reason = error.reason
+        else:
+            problem = await self._restart_problem()
+            if problem is None:
+                return
+            reason = f"etcd was not stopped, since it would not start: {problem}"
+        if step.member.member_id in step.record.due:
+            ended = f"at {step.member.name}, {reason}"
+            await _write(self._client, evolve(step.record, ended=ended))
+        raise StepRefused(reason)
 
     async def _take_keys(self, step: StopForRestart, change: bytes) -> None:
         locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)

@@ -298,6 +298,7 @@ class Composition:
                     handover=handover,
                     node_id=observer.node_id,
                     check_fresh=changer.check_fresh,
+                    restart_problem=etcd.server.restart_problem,
                     reload_configuration=self._reload_configuration,
                 ),
             ),

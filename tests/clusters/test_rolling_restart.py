@@ -98,6 +98,19 @@ class LoadTests(ClusterTestCase):
         cluster.check(*nodes)
 
 
+class RefusalTests(ClusterTestCase):
+    """Etcd would not start again."""
+
+    def test_bad_flag(self) -> None:
+        """Then it is not stopped."""
+        (node,) = self.cluster(requiredClusterSize=1).found(1)
+        pid = node.etcd_pid()
+        set_flag(node, "many")
+        done = roll(node)
+        self.assertIn('invalid value "many"', done.err)
+        self.assertEqual((done.code, node.etcd_pid()), (1, pid))
+
+
 @long
 class TroubleTests(ClusterTestCase):
     """Something goes wrong."""
@@ -130,12 +143,16 @@ class TroubleTests(ClusterTestCase):
         self.assertEqual((done.code, second.etcd_pid()), (1, pid))
 
     def test_does_not_come_back(self) -> None:
-        """A flag that etcd refuses costs one member; all follow once it is mended."""
+        """
+        A value that fails the start costs one member; all follow once it is mended.
+        """
         cluster = self.cluster(evictAfter="10m")
         nodes = cluster.found()
         leader = cluster.leader()
         for node in nodes:
-            set_flag(node, "many")
+            node.configure(
+                etcd={**node.keys["etcd"], "extraArgs": {"election-timeout": 1}}
+            )
         done = roll(leader)
         broken = cluster[str(restarting(leader))]
         self.assertEqual(done.code, 1)

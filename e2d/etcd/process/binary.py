@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from attrs import define, field, frozen
 
@@ -24,6 +24,7 @@ __all__ = ["Binary", "BinaryFinder", "BinaryUnusable"]
 
 _TIMEOUT_SECONDS = 10.0
 _OUTPUT_LIMIT_BYTES = 64 * 1024
+_ERROR_LIMIT_BYTES = 300
 
 
 class BinaryUnusable(Exception):
@@ -55,6 +56,7 @@ class _OutputCollector(ProcessProtocol):
     """
 
     ended: Deferred[bytes] = field(factory=Deferred)
+    errors: bytes = b""
     _received: bytearray = field(factory=bytearray)
 
     def outReceived(self, data: bytes) -> None:
@@ -63,6 +65,10 @@ class _OutputCollector(ProcessProtocol):
             self._received += data
         else:
             self.kill()
+
+    def errReceived(self, data: bytes) -> None:
+        """Keep the beginning of the errors."""
+        self.errors = (self.errors + data)[:_ERROR_LIMIT_BYTES]
 
     def kill(self) -> None:
         """Kill the process."""
@@ -120,7 +126,15 @@ class BinaryFinder:
         self._cached = (identity, binary)
         return binary
 
-    async def _ask_version(self, path: str) -> EtcdVersion:
+    async def check_flags(self, binary: Binary, flags: Sequence[str]) -> None:
+        """
+        Have etcd parse flags, which it does before it prints its version.
+
+        :raises BinaryUnusable: it refuses one.
+        """
+        await self._ask_version(binary.path, flags)
+
+    async def _ask_version(self, path: str, flags: Sequence[str] = ()) -> EtcdVersion:
         protocol = _OutputCollector()
         environment = inherited_environment(self._environment)
         timer: IDelayedCall | None = None
@@ -128,7 +142,7 @@ class BinaryFinder:
             self._reactor.spawnProcess(
                 protocol,
                 path,
-                [path, "--version"],
+                [path, "--version", *flags],
                 env=environment,
                 childFDs={0: "w", 1: "r", 2: "r"},
             )
@@ -148,6 +162,8 @@ class BinaryFinder:
             return parse_version(output)
         except NotEtcd as error:
             reason = f"'{path} --version' does not say which etcd it is"
+            if flags and protocol.errors:
+                reason = protocol.errors.decode(errors="replace").partition("\n")[0]
             raise BinaryUnusable(self._unusable_problem(path, reason)) from error
 
     def _missing_problem(self) -> ChildProblem:

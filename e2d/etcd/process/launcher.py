@@ -56,6 +56,7 @@ from e2d.model import (
     EtcdStart,
     EtcdVersion,
     InitialState,
+    NodeName,
     ProblemKind,
 )
 from e2d.model.trust import TrustedCAs
@@ -237,14 +238,31 @@ class Launcher:
         except BinaryUnusable as error:
             raise LaunchFailed(error.problem) from error
         self._set_version(binary.version)
+        self._require_allowed(binary.version)
+        return binary
+
+    def _require_allowed(self, version: EtcdVersion) -> None:
         refused = version_refusal(
-            binary.version,
+            version,
             cluster_size=self._settings.cluster_size,
             allowed=self._settings.options.allow_version,
         )
         if refused is not None:
             raise LaunchFailed(refused)
-        return binary
+
+    async def restart_problem(self) -> str | None:
+        """Why the binary or its flags would fail, while the last etcd still runs."""
+        start = EtcdStart(
+            name=NodeName("any"), peers=(), token="", state=InitialState.EXISTING
+        )
+        try:
+            binary = await self._binary_finder.find()
+            self._require_allowed(binary.version)
+            flags = etcd_arguments(self._settings, start, binary.version)
+            await self._binary_finder.check_flags(binary, flags)
+        except (BinaryUnusable, LaunchFailed) as error:
+            return error.problem.message
+        return None
 
     def _set_version(self, version: EtcdVersion) -> None:
         """Remember the version, and log the known defects of a new one."""

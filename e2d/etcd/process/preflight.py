@@ -70,7 +70,8 @@ def _listen_problem(
         return ChildProblem(
             kind=ProblemKind.PORT_IN_USE,
             message=f"etcd can't listen on {address}: the port is in use{by}",
-            remedy=f"end what listens there (ss -ltnp sport = :{address.port}), or "
+            remedy=f"end what listens there (ss -ltnp sport = :{address.port}; if it is"
+            " Debian's etcd: systemctl disable --now etcd), or "
             "choose another clientAddr, peerAddr or metrics.addr",
         )
     if error.errno == errno.EADDRNOTAVAIL:

@@ -213,6 +213,10 @@ class EtcdSupervisor:
             )
         return f"{who} answers on {where}, which is not ours; {why}"
 
+    async def restart_problem(self) -> str | None:
+        """See `Launcher.restart_problem`."""
+        return await self._launcher.restart_problem()
+
     def reconfigure(self, settings: EtcdSettings) -> None:
         """
         Use other settings from the next start on; a running etcd is not touched.
