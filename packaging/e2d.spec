@@ -106,7 +106,7 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 if [ -S /run/e2d/e2d.sock ]; then
     /usr/bin/e2d reexec --socket /run/e2d/e2d.sock \
         || echo "e2d: the new version does not run yet, and etcd was not touched." \
-            "When e2d status says that it is safe to stop: systemctl restart e2d"
+            "When this member may stop for a moment: systemctl restart e2d"
 fi
 
 %files

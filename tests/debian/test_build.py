@@ -47,7 +47,7 @@ class LibraryTests(DebianTestCase):
     def test_libraries(self) -> None:
         """Those of the code that uses libraries pass with them."""
         host = self.installed()
-        host.install("python3-hypothesis python3-jsonschema")
+        host.install("python3-hypothesis python3-jsonschema xz-utils")
         failed = []
         for each in ("api", "archive", "cli", "config", "convergence", "discovery",
                      "etcd", "gossip", "pki", "snapshots",
