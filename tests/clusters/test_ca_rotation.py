@@ -285,6 +285,7 @@ class TroubleTests(ClusterTestCase):
         rotate(node, "issue")
         node.crash()
         shutil.rmtree(node.data)
+        shutil.rmtree(node.root / "state")
         start(cluster)
         await_warning(node, "the step issue is done")
         rotate(node, "drop")
