@@ -7,7 +7,7 @@ stage in which its etcd was started.
 
 from __future__ import annotations
 
-from itertools import permutations
+from itertools import permutations, product
 from random import Random
 
 from e2d.cluster.trust.rotation import Rotation
@@ -16,6 +16,8 @@ from e2d.model.trust import RotationOrder, Stage, TrustReport
 __all__ = ["RotationSimulation"]
 
 OLD, NEW = "a" * 16, "b" * 16
+
+_EVENTS = ("hear", "turn", "alone", "restart")
 
 _TRUSTED = {
     Stage.OLD: {OLD},
@@ -53,13 +55,14 @@ class RotationSimulation:
                 self._command()
             if self._random.random() < 1 / 50:
                 self._lacks_files.clear()
-            self._event()
+            (event,) = self._random.choices(_EVENTS, [8, 5, 1, 1])
+            self._event(event, *self._random.sample(self._awake, 2))
             self._check()
         self._lacks_files.clear()
         for awake in (self._awake, list(self._files)):
             self._awake = awake
-            for _ in range(500):
-                self._event()
+            for _, pair, event in product(range(8), permutations(awake, 2), _EVENTS):
+                self._event(event, *pair)
         goal = max(filter(None, self._orders.values())).goal
         assert not any(self._view(name).waits_for() for name in self._awake)
         self._check()
@@ -92,11 +95,7 @@ class RotationSimulation:
         if isinstance(order, RotationOrder):
             self._orders[name] = order
 
-    def _event(self) -> None:
-        name, other = self._random.sample(self._awake, 2)
-        (event,) = self._random.choices(
-            ["hear", "turn", "alone", "restart"], [8, 5, 1, 1]
-        )
+    def _event(self, event: str, name: str, other: str) -> None:
         if event == "hear":
             self._heard[name, other] = self._report(other)
         elif event == "restart":
