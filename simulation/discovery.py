@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from attrs import define, field
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from e2d.interfaces.gossip import IDiscovery
-from e2d.model import Address
+from e2d.interfaces import IDiscovery
+from e2d.model import Address, Instance
 
 __all__ = ["MemoryDiscovery"]
 
@@ -27,21 +27,26 @@ class MemoryDiscovery:
     :ivar cut_off: how many callers gave up while they waited.
     """
 
-    answer: Sequence[Address] | Exception
+    answer: Sequence[Address | Instance] | Exception
     label: str = "the test"
     asked: int = 0
+    watched: set[str] = field(factory=set)
     hanging: bool = False
     cut_off: int = 0
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
 
-    async def discover(self) -> Sequence[Address]:
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
         """Return or raise `answer`."""
         self.asked += 1
+        self.watched = set(watched)
         if self.hanging:
             await self._wait()
         if isinstance(self.answer, Exception):
             raise self.answer
-        return self.answer
+        return [
+            Instance(each) if isinstance(each, Address) else each
+            for each in self.answer
+        ]
 
     def resume(self) -> None:
         """Answer all callers that wait."""

@@ -121,7 +121,9 @@ class PolicyTests(SynchronousTestCase):
 
     def test_discovery_that_is_not_asked(self) -> None:
         """Who cannot be asked may know better than an empty disk, too."""
-        policy = policy_of(configured("discovery: {type: dns, name: a.example.org}"))
+        policy = policy_of(
+            load("discovery: {type: dns}", source="", host=HOST).configuration
+        )
         self.assertEqual(policy.unsupported_discovery, ("discovery.type dns",))
         self.assertEqual(policy.discovery_keys, ())
 

@@ -120,13 +120,16 @@ def load(path: str | None) -> Loaded:
     :raises ConfigurationError: it has errors.
     """
     from e2d.discovery.host import host_address
+    from e2d.discovery.providers import plugins
     from e2d.snapshots.plugins import has_plugin
 
     return read_configuration(
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=HostFacts(host_ip=host_address(), has_store=has_plugin),
+        host=HostFacts(
+            host_ip=host_address(), has_store=has_plugin, discovery_types=plugins
+        ),
         original=OriginalFlags(environment=os.environ),
     )
 

@@ -185,9 +185,12 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
     from e2d.config.loading import read_configuration
     from e2d.config.original_flags import OriginalFlags
     from e2d.config.problems import ConfigurationError
+    from e2d.discovery.providers import plugins
 
     # The two do not depend on the host's addresses, so do not look them up.
-    host = HostFacts(host_ip="127.0.0.1", has_store=lambda _scheme: True)
+    host = HostFacts(
+        host_ip="127.0.0.1", has_store=lambda _scheme: True, discovery_types=plugins
+    )
     try:
         loaded = read_configuration(
             config,

@@ -123,7 +123,7 @@ class Code(Enum):
     """Ten minutes later the data is still missing."""
 
     MUST_LISTEN_FIRST = "E2D-H06"
-    """Discovery is configured in a way that this version cannot ask."""
+    """Discovery lacks the key that says what to ask for."""
 
     STORE_UNCLEAR = "E2D-H07"
     """The snapshot store does not say whether it is empty."""

@@ -22,7 +22,7 @@ class Policy:
     :param discovery_keys: the configuration keys (seeds, discovery) that name other
         nodes which may hold this cluster. They must be heard before a new one is
         founded.
-    :param unsupported_discovery: such keys that this version cannot use.
+    :param unsupported_discovery: such keys that cannot be used as they are.
     :param allows_originals: ``gossip.compat``: there may be originals in the ring.
     :param bootstrap_timeout: seconds after which nodes of a larger cluster found it
         without those that they never heard.

@@ -8,7 +8,7 @@ host, are worked out here.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import count
 from typing import TypeVar
 
@@ -48,12 +48,12 @@ class HostFacts:
     :param host_ip: the address that stands for ``0.0.0.0`` and ``::``: the host's first
         IPv4 address beyond loopback, else its first such IPv6 address; None when it
         has neither.
-    :param discovery_types: names that plugins add to ``discovery.type``.
+    :param discovery_types: lists the names that plugins add to ``discovery.type``.
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
     """
 
     host_ip: str | None
-    discovery_types: tuple[str, ...] = ()
+    discovery_types: Callable[[], Iterable[str]] = tuple
     has_store: Callable[[str], bool] = lambda _scheme: False
 
 
@@ -203,8 +203,10 @@ class _Builder:
 
     def discovery_type(self, name: str | None) -> str | None:
         """The original ignored an unknown type, and old files may rely on it."""
-        known = (*DISCOVERY_TYPES, *self.host.discovery_types)
-        if name is None or name in known:
+        if name is None or name in DISCOVERY_TYPES:
+            return name
+        known = (*DISCOVERY_TYPES, *self.host.discovery_types())
+        if name in known:
             return name
         path, place = "discovery.type", self.settings.place("discovery.type")
         hint = suggestion_for(name, known)

@@ -17,7 +17,7 @@ from e2d.config.endpoints import (
 )
 from e2d.config.keys import ALPHA
 from e2d.config.problems import Findings, quoted
-from e2d.config.sections.discovery import SERVED_DISCOVERY
+from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.sections.gossip import (
     MAXIMUM_KEYS,
     GossipCompatibility,
@@ -27,7 +27,7 @@ from e2d.config.sections.snapshot import ROLE_SESSION_NAME
 from e2d.config.settings import Settings
 from e2d.model import Address
 
-__all__ = ["check", "unserved"]
+__all__ = ["check"]
 
 
 _MAXIMUM_SOCKET_BYTES = 107
@@ -98,13 +98,7 @@ def _check_size(node: Configuration, report: _Report) -> None:
             )
 
 
-_NEEDED_BY_TYPE: dict[str, str] = {
-    "aws/tags": "discovery.matches",
-    "digitalocean/tags": "discovery.matches",
-    "dns": "discovery.name",
-    "exec": "discovery.command",
-    "file": "discovery.file",
-}
+_NEEDED_BY_TYPE = {kind: f"discovery.{key}" for kind, key in NEEDED_BY_TYPE.items()}
 
 
 def _check_discovery(node: Configuration, report: _Report) -> None:
@@ -447,19 +441,3 @@ _CHECKS: tuple[Callable[[Configuration, _Report], None], ...] = (
     _check_link_local,
     _check_ports,
 )
-
-
-def unserved(configuration: Configuration) -> tuple[str, ...]:
-    """
-    The features that a configuration asks for and this version lacks, a line each.
-
-    Their keys are checked already, so that files need not change later.
-    """
-    discovery = configuration.discovery
-    warnings = []
-    if discovery.type not in {None, *SERVED_DISCOVERY}:
-        warnings.append(
-            f"discovery.type {discovery.type} is set, but this version finds no peers"
-            " by it: name them in discovery.initialPeers"
-        )
-    return tuple(warnings)

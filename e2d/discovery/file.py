@@ -11,7 +11,7 @@ Note [An empty file is no answer]
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from attrs import frozen
 
@@ -20,11 +20,12 @@ from zope.interface import implementer
 from e2d.config.document import encoding_of
 from e2d.config.endpoints import read_peer
 from e2d.config.problems import quoted
+from e2d.discovery.context import ProviderContext
 from e2d.files import RunInPool, read_file
-from e2d.interfaces.gossip import DiscoveryFailed, IDiscovery
-from e2d.model import Address
+from e2d.interfaces import DiscoveryFailed, IDiscovery
+from e2d.model import Address, Instance
 
-__all__ = ["GOSSIP_PORT", "PeersFile"]
+__all__ = ["GOSSIP_PORT", "PeersFile", "peers_file"]
 
 GOSSIP_PORT = 7980
 """The port of addresses without one: the default of ``gossipAddr``."""
@@ -54,14 +55,20 @@ class PeersFile:
         """See `IDiscovery.label`."""
         return f"the file {self._path}"
 
-    async def discover(self) -> Sequence[Address]:
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:  # noqa: ARG002 - no ids
         """
         Read the file.
 
         :raises DiscoveryFailed: the file can't be read, has a line that is no address,
             or has no addresses; see Note [An empty file is no answer].
         """
-        return await self._run_in_pool(lambda: _read_peers(self._path))
+        addresses = await self._run_in_pool(lambda: _read_peers(self._path))
+        return [Instance(each) for each in addresses]
+
+
+def peers_file(context: ProviderContext) -> PeersFile:
+    """The provider ``file``."""
+    return PeersFile(context.settings.file or "", context.run_in_pool)
 
 
 def _read_peers(path: str) -> tuple[Address, ...]:

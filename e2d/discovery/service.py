@@ -1,222 +1,243 @@
 """
-Looks up other nodes in all configured sources, for as long as e2d runs.
+Asks the provider for the machines of the cluster, for as long as e2d runs.
 
 Note [The last answer stands]
-    If a lookup fails, the addresses of the last successful one stay in force. Some of
-    those nodes may be gone, but trying them only costs a connection. Forgetting them
-    may keep a cluster from forming.
+    If a lookup fails, the last successful one stays in force, also over a restart. Some
+    of those nodes may be gone, but trying them only costs a connection. Forgetting them
+    may keep a cluster from forming. An answer from disk may lack nodes, so it does not
+    count as `DiscoveryService.has_answered`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Collection, Sequence
 from random import Random
 
 from attrs import define, field
 
 from twisted.application.service import Service
-from twisted.internet.defer import CancelledError, Deferred, gatherResults
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d.interfaces.gossip import DiscoveryFailed, IDiscovery
-from e2d.model import Address
+from e2d.discovery.last_answer import LastAnswerFile
+from e2d.files import RunInPool
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
+from e2d.model import Address, Instance, InstanceState
 from e2d.services import Backoff, Repeater
+from e2d.status.report import DiscoveryReport
 
-__all__ = ["DiscoveryService", "SourcePoller"]
+__all__ = ["MAX_INSTANCES", "DiscoveryService", "look_up"]
 
 LOOKUP_TIMEOUT_SECONDS = 30.0
 """A program or a cloud's API that takes longer is unlikely to answer at all."""
 
-MAX_ADDRESSES = 1024
+MAX_INSTANCES = 1024
 """More nodes than any etcd cluster needs."""
+
+MAX_WATCHED = 32
+"""More than the members of a cluster and of the one before it."""
 
 JITTER = 0.2
 """Spreads the lookups of nodes that were started at the same time."""
 
 FIRST_RETRY_SECONDS = 1.0
 
+WATCH_INTERVAL_SECONDS, WATCH_SECONDS = 5.0, 300.0
+"""Lookups come this often for so long after an instance has become silent."""
+
+
+async def look_up(
+    source: IDiscovery, watched: Collection[str], clock: IReactorTime
+) -> Sequence[Instance]:
+    """
+    Ask a provider once, within the limits.
+
+    :raises DiscoveryFailed: it gave no usable answer.
+    """
+    asking = Deferred.fromCoroutine(source.discover(watched))
+    try:
+        answer = await asking.addTimeout(LOOKUP_TIMEOUT_SECONDS, clock)
+    except TimedOut:
+        raise DiscoveryFailed(
+            f"no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds"
+        ) from None
+    instances = sorted(
+        set(answer), key=lambda one: (str(one.address), one.instance_id or "")
+    )
+    if len(instances) > MAX_INSTANCES:
+        raise DiscoveryFailed(
+            f"it names {len(instances)} machines; let it name {MAX_INSTANCES} at most"
+        )
+    states = {(each.instance_id, each.state) for each in instances if each.instance_id}
+    own = {each.instance_id for each in instances if each.is_self}
+    if len(states) > len(dict(states)) or len(own) > 1:
+        raise DiscoveryFailed("it gives one id two states, or this machine two ids")
+    return instances
+
 
 @define(eq=False, kw_only=True)
-class SourcePoller:
+class DiscoveryService(Service):
     """
-    Looks up the addresses of one source again and again.
+    Looks up the instances again and again.
 
+    :param make_source: makes the provider; blocks, and may raise `DiscoveryFailed`.
     :param interval: seconds from an answer to the next lookup.
-    :param on_change: called when a lookup finds other addresses than before.
+    :param on_change: called when `instances` or `has_answered` have changed.
+    :ivar instances: None while they are not known; see Note [The last answer stands].
     """
 
     _clock: IReactorTime
-    _source: IDiscovery
+    _run_in_pool: RunInPool
+    _make_source: Callable[[], IDiscovery]
+    _last_answer: LastAnswerFile
     _interval: float
     _random: Random
     _on_change: Callable[[], None]
     _log: Logger = field(factory=Logger)
+    instances: tuple[Instance, ...] | None = field(default=None, init=False)
+    _source: IDiscovery | None = field(default=None, init=False)
     _repeater: Repeater = field(init=False)
-    _pending: Deferred[Sequence[Address]] | None = field(default=None, init=False)
-    _stopping: bool = field(default=False, init=False)
+    _pending: Deferred[None] | None = field(default=None, init=False)
     _failures: int = field(default=0, init=False)
-    _found: tuple[Address, ...] | None = field(default=None, init=False)
-    _problem: str | None = field(default=None, init=False)
+    _failure: DiscoveryFailed | None = field(default=None, init=False)
+    _answered: float | None = field(default=None, init=False)
+    _watched: frozenset[str] = field(default=frozenset(), init=False)
+    _watched_since: float = field(default=-math.inf, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._repeater = Repeater(
             clock=self._clock, turn=self._turn, retry_seconds=self._interval
         )
 
-    @property
-    def label(self) -> str:
-        """The name of the source in messages."""
-        return str(self._source.label)
-
-    @property
-    def found(self) -> tuple[Address, ...] | None:
-        """
-        The addresses of the last successful lookup, sorted; None if there was none.
-
-        See Note [The last answer stands].
-        """
-        return self._found
-
-    @property
-    def problem(self) -> str | None:
-        """What was wrong with the last lookup; None if it succeeded."""
-        return self._problem
-
-    def start(self) -> None:
+    def startService(self) -> None:
         """Begin with a lookup at once."""
-        self._stopping = False
+        super().startService()
         self._repeater.start()
 
-    def stop(self) -> Deferred[None]:
+    def stopService(self) -> Deferred[None]:
         """Fires when no lookup is under way any more."""
-        self._stopping = True
+        super().stopService()
         stopped = self._repeater.stop()
         if self._pending is not None:
             self._pending.cancel()
         return stopped
 
+    @property
+    def has_answered(self) -> bool:
+        """Whether the provider has answered since e2d started."""
+        return self._answered is not None
+
+    @property
+    def addresses(self) -> tuple[Address, ...] | None:
+        """Those of the other machines that run; None while they are not known."""
+        if self.instances is None:
+            return None
+        return tuple(
+            each.address
+            for each in self.instances
+            if each.address and each.state is InstanceState.RUNNING and not each.is_self
+        )
+
+    @property
+    def problem(self) -> str | None:
+        """What was wrong with the last lookup; None if it succeeded."""
+        return None if self._failure is None else f"{self._label}: {self._failure}"
+
+    def report(self) -> DiscoveryReport:
+        """For the status."""
+        states = [each.state for each in self.instances or ()]
+        answered = self._answered
+        return DiscoveryReport(
+            source=self._label,
+            problem=None if self._failure is None else self._failure.reason,
+            refused=isinstance(self._failure, DiscoveryRefused),
+            age_seconds=None if answered is None else self._clock.seconds() - answered,
+            instances={each.value: states.count(each) for each in InstanceState},
+        )
+
+    def watch(self, instance_ids: Collection[str]) -> None:
+        """Find out soon whether these instances have ended, instead of those before."""
+        before, self._watched = (
+            self._watched,
+            frozenset(sorted(instance_ids)[:MAX_WATCHED]),
+        )
+        if self._unsettled() - before:
+            since, self._watched_since = self._watched_since, self._clock.seconds()
+            if (
+                self._watched_since - since >= WATCH_INTERVAL_SECONDS
+                and not self._failures
+            ):
+                self._repeater.wake()
+
+    @property
+    def _label(self) -> str:
+        return "discovery.type" if self._source is None else str(self._source.label)
+
+    def _gone(self) -> list[Instance]:
+        return [
+            each for each in self.instances or () if each.state is InstanceState.GONE
+        ]
+
+    def _unsettled(self) -> frozenset[str]:
+        return self._watched - {each.instance_id for each in self._gone()}
+
     async def _turn(self) -> float:
         try:
-            answer = await self._ask()
+            self._pending = Deferred.fromCoroutine(self._update())
+            await self._pending
         except DiscoveryFailed as failed:
-            return self._lookup_failed(failed.reason)
-        except TimedOut:
-            return self._lookup_failed(
-                f"no answer in {LOOKUP_TIMEOUT_SECONDS:g} seconds"
-            )
+            return self._lookup_failed(failed)
         except CancelledError:
-            if self._stopping:
-                return self._interval
-            return self._lookup_failed("the question was given up")
+            return self._interval
         except BaseException:
-            self._problem = f"{self.label}: a defect; the log has its trace"
+            self._failure = DiscoveryFailed("a defect; the log has its trace")
             raise
-        self._lookup_succeeded(answer)
-        wait = Backoff(initial=self._interval, maximum=self._interval, jitter=JITTER)
-        return wait.delay(1, self._random)
-
-    async def _ask(self) -> Sequence[Address]:
-        self._pending = Deferred.fromCoroutine(self._source.discover())
-        self._pending.addTimeout(LOOKUP_TIMEOUT_SECONDS, self._clock)  # type: ignore[unused-awaitable]
-        try:
-            return await self._pending
         finally:
             self._pending = None
+        wait, watching = self._interval, self._clock.seconds() - self._watched_since
+        if watching < (WATCH_SECONDS if self._unsettled() else WATCH_INTERVAL_SECONDS):
+            wait = min(wait, WATCH_INTERVAL_SECONDS)
+        return Backoff(initial=wait, maximum=wait, jitter=JITTER).delay(1, self._random)
 
-    def _lookup_failed(self, reason: str) -> float:
+    async def _update(self) -> None:
+        if self._source is None:
+            self._source = await self._run_in_pool(self._make_source)
+            self.instances = await self._run_in_pool(
+                lambda: self._last_answer.read(self._label)
+            )
+            if self.instances is not None:
+                self._on_change()
+        answer = await look_up(self._source, self._unsettled(), self._clock)
+        # Clouds forget an instance some time after its end.
+        listed = {None, *(each.instance_id for each in answer)}
+        forgotten = [each for each in self._gone() if each.instance_id not in listed]
+        found = (*answer, *forgotten[:MAX_WATCHED])
+        is_news = found != self.instances or not self.has_answered
+        if is_news or self._failure is not None:
+            running = sum(each.state is InstanceState.RUNNING for each in found)
+            self._log.info(
+                "Found {count} running: {label}", count=running, label=self._label
+            )
+        self.instances, self._answered = found, self._clock.seconds()
+        self._failures, self._failure = 0, None
+        if is_news:
+            self._on_change()
+            await self._run_in_pool(lambda: self._last_answer.write(self._label, found))
+
+    def _lookup_failed(self, failure: DiscoveryFailed) -> float:
         self._failures += 1
-        problem = f"{self.label}: {reason}"
-        if problem != self._problem:
+        before, self._failure = self.problem, failure
+        if self.problem != before:
             self._log.warn(
                 "Could not look up other nodes: {problem}; it is tried again",
-                problem=problem,
+                problem=self.problem,
             )
-        self._problem = problem
         retry = Backoff(
             initial=min(FIRST_RETRY_SECONDS, self._interval),
             maximum=self._interval,
             jitter=JITTER,
         )
         return retry.delay(self._failures, self._random)
-
-    def _lookup_succeeded(self, answer: Sequence[Address]) -> None:
-        found = tuple(sorted(set(answer), key=lambda one: (one.host, one.port)))
-        if self._problem is not None:
-            self._log.info(
-                "Other nodes can be looked up again: {label}", label=self.label
-            )
-        self._failures = 0
-        self._problem = None
-        if len(found) > MAX_ADDRESSES:
-            self._problem = (
-                f"{self.label}: it names {len(found)} addresses, of which"
-                f" {MAX_ADDRESSES} are tried; let it name fewer"
-            )
-            found = found[:MAX_ADDRESSES]
-        if found != self._found:
-            self._found = found
-            self._log.info(
-                "Found {count} gossip addresses: {label}",
-                count=len(found),
-                label=self.label,
-            )
-            self._on_change()
-
-
-@define(eq=False)
-class DiscoveryService(Service):
-    """
-    Polls all sources independently, so that one that hangs does not delay the others.
-
-    :param interval: ``discovery.interval`` in seconds.
-    :param on_change: called when a source finds other addresses than before.
-    """
-
-    _clock: IReactorTime
-    _sources: Sequence[IDiscovery]
-    _interval: float
-    _random: Random
-    _on_change: Callable[[], None]
-    _pollers: tuple[SourcePoller, ...] = field(init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._pollers = tuple(
-            SourcePoller(
-                clock=self._clock,
-                source=source,
-                interval=self._interval,
-                random=self._random,
-                on_change=self._on_change,
-            )
-            for source in self._sources
-        )
-
-    def startService(self) -> None:
-        """Begin with a lookup in each source."""
-        super().startService()
-        for poller in self._pollers:
-            poller.start()
-
-    def stopService(self) -> Deferred[None]:
-        """Fires when no lookup is under way any more."""
-        super().stopService()
-        return Deferred.fromCoroutine(self._stop())
-
-    async def _stop(self) -> None:
-        await gatherResults([poller.stop() for poller in self._pollers])
-
-    def found(self) -> tuple[tuple[str, tuple[Address, ...] | None], ...]:
-        """
-        The label of each source, and the addresses of its last successful lookup.
-
-        None means that no lookup has succeeded yet, and not that there are no nodes.
-        """
-        return tuple((poller.label, poller.found) for poller in self._pollers)
-
-    def problems(self) -> tuple[str, ...]:
-        """One line for each source whose last lookup had a problem."""
-        return tuple(
-            poller.problem for poller in self._pollers if poller.problem is not None
-        )

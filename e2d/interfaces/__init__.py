@@ -21,6 +21,12 @@ from e2d.interfaces.daemon import (
     SnapshotFailed,
 )
 from e2d.interfaces.data_directory import DataDirectoryError, IEtcdDataDirectory
+from e2d.interfaces.discovery import (
+    DiscoveryFailed,
+    DiscoveryRefused,
+    IDiscovery,
+    IDiscoveryPlugin,
+)
 from e2d.interfaces.etcd_client import (
     Compare,
     CompareResult,
@@ -43,8 +49,6 @@ from e2d.interfaces.etcd_client import (
 from e2d.interfaces.etcd_server import IEtcdServer
 from e2d.interfaces.etcd_tools import SCRATCH_MEMBER, FirstMember, IEtcdTools
 from e2d.interfaces.gossip import (
-    DiscoveryFailed,
-    IDiscovery,
     IGossipRing,
     IRingKeys,
     KeyChangeRefused,
@@ -74,6 +78,7 @@ __all__ = [
     "DataDirectoryError",
     "Delete",
     "DiscoveryFailed",
+    "DiscoveryRefused",
     "EtcdDenied",
     "EtcdError",
     "EtcdRefused",
@@ -87,6 +92,7 @@ __all__ = [
     "IDaemonReactor",
     "IDaemonView",
     "IDiscovery",
+    "IDiscoveryPlugin",
     "IEtcdClient",
     "IEtcdDataDirectory",
     "IEtcdPeers",

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
-from zope.interface import Attribute, Interface
+from zope.interface import Interface
 
-from e2d.model import Address, Announcement, KeyName, KeySurvey, NodeName, RingView
+from e2d.model import Announcement, KeyName, KeySurvey, NodeName, RingView
 
 __all__ = [
-    "DiscoveryFailed",
-    "IDiscovery",
     "IGossipRing",
     "IRingKeys",
     "KeyChangeRefused",
@@ -28,19 +26,6 @@ class MessageUndelivered(Exception):
     def __init__(self, name: NodeName, reason: str) -> None:
         super().__init__(f"{name}: {reason}")
         self.name = name
-        self.reason = reason
-
-
-class DiscoveryFailed(Exception):
-    """
-    Discovery could not find out the other nodes, which doesn't mean that there are
-    none.
-
-    :ivar reason: where and why it failed, and what to do, in one line.
-    """
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
         self.reason = reason
 
 
@@ -87,21 +72,6 @@ class IGossipRing(Interface):
         """
         Call ``listener`` with each direct message from another node of this e2d, and
         with the name of its sender; None if the sender is not certain.
-        """
-
-
-class IDiscovery(Interface):
-    """Finds the gossip addresses of other nodes."""
-
-    label = Attribute("Its source, for people, such as ``the file /etc/peers``.")
-
-    async def discover() -> Sequence[Address]:
-        """
-        Look them up now. This node's own address may be among them.
-
-        :return: gossip addresses, whose hosts may be names. It is empty only if the
-            source says that there are no nodes.
-        :raises DiscoveryFailed: the source gave no usable answer.
         """
 
 

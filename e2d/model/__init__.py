@@ -76,6 +76,7 @@ from e2d.model.identities import (
     Revision,
     format_id,
 )
+from e2d.model.instances import Instance, InstanceState
 from e2d.model.jobs import Job, JobKind, JobProgress
 from e2d.model.peer_state import (
     DataKind,
@@ -148,6 +149,8 @@ __all__ = [
     "HoldsMember",
     "InitialMember",
     "InitialState",
+    "Instance",
+    "InstanceState",
     "Invitation",
     "Job",
     "JobKind",

@@ -26,6 +26,7 @@ __all__ = [
     "ChildReport",
     "ClusterReport",
     "Decision",
+    "DiscoveryReport",
     "DrillReport",
     "JobReport",
     "LoopReport",
@@ -209,6 +210,24 @@ class SnapshotReport:
     last_seconds: float | None = None
     blind: bool = False
     drill: DrillReport | None = None
+
+
+@frozen(kw_only=True)
+class DiscoveryReport:
+    """
+    What the provider of ``discovery.type`` answers.
+
+    :param problem: of the last lookup, if it failed.
+    :param refused: whether that is a lack of credentials or rights.
+    :param age_seconds: of its last answer; None if it gave none since e2d started.
+    :param instances: how many there are in each state.
+    """
+
+    source: str
+    problem: str | None
+    refused: bool
+    age_seconds: float | None
+    instances: Mapping[str, int]
 
 
 @frozen(kw_only=True)

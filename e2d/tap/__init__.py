@@ -30,6 +30,7 @@ from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_config
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
 from e2d.discovery.host import host_address
+from e2d.discovery.providers import plugins
 from e2d.etcd.data.stage_check import skipped_stage
 from e2d.interfaces import (
     ConfigurationRefused,
@@ -92,7 +93,9 @@ def _read_configuration(path: str | None, flags: Mapping[str, str]) -> Loaded:
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=HostFacts(host_ip=host_address(), has_store=has_plugin),
+        host=HostFacts(
+            host_ip=host_address(), has_store=has_plugin, discovery_types=plugins
+        ),
         original=OriginalFlags(flags=flags, environment=os.environ),
     )
 

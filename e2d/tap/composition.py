@@ -16,7 +16,6 @@ from twisted.application.service import IService
 
 from e2d import __version__
 from e2d.api.listen_addresses import SocketLocation, exposure_warning, socket_location
-from e2d.config.checks import unserved
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
 from e2d.convergence.act import StepRunner
@@ -353,7 +352,6 @@ class Composition:
         configuration = self._loaded.configuration
         return (
             *(str(warning) for warning in self._loaded.warnings),
-            *unserved(configuration),
             *password_file_warnings(configuration),
             *filter(None, [exposure_warning(configuration.api.addr)]),
         )

@@ -13,7 +13,6 @@ from attrs import evolve
 
 from e2d.cluster.policy import Policy
 from e2d.config.configuration import Configuration
-from e2d.config.sections.discovery import SERVED_DISCOVERY
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
@@ -105,7 +104,7 @@ def policy_of(configuration: Configuration) -> Policy:
     listens_for = []
     if discovery.initial_peers:
         listens_for.append("discovery.initialPeers")
-    if discovery.type in SERVED_DISCOVERY:
+    if discovery.is_asked:
         listens_for.append("discovery.type")
     return Policy(
         required_size=configuration.required_cluster_size,
@@ -120,7 +119,7 @@ def policy_of(configuration: Configuration) -> Policy:
         joins_as_learner=configuration.membership.learners,
         spares=configuration.membership.spares,
         unsupported_discovery=()
-        if discovery.type in {None, *SERVED_DISCOVERY}
+        if discovery.type is None or discovery.is_asked
         else (f"discovery.type {discovery.type}",),
         allows_originals=configuration.gossip_ring.compat is not None,
         store=_store_fingerprint(configuration.snapshot.file),

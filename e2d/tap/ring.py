@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from random import SystemRandom
 from typing import TypeVar
 
@@ -25,9 +25,7 @@ from twisted.python.threadpool import ThreadPool
 from e2d import __version__
 from e2d.config.configuration import Configuration
 from e2d.config.document import encoding_of
-from e2d.config.sections.discovery import Discovery
 from e2d.config.sections.gossip import GossipProfile
-from e2d.discovery.file import PeersFile
 from e2d.discovery.host import available_addresses
 from e2d.discovery.service import DiscoveryService
 from e2d.files import RunInPool
@@ -43,12 +41,14 @@ from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import RejoinScheduler, RejoinSettings
 from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
-from e2d.interfaces import IDaemonReactor, IDiscovery
+from e2d.interfaces import IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
 from e2d.services import ResourceService
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN
+from e2d.tap.discovery import discovery_parts
+from e2d.tap.etcd import wall_clock
 
 __all__ = ["RingParts", "check_metadata_length", "ring_parts", "ring_settings"]
 
@@ -82,11 +82,6 @@ _LEVELS = {
 _LOOPBACK = "127.0.0.1"
 
 
-def wall_clock() -> datetime:
-    """The time of day, for records that outlive a reboot."""
-    return datetime.now(tz=UTC)
-
-
 @frozen
 class RingParts:
     """
@@ -98,6 +93,7 @@ class RingParts:
     """
 
     services: tuple[IService, ...]
+    discovery: DiscoveryService | None
     gossip: GossipService
     keys: RingKeysService
     current_keys: Callable[[], NodeKeys | None]
@@ -146,12 +142,9 @@ def ring_parts(
     settings = ring_settings(configuration)
     log = _gossip_logger(configuration.memberlist_log_level)
     discovery = configuration.discovery
-    lookups = DiscoveryService(
-        reactor,
-        _discovery_sources(discovery, in_pool),
-        discovery.interval,
-        SystemRandom(),
-        discovery_changed,
+    own_directory = os.path.join(data_dir, "e2d")
+    discovery_services, lookups = discovery_parts(
+        reactor, configuration, own_directory, discovery_changed
     )
     ring = GossipService(
         reactor=reactor,
@@ -166,7 +159,6 @@ def ring_parts(
         interfaces=available_addresses,
         log=log,
     )
-    own_directory = os.path.join(data_dir, "e2d")
     keyring_store = KeyringStore(
         clock=reactor,
         directory=own_directory,
@@ -192,15 +184,22 @@ def ring_parts(
         peer_file=PeerCacheFile(reactor, own_directory, in_pool, log),
         scheduler=RejoinScheduler(RejoinSettings(), settings.advertise, SystemRandom()),
         seeds=discovery.initial_peers,
-        discovered=lambda: [found for _label, found in lookups.found()],
+        discovered=lambda: [] if lookups is None else [lookups.addresses],
         interfaces=available_addresses,
         own_address=settings.advertise,
         label=settings.label,
         log=log,
     )
-    services = (ResourceService(pool.start, pool.stop), ring, keys, rejoining, lookups)
+    services = (
+        ResourceService(pool.start, pool.stop),
+        ring,
+        keys,
+        rejoining,
+        *discovery_services,
+    )
     return RingParts(
         services,
+        lookups,
         ring,
         keys,
         lambda: keyring_store.node_keys,
@@ -222,20 +221,11 @@ def _derived_keys(
     )
 
 
-def _discovery_sources(
-    discovery: Discovery, run_in_pool: RunInPool
-) -> tuple[IDiscovery, ...]:
-    """The configured sources of discovery. Seeds are not among them."""
-    if discovery.type != "file" or discovery.file is None:
+def _failed_discovery(lookups: DiscoveryService | None) -> tuple[str, ...]:
+    """Why the provider has not answered yet, if it has not."""
+    if lookups is None or lookups.has_answered:
         return ()
-    return (PeersFile(discovery.file, run_in_pool),)
-
-
-def _failed_discovery(lookups: DiscoveryService) -> tuple[str, ...]:
-    """The sources that have not answered yet, a line each."""
-    if all(found is not None for _label, found in lookups.found()):
-        return ()
-    return lookups.problems() or ("discovery was not asked yet",)
+    return (lookups.problem or "discovery has not answered yet",)
 
 
 def ring_settings(configuration: Configuration) -> RingSettings:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.config import HostFacts, load
-from e2d.config.checks import unserved
+from e2d.config import HostFacts
 from e2d.config.sections.snapshot import Compression
 from tests.config.loading import beta, loaded, refused, warned
 
@@ -211,7 +210,7 @@ class VersionTests(SynchronousTestCase):
 
     def test_plugin(self) -> None:
         """A provider that a plugin adds is known."""
-        host = HostFacts(host_ip="10.0.0.5", discovery_types=("consul",))
+        host = HostFacts(host_ip="10.0.0.5", discovery_types=lambda: ["consul"])
         made = loaded(beta("discovery: {type: consul}"), host)
         self.assertEqual("consul", made.discovery.type)
 
@@ -219,28 +218,3 @@ class VersionTests(SynchronousTestCase):
         """New keys work in files of the original."""
         made = loaded("membership: {keepSeat: 1h}")
         self.assertEqual(3600.0, made.membership.keep_seat)
-
-
-class UnservedTests(SynchronousTestCase):
-    """Nobody believes in what is not done."""
-
-    def warned(self, text: str) -> tuple[str, ...]:
-        """The warnings of a file."""
-        host = HostFacts(host_ip="10.0.0.9")
-        return unserved(load(text, source="test", host=host).configuration)
-
-    def test_nothing_to_say(self) -> None:
-        """A file that asks for nothing of the kind is not warned about."""
-        self.assertEqual(self.warned("{}"), ())
-
-    def test_discovery(self) -> None:
-        """That nobody looks for peers is said on every status."""
-        (warning,) = self.warned("discovery: {type: dns, name: etcd.example.org}")
-        self.assertIn("finds no peers", warning)
-
-    def test_seeds(self) -> None:
-        """Seeds, and a discovery that is asked, are served: nothing is said of them."""
-        self.assertEqual(
-            self.warned("discovery: {initialPeers: ['10.0.0.1:7980']}"), ()
-        )
-        self.assertEqual(self.warned("discovery: {type: file, file: /etc/peers}"), ())

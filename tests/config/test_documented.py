@@ -9,7 +9,6 @@ from textwrap import dedent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import Configuration, HostFacts, load
-from e2d.config.checks import unserved
 from e2d.config.original_flags import FLAGS
 from tests.docs.pages import blocks
 
@@ -31,13 +30,12 @@ class DocumentedTests(SynchronousTestCase):
     """Whoever copies an example gets what the text says."""
 
     def assert_three(self, configuration: Configuration) -> None:
-        """It is a cluster of three that find each other, and all of it is served."""
+        """It is a cluster of three that find each other."""
         self.assertEqual(configuration.required_cluster_size, 3)
         self.assertEqual(
             [str(each) for each in configuration.discovery.initial_peers],
             ["10.0.2.15:7980", "10.0.2.16:7980", "10.0.2.17:7980"],
         )
-        self.assertEqual(unserved(configuration), ())
 
     def test_readme(self) -> None:
         """The README's three nodes."""

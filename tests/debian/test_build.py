@@ -54,7 +54,9 @@ class LibraryTests(DebianTestCase):
                      "integration.test_etcd_client", "integration.test_drill",
                      "clusters.test_issued_certificates", "clusters.test_snapshots",
         ):  # fmt: skip
-            trial = "TMPDIR=/var/tmp timeout 290 python3 -m twisted.trial --reporter=text"
+            trial = (
+                "TMPDIR=/var/tmp timeout 290 python3 -m twisted.trial --reporter=text"
+            )
             done = host.attempt(
                 f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
             )

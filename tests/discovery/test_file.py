@@ -11,12 +11,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from twisted.internet.defer import Deferred, maybeDeferred
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from e2d.discovery.file import PeersFile
-from e2d.interfaces.gossip import DiscoveryFailed, IDiscovery
+from e2d.discovery.testing import DiscoveryContract
+from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address
-from simulation.contracts.discovery import FallibleDiscoveryContract
 
 T = TypeVar("T")
 
@@ -26,7 +26,7 @@ def at_once(function: Callable[[], T]) -> Awaitable[T]:
     return maybeDeferred(function)
 
 
-class PeersFileContractTests(FallibleDiscoveryContract, SynchronousTestCase):
+class PeersFileContractTests(DiscoveryContract, TestCase):
     """`PeersFile` is an `IDiscovery`."""
 
     def make(self, found: Sequence[Address]) -> IDiscovery:
@@ -65,7 +65,7 @@ class PeersFileTests(SynchronousTestCase):
         """The addresses in a file."""
         self.path.write_text(content, encoding)
         looking = Deferred.fromCoroutine(self.discovery.discover())
-        return [str(address) for address in self.successResultOf(looking)]
+        return [str(each.address) for each in self.successResultOf(looking)]
 
     def refusal(self, content: bytes | None = None) -> str:
         """Why a file is refused, without its path."""

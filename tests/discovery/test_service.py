@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shutil
+from pathlib import Path
 from random import Random
 
 from twisted.internet.task import Clock
-from twisted.logger import LogLevel, globalLogPublisher
+from twisted.logger import Logger, LogLevel
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.discovery.service import DiscoveryService
-from e2d.interfaces.gossip import DiscoveryFailed
-from e2d.model import Address
+from e2d.discovery.last_answer import LastAnswerFile
+from e2d.discovery.service import MAX_INSTANCES, DiscoveryService
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+from e2d.model import Address, Instance, InstanceState
 from simulation.discovery import MemoryDiscovery
+from tests.etcd.on_disk import at_once
+from tests.packaging.tree import ROOT
 
 N1 = Address("10.0.0.1", 7980)
 N2 = Address("10.0.0.2", 7980)
+GONE = Instance(None, "i-3", InstanceState.GONE)
 
 
 class Latest(Random):
@@ -27,185 +32,143 @@ class Latest(Random):
 
 
 class DiscoveryServiceTests(SynchronousTestCase):
-    """`DiscoveryService` polls its sources, and keeps their last answers."""
+    """`DiscoveryService` polls its source, and keeps the last answer."""
 
     def setUp(self) -> None:
-        """Make two sources."""
-        self.clock = Clock()
-        self.file = MemoryDiscovery([N1], label="the file")
-        self.cloud = MemoryDiscovery([N2], label="the cloud")
-        self.changes = 0
-        self.lookups = self.start([self.file, self.cloud])
-        self.lines: list[str] = []
-        globalLogPublisher.addObserver(self._note)
-        self.addCleanup(globalLogPublisher.removeObserver, self._note)
+        """Make a source."""
+        self.clock, self.source = Clock(), MemoryDiscovery([N1], label="the cloud")
+        self.changes, self.events = [], []
+        self.directory = Path(self.mktemp())
+        self.directory.mkdir()
+        self.addCleanup(lambda: self.assertEqual([], self.clock.getDelayedCalls()))
 
-    def _note(self, event: dict[str, object]) -> None:
-        if event.get("log_level") is LogLevel.warn:
-            self.lines.append(str(event.get("problem")))
-
-    def start(self, sources: Sequence[MemoryDiscovery]) -> DiscoveryService:
-        """Start a service with these sources and an interval of 30 seconds."""
-        lookups = DiscoveryService(self.clock, sources, 30.0, Latest(), self._changed)
+    def start(self, answer, random=None) -> DiscoveryService:
+        """Start a service with an interval of 30 seconds, which asks at once."""
+        self.source.answer = answer
+        lookups = DiscoveryService(
+            clock=self.clock,
+            run_in_pool=at_once,
+            make_source=lambda: self.source,
+            last_answer=LastAnswerFile(str(self.directory)),
+            interval=30.0,
+            random=random or Latest(),
+            on_change=lambda: self.changes.append(True),
+            log=Logger(observer=self.events.append),
+        )
         lookups.startService()
-        self.addCleanup(self._stop, lookups)
+        self.addCleanup(lambda: self.successResultOf(lookups.stopService()))
+        self.clock.advance(0)
         return lookups
 
-    def _changed(self) -> None:
-        self.changes += 1
-
-    def _stop(self, lookups: DiscoveryService) -> None:
-        self.successResultOf(lookups.stopService())
-        self.assertEqual([], self.clock.getDelayedCalls())
-
-    def pass_seconds(self, seconds: float) -> None:
-        """Advance the clock."""
+    def next(self, answer) -> float:
+        """Give the next lookup an answer; the seconds until it came."""
+        self.source.answer = answer
+        (call,) = self.clock.getDelayedCalls()
+        seconds = call.getTime() - self.clock.seconds()
         self.clock.advance(seconds)
+        return seconds
 
-    def test_nothing_known_before_the_first_answer(self) -> None:
-        """Before the first answer, the addresses are unknown, and not none."""
-        expected = (("the file", None), ("the cloud", None))
-        self.assertEqual(expected, self.lookups.found())
+    def test_three_answers(self) -> None:
+        """Not reached and refused are not the same as nobody."""
+        lookups = self.start(DiscoveryFailed("down"))
+        self.assertEqual((lookups.addresses, lookups.report().refused), (None, False))
+        self.next(DiscoveryRefused("no"))
+        self.assertEqual((lookups.addresses, lookups.report().refused), (None, True))
+        self.next([])
+        self.assertEqual((lookups.addresses, lookups.problem), ((), None))
 
-    def test_at_once(self) -> None:
-        """All sources are asked at the start, and changes are reported."""
-        self.pass_seconds(0)
-        expected = (("the file", (N1,)), ("the cloud", (N2,)))
-        self.assertEqual(expected, self.lookups.found())
-        self.assertEqual(2, self.changes)
-
-    def test_again(self) -> None:
-        """Sources are asked again after each interval, and not before."""
-        self.pass_seconds(0)
-        self.pass_seconds(29.9)
-        self.assertEqual((1, 1), (self.file.asked, self.cloud.asked))
-        self.pass_seconds(0.1)
-        self.assertEqual((2, 2), (self.file.asked, self.cloud.asked))
+    def test_only_others_that_run(self) -> None:
+        """Nobody waits for the rest."""
+        going = Instance(N2, "i-2", InstanceState.GOING)
+        own = Instance(Address("10.0.0.9", 7980), "i-9", is_self=True)
+        self.assertEqual(self.start([N1, going, own, GONE]).addresses, (N1,))
 
     def test_jitter(self) -> None:
         """Jitter only makes the interval shorter."""
-        source = MemoryDiscovery([N1])
-        lookups = DiscoveryService(self.clock, [source], 30.0, Random(1), self._changed)
-        lookups.startService()
-        self.addCleanup(self._stop, lookups)
-        self.successResultOf(self.lookups.stopService())
-        self.pass_seconds(0)
-        due = {call.getTime() for call in self.clock.getDelayedCalls()}
-        (jittered,) = due
-        self.assertTrue(24.0 <= jittered < 30.0, jittered)
+        self.start([N1], Random(1))
+        self.assertTrue(24.0 <= self.next([N1]) < 30.0)
 
     def test_only_changes_are_told(self) -> None:
-        """Only a change of the addresses is reported, not one of their order."""
-        self.file.answer = [N1, N2]
-        self.pass_seconds(0)
-        self.file.answer = [N2, N1, N2]
-        self.pass_seconds(30)
-        self.assertEqual(2, self.changes)
-        self.file.answer = []
-        self.pass_seconds(30)
-        self.assertEqual(3, self.changes)
-        self.assertEqual(("the file", ()), self.lookups.found()[0])
-
-    def test_last_answer_stands(self) -> None:
-        """After a failed lookup the last answer stays, and there is a problem."""
-        self.pass_seconds(0)
-        self.file.answer = DiscoveryFailed("there is no such file")
-        self.pass_seconds(30)
-        self.assertEqual(("the file", (N1,)), self.lookups.found()[0])
-        problem = "the file: there is no such file"
-        self.assertEqual((problem,), self.lookups.problems())
-
-    def test_solved(self) -> None:
-        """The problem ends with the next answer."""
-        self.file.answer = DiscoveryFailed("there is no such file")
-        self.pass_seconds(0)
-        self.file.answer = [N1]
-        self.pass_seconds(1)
-        self.assertEqual((), self.lookups.problems())
-        self.assertEqual(("the file", (N1,)), self.lookups.found()[0])
+        """Another order is none."""
+        self.start([N1, N2])
+        self.next([N2, N1, N2])
+        self.next([N2])
+        self.assertEqual(len(self.changes), 2)
 
     def test_backs_off(self) -> None:
-        """After failures, a source is asked in 1, 2, 4 seconds, up to the interval."""
-        self.file.answer = DiscoveryFailed("no")
-        self.pass_seconds(0)
-        for seconds, asked in ((1, 2), (2, 3), (4, 4), (8, 5), (16, 6), (30, 7)):
-            self.pass_seconds(seconds - 0.1)
-            self.assertEqual(asked - 1, self.file.asked)
-            self.pass_seconds(0.1)
-            self.assertEqual(asked, self.file.asked)
+        """Up to the interval, anew after an answer, and with one line in the log."""
+        no = DiscoveryFailed("no")
+        self.start(no)
+        waits = [self.next(each) for each in [no] * 5 + [[N1], no, no]]
+        self.assertEqual(waits, [1, 2, 4, 8, 16, 30, 30, 1])
+        self.assertEqual(
+            sum(each["log_level"] is LogLevel.warn for each in self.events), 2
+        )
 
-    def test_backs_off_anew(self) -> None:
-        """After an answer, the delays begin with a second again."""
-        self.file.answer = DiscoveryFailed("no")
-        self.pass_seconds(0)
-        self.pass_seconds(1)
-        self.file.answer = [N1]
-        self.pass_seconds(2)
-        self.file.answer = DiscoveryFailed("no")
-        self.pass_seconds(30)
-        self.assertEqual(4, self.file.asked)
-        self.pass_seconds(1)
-        self.assertEqual(5, self.file.asked)
+    def test_last_answer_stands(self) -> None:
+        """Also after a restart, though not as enough to create a cluster."""
+        lookups = self.start([N1, Instance(N2, "i-2", is_self=True)])
+        self.next(DiscoveryFailed("down"))
+        self.assertEqual(
+            (lookups.addresses, lookups.problem), ((N1,), "the cloud: down")
+        )
+        again = self.start(DiscoveryFailed("down"))
+        self.assertEqual((again.addresses, again.has_answered), ((N1, N2), False))
+        self.source.label = "another cloud"
+        self.assertIsNone(self.start(DiscoveryFailed("down")).addresses)
 
-    def test_logged_once(self) -> None:
-        """A problem is logged when it begins or changes."""
-        self.file.answer = DiscoveryFailed("no")
-        self.pass_seconds(0)
-        self.pass_seconds(1)
-        self.pass_seconds(2)
-        self.assertEqual(["the file: no"], self.lines)
-        self.file.answer = DiscoveryFailed("never")
-        self.pass_seconds(4)
-        self.assertEqual(["the file: no", "the file: never"], self.lines)
+    def test_released_file(self) -> None:
+        """The first version is read."""
+        shutil.copy(
+            ROOT / "tests/fixtures/released/discovery-1.json",
+            self.directory / "discovery.json",
+        )
+        self.assertEqual(
+            self.start(DiscoveryFailed("down")).instances, (Instance(N1, "i-1"), GONE)
+        )
 
-    def test_hangs(self) -> None:
-        """A lookup that hangs ends after 30 seconds, and does not delay others."""
-        self.file.hanging = True
-        self.pass_seconds(0)
-        self.assertEqual(("the cloud", (N2,)), self.lookups.found()[1])
-        self.pass_seconds(29.9)
-        self.assertEqual((0, ()), (self.file.cut_off, self.lookups.problems()))
-        self.pass_seconds(0.1)
-        self.assertEqual(1, self.file.cut_off)
-        problem = "the file: no answer in 30 seconds"
-        self.assertEqual((problem,), self.lookups.problems())
-        self.pass_seconds(1)
-        self.assertEqual(2, self.file.asked)
+    def test_damaged_file(self) -> None:
+        """It counts as none."""
+        (self.directory / "discovery.json").write_text("{")
+        self.assertEqual(self.start([N1]).addresses, (N1,))
 
-    def test_stopped_while_it_hangs(self) -> None:
-        """Stopping does not wait for an answer, and is not logged as a problem."""
-        self.file.hanging = True
-        self.pass_seconds(0)
-        self.successResultOf(self.lookups.stopService())
-        self.assertEqual(1, self.file.cut_off)
-        self.assertEqual((), self.lookups.problems())
+    def test_watch(self) -> None:
+        """It asks at once and often, until the instance is gone, and remembers that."""
+        lookups = self.start([N1])
+        lookups.watch(["i-3"])
+        self.assertEqual([self.next([N1]), self.next([N1, GONE])], [0, 5])
+        self.assertEqual(self.source.watched, {"i-3"})
+        self.assertEqual((self.next([N1]), self.source.watched), (30, set()))
+        self.assertIn(GONE, lookups.instances)
 
-    def test_started_again(self) -> None:
-        """A stopped service can be started again, and asks at once."""
-        self.pass_seconds(0)
-        self.successResultOf(self.lookups.stopService())
-        self.lookups.startService()
-        self.pass_seconds(0)
-        self.assertEqual(2, self.file.asked)
+    def test_watch_ends(self) -> None:
+        """A machine that stays silent does not use up the cloud's rate limit."""
+        self.start([N1]).watch(["i-3"])
+        self.assertEqual([self.next([N1]) for _ in range(62)][-2:], [5, 30])
 
-    def test_defect(self) -> None:
-        """A source with a defect is asked again after the interval, and reported."""
-        self.file.answer = ZeroDivisionError()
-        self.pass_seconds(0)
-        self.assertEqual(1, len(self.flushLoggedErrors(ZeroDivisionError)))
-        (problem,) = self.lookups.problems()
-        self.assertIn("the file: a defect", problem)
-        self.file.answer = [N1]
-        self.pass_seconds(29.9)
-        self.assertEqual(1, self.file.asked)
-        self.pass_seconds(0.1)
-        self.assertEqual(("the file", (N1,)), self.lookups.found()[0])
+    def test_contradiction(self) -> None:
+        """An instance that also runs is not taken for gone."""
+        lookups = self.start([GONE, Instance(N1, "i-3")])
+        self.assertIsNone(lookups.instances)
+        self.assertIn("two states", lookups.problem)
 
     def test_too_many(self) -> None:
-        """Only the first 1024 addresses are kept, and that is reported."""
-        self.file.answer = [Address("10.0.0.1", port) for port in range(1, 1026)]
-        self.pass_seconds(0)
-        found = self.lookups.found()[0][1]
-        assert found is not None
-        self.assertEqual(1024, len(found))
-        self.assertIn("names 1025 addresses", self.lookups.problems()[0])
+        """A part of them would not be everybody."""
+        lookups = self.start([Address("a", 1 + n) for n in range(MAX_INSTANCES + 1)])
+        self.assertIn("1025 machines", lookups.problem)
+
+    def test_hangs(self) -> None:
+        """A lookup ends after 30 seconds, or with the service."""
+        self.source.hanging = True
+        lookups = self.start([N1])
+        self.assertEqual([self.next([N1]), self.next([N1])], [30, 1])
+        self.assertEqual(lookups.problem, "the cloud: no answer in 30 seconds")
+        self.successResultOf(lookups.stopService())
+        self.assertEqual(self.source.cut_off, 2)
+
+    def test_defect(self) -> None:
+        """A source with a defect is reported, and asked again after the interval."""
+        lookups = self.start(ZeroDivisionError())
+        self.assertEqual(1, len(self.flushLoggedErrors(ZeroDivisionError)))
+        self.assertIn("the cloud: a defect", lookups.problem)
+        self.assertEqual((self.next([N1]), lookups.addresses), (30, (N1,)))

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import TestCase
 
-from e2d.interfaces.gossip import DiscoveryFailed, IDiscovery
-from e2d.model import Address
-from simulation.contracts.discovery import FIRST, FallibleDiscoveryContract
+from e2d.discovery.testing import FIRST, DiscoveryContract
+from e2d.interfaces import DiscoveryFailed, IDiscovery
+from e2d.model import Address, Instance
 from simulation.discovery import MemoryDiscovery
 
 
-class MemoryDiscoveryTests(FallibleDiscoveryContract, SynchronousTestCase):
+class MemoryDiscoveryTests(DiscoveryContract, TestCase):
     """`MemoryDiscovery` keeps the contract."""
 
     def make(self, found: Sequence[Address]) -> IDiscovery:
@@ -36,7 +36,7 @@ class MemoryDiscoveryTests(FallibleDiscoveryContract, SynchronousTestCase):
         looking = Deferred.fromCoroutine(discovery.discover())
         self.assertNoResult(looking)
         discovery.resume()
-        self.assertEqual([FIRST], self.successResultOf(looking))
+        self.assertEqual([Instance(FIRST)], self.successResultOf(looking))
 
     def test_cut_off(self) -> None:
         """A caller may give up while it waits."""

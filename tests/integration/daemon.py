@@ -123,6 +123,9 @@ class Daemon:
             "PATH": f"{self.etcd.directory}:/usr/sbin:/usr/bin:/sbin:/bin",
             "PYTHONPATH": str(ROOT),
             "ETCDCTL_API": "3",
+            # No test may ask the metadata service of the machine that it runs on.
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "DIGITALOCEAN_METADATA_URL": "none",
             **self.variables,
         }
 

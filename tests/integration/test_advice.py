@@ -183,7 +183,9 @@ class ConfigurationTests(AdviceTestCase):
 
     def test_discovery_of_another_kind(self) -> None:
         """E2D-H06: taken out to found a cluster of this node alone."""
-        node = self.waiting("E2D-H06", discovery={"type": "dns", "name": "etcd.test"})
+        node = self.waiting(
+            "E2D-H06", apiVersion="e2d.crit.sh/v1alpha1", discovery={"type": "dns"}
+        )
         self.changed(node, discovery=None)
 
     def test_a_name_that_another_has(self) -> None:

@@ -98,10 +98,10 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
         keys = ", ".join(policy.unsupported_discovery)
         return Halt(
             code=Code.MUST_LISTEN_FIRST,
-            reason=f"{keys} may name others who hold this cluster and this version"
-            " cannot ask it, so nothing new is founded",
-            remedy="name the others in discovery.initialPeers instead; or name none to"
-            " found a cluster of this node alone",
+            reason=f"{keys} may name others who hold this cluster and lacks the key"
+            " that says what to ask for, so nothing new is founded",
+            remedy="add the key that e2d config check names, or take discovery.type"
+            " out",
         )
     return None
 

@@ -10,7 +10,7 @@ from e2d.config.kinds import PATH, ListOf, StringMap, Text
 from e2d.config.quantities import Duration
 from e2d.model import Address
 
-__all__ = ["DISCOVERY_TYPES", "SERVED_DISCOVERY", "Discovery"]
+__all__ = ["DISCOVERY_TYPES", "NEEDED_BY_TYPE", "Discovery"]
 
 DISCOVERY_TYPES = (
     "aws/autoscaling-group",
@@ -22,8 +22,14 @@ DISCOVERY_TYPES = (
 )
 """The providers that e2d brings; plugins add more."""
 
-SERVED_DISCOVERY = ("file",)
-"""The providers that this version asks; the keys of the others are checked already."""
+NEEDED_BY_TYPE = {
+    "aws/tags": "matches",
+    "digitalocean/tags": "matches",
+    "dns": "name",
+    "exec": "command",
+    "file": "file",
+}
+"""The key of this section without which a provider can't be asked."""
 
 
 @frozen(kw_only=True)
@@ -91,3 +97,17 @@ class Discovery:
         default=(),
         about="The program that `exec` runs, and its arguments.",
     )
+    token_file: str | None = key(
+        "discovery.tokenFile",
+        PATH,
+        default=None,
+        default_words="the variable `DIGITALOCEAN_ACCESS_TOKEN`",
+        about="The file with the token that `digitalocean/tags` asks with.",
+    )
+
+    @property
+    def is_asked(self) -> bool:
+        """
+        Whether there is a provider with all that it needs: old files may lack that.
+        """
+        return bool(getattr(self, NEEDED_BY_TYPE.get(self.type or "", "type")))

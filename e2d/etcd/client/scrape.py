@@ -19,7 +19,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import cast
 
 from attrs import define, field, frozen
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -29,18 +28,11 @@ from OpenSSL.SSL import Error as SSLError
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
-from twisted.internet.error import (
-    ConnectError,
-    ConnectingCancelledError,
-    ConnectionClosed,
-    DNSLookupError,
-)
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IProtocol,
     IProtocolFactory,
     IStreamClientEndpoint,
-    ITCPTransport,
 )
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.ssl import (
@@ -48,23 +40,24 @@ from twisted.internet.ssl import (
     optionsForClientTLS,
     trustRootFromCertificates,
 )
-from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.protocols.tls import TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
-from twisted.web.client import (  # type: ignore[attr-defined]  # RequestNotSent
+from twisted.web.client import (
     URI,
     Agent,
     HTTPConnectionPool,
-    RequestNotSent,
-    RequestTransmissionFailed,
     ResponseDone,
-    ResponseFailed,
-    ResponseNeverReceived,
 )
-from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
+from e2d.connections import (
+    REQUEST_ERRORS,
+    LimitedConnection,
+    connect_limited,
+    error_text,
+    is_cancellation,
+)
 from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.metrics import UnreadableMetrics
 from e2d.interfaces import IDaemonReactor
@@ -77,20 +70,6 @@ LIMIT_BYTES = 4 * 1024 * 1024
 """The most bytes that are received. Etcd's metrics usually have 160 KiB."""
 
 _MAX_FILE_BYTES = 1024 * 1024
-_REQUEST_ERRORS = (
-    ConnectError,
-    ConnectingCancelledError,
-    ConnectionClosed,
-    DNSLookupError,
-    PotentialDataLoss,
-    RequestNotSent,
-    RequestTransmissionFailed,
-    ResponseFailed,
-    ResponseNeverReceived,
-    UnreadableMetrics,
-    ValueError,
-)
-"""ValueError is raised for an invalid host name."""
 
 
 def tls_options(host: str, tls: ClientTLS) -> IOpenSSLClientConnectionCreator:
@@ -115,7 +94,7 @@ def tls_options(host: str, tls: ClientTLS) -> IOpenSSLClientConnectionCreator:
             extraCertificateOptions=ours,
         )
     except SSLError as error:
-        raise ValueError(f"{cert} and {key}: {_error_text(error)}") from error
+        raise ValueError(f"{cert} and {key}: {error_text(error)}") from error
     return _GoVerification(options, name)
 
 
@@ -186,7 +165,7 @@ class Scrape:
     _reactor: IDaemonReactor
     _address: Address
     _options: IOpenSSLClientConnectionCreator | None
-    _connection: _LimitedConnection | None = field(default=None, init=False)
+    _connection: LimitedConnection | None = field(default=None, init=False)
 
     async def run(self, on_data: Callable[[bytes], None]) -> None:
         """
@@ -198,13 +177,12 @@ class Scrape:
         """
         try:
             await self._exchange(on_data)
-        except _REQUEST_ERRORS as error:
-            cause = _cause(error)
-            if isinstance(cause, CancelledError | ConnectingCancelledError):
+        except (*REQUEST_ERRORS, UnreadableMetrics) as error:
+            if is_cancellation(error):
                 raise CancelledError from error
             connection = self._connection
             overrun = connection is not None and connection.is_over_limit
-            reason = f"more than {LIMIT_BYTES} bytes" if overrun else _error_text(cause)
+            reason = f"more than {LIMIT_BYTES} bytes" if overrun else error_text(error)
             raise UnreadableMetrics(reason) from error
         finally:
             if self._connection is not None:
@@ -237,43 +215,8 @@ class Scrape:
         endpoint: IStreamClientEndpoint = HostnameEndpoint(self._reactor, host, port)
         if self._options is not None:
             endpoint = wrapClientTLS(self._options, endpoint)
-        connection = await endpoint.connect(_LimitedConnectionFactory(factory))
-        self._connection = cast("_LimitedConnection", connection)
+        self._connection = await connect_limited(endpoint, factory, LIMIT_BYTES)
         return self._connection.wrappedProtocol
-
-
-class _LimitedConnection(ProtocolWrapper):
-    """A connection that is aborted after `LIMIT_BYTES`."""
-
-    received = 0
-
-    @property
-    def is_over_limit(self) -> bool:
-        """Whether more than `LIMIT_BYTES` were received."""
-        return self.received > LIMIT_BYTES
-
-    def dataReceived(self, data: bytes) -> None:
-        """Pass the data on, or abort the connection if it is too much."""
-        self.received += len(data)
-        if self.is_over_limit:
-            self.abort()
-        else:
-            super().dataReceived(data)
-
-    def abort(self) -> None:
-        """See Note [Abort the connection]. Idempotent."""
-        if self.transport is not None:
-            cast("ITCPTransport", self.transport).abortConnection()
-
-
-class _LimitedConnectionFactory(WrappingFactory):
-    protocol = _LimitedConnection
-
-    def doStart(self) -> None:
-        """Do nothing, so that nothing is logged for each connection."""
-
-    def doStop(self) -> None:
-        """Do nothing."""
 
 
 class _Body(Protocol):
@@ -300,19 +243,3 @@ class _Body(Protocol):
             self.done.callback(None)
         else:
             self.done.errback(reason)
-
-
-def _cause(error: BaseException) -> BaseException:
-    """The original error inside the errors of Twisted's HTTP client."""
-    while reasons := getattr(error, "reasons", None):
-        error = reasons[0].value
-    return error
-
-
-def _error_text(error: BaseException) -> str:
-    """An error as one line."""
-    if isinstance(error, SSLError):
-        parts = error.args[0] if error.args else ()
-        return "TLS: " + ("; ".join(str(part[-1]) for part in parts) or "refused")
-    text = " ".join(str(error).split())
-    return text[:200] or type(error).__name__

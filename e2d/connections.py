@@ -1,0 +1,115 @@
+"""Connections of HTTP clients with a limit, which ``Agent`` lacks, and their errors."""
+
+from __future__ import annotations
+
+from typing import cast
+
+from OpenSSL.SSL import Error as SSLError
+
+from twisted.internet.defer import CancelledError
+from twisted.internet.error import (
+    ConnectError,
+    ConnectingCancelledError,
+    ConnectionClosed,
+    DNSLookupError,
+)
+from twisted.internet.interfaces import (
+    IProtocolFactory,
+    IStreamClientEndpoint,
+    ITCPTransport,
+)
+from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
+from twisted.web.client import (  # type: ignore[attr-defined]  # RequestNotSent
+    RequestNotSent,
+    RequestTransmissionFailed,
+    ResponseFailed,
+    ResponseNeverReceived,
+)
+from twisted.web.http import PotentialDataLoss
+
+__all__ = [
+    "REQUEST_ERRORS",
+    "LimitedConnection",
+    "connect_limited",
+    "error_text",
+    "is_cancellation",
+]
+
+REQUEST_ERRORS = (
+    ConnectError,
+    ConnectingCancelledError,
+    ConnectionClosed,
+    DNSLookupError,
+    PotentialDataLoss,
+    RequestNotSent,
+    RequestTransmissionFailed,
+    ResponseFailed,
+    ResponseNeverReceived,
+    ValueError,
+)
+"""ValueError is raised for an invalid host name."""
+
+
+class LimitedConnection(ProtocolWrapper):
+    """A connection that is aborted after ``limit`` bytes."""
+
+    received = limit = 0
+
+    @property
+    def is_over_limit(self) -> bool:
+        """Whether more than ``limit`` bytes were received."""
+        return self.received > self.limit
+
+    def dataReceived(self, data: bytes) -> None:
+        """Pass the data on, or abort the connection if it is too much."""
+        self.received += len(data)
+        if self.is_over_limit:
+            self.abort()
+        else:
+            super().dataReceived(data)
+
+    def abort(self) -> None:
+        """End it without waiting for the other side. Idempotent."""
+        if self.transport is not None:
+            cast("ITCPTransport", self.transport).abortConnection()
+
+
+class _Factory(WrappingFactory):
+    protocol = LimitedConnection
+
+    def doStart(self) -> None:
+        """Do nothing, so that nothing is logged for each connection."""
+
+    def doStop(self) -> None:
+        """Do nothing."""
+
+
+async def connect_limited(
+    endpoint: IStreamClientEndpoint, factory: IProtocolFactory, limit: int
+) -> LimitedConnection:
+    """Connect; the factory's own protocol is ``wrappedProtocol`` of the result."""
+    connection = cast("LimitedConnection", await endpoint.connect(_Factory(factory)))
+    connection.limit = limit
+    return connection
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Whether a request failed because it was cancelled."""
+    return isinstance(_cause(error), CancelledError | ConnectingCancelledError)
+
+
+def _cause(error: BaseException) -> BaseException:
+    """The original error inside the errors of Twisted's HTTP client."""
+    while reasons := getattr(error, "reasons", None):
+        error = reasons[0].value
+    return error
+
+
+def error_text(error: BaseException) -> str:
+    """An error as one line."""
+    error = _cause(error)
+    if isinstance(error, SSLError):
+        parts = error.args[0] if error.args else ()
+        return "TLS: " + ("; ".join(str(part[-1]) for part in parts) or "refused")
+    text = " ".join(str(error).split())
+    return text[:200] or type(error).__name__

@@ -1,0 +1,52 @@
+"""What a provider is made from."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime
+
+from attrs import define, field, frozen
+
+from e2d.config.sections.discovery import Discovery
+from e2d.files import RunInPool
+from e2d.interfaces import IDaemonReactor
+
+__all__ = ["Call", "ProviderContext"]
+
+
+@define
+class Call:
+    """One request of a provider, as ``e2d discover`` shows it. It holds no secret."""
+
+    what: str
+    outcome: str = "no answer"
+    seconds: float = 0.0
+
+
+@frozen(kw_only=True)
+class ProviderContext:
+    """
+    The settings of a provider, and its access to the world.
+
+    :param port: of addresses that have none: that of this node's own gossip.
+    :param on_call: gets each request when it has ended.
+    """
+
+    reactor: IDaemonReactor
+    run_in_pool: RunInPool
+    utc_now: Callable[[], datetime]
+    settings: Discovery
+    port: int
+    environment: Mapping[str, str] = field(repr=False)
+    on_call: Callable[[Call], None] = lambda _call: None
+
+    @contextmanager
+    def call(self, what: str) -> Iterator[Call]:
+        """Time a request; the caller sets its outcome."""
+        call, began = Call(what), self.reactor.seconds()
+        try:
+            yield call
+        finally:
+            call.seconds = self.reactor.seconds() - began
+            self.on_call(call)

@@ -1,0 +1,43 @@
+"""Finds the provider of a ``discovery.type``, among e2d's own and Twisted's plugins."""
+
+from __future__ import annotations
+
+from pkgutil import resolve_name
+
+from e2d.discovery.context import ProviderContext
+from e2d.interfaces import DiscoveryFailed, IDiscovery, IDiscoveryPlugin
+
+__all__ = ["make_provider", "plugins"]
+
+_OWN = {
+    "aws/autoscaling-group": "e2d.discovery.aws.providers:AutoScalingGroup",
+    "aws/tags": "e2d.discovery.aws.providers:TaggedInstances",
+    "digitalocean/tags": "e2d.discovery.digitalocean:TaggedDroplets",
+    "dns": "e2d.discovery.dns:DNSRecords",
+    "exec": "e2d.discovery.program:PeersProgram",
+    "file": "e2d.discovery.file:peers_file",
+}
+"""Each is called with the context. Only the one in use is imported."""
+
+
+def plugins() -> dict[str, IDiscoveryPlugin]:
+    """The installed plugins, by name. Blocks."""
+    # Imported late, because few configurations need it.
+    from twisted.plugin import getPlugins  # noqa: PLC0415
+
+    return {each.name: each for each in getPlugins(IDiscoveryPlugin)}
+
+
+def make_provider(context: ProviderContext) -> IDiscovery:
+    """
+    Load and make the configured provider. Blocks.
+
+    :raises DiscoveryFailed: that is not possible now.
+    """
+    name = context.settings.type or ""
+    if name in _OWN:
+        return IDiscovery(resolve_name(_OWN[name])(context))
+    plugin = plugins().get(name)
+    if plugin is None:
+        raise DiscoveryFailed(f"no plugin provides {name}; install it")
+    return IDiscovery(plugin.make(context))

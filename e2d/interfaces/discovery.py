@@ -1,0 +1,69 @@
+"""
+What finds the other nodes. Other packages may provide it: see
+docs/discovery-plugins.rst.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from zope.interface import Attribute, Interface
+
+from e2d.model import Instance
+
+if TYPE_CHECKING:
+    from e2d.discovery.context import ProviderContext
+
+__all__ = ["DiscoveryFailed", "DiscoveryRefused", "IDiscovery", "IDiscoveryPlugin"]
+
+
+class DiscoveryFailed(Exception):
+    """
+    The source could not be reached or understood. That doesn't mean that there is
+    nobody.
+
+    :ivar reason: where and why it failed, and what to do, in one line.
+    """
+
+    def __init__(self, reason: str) -> None:
+        line = " ".join(reason.split())[:1000]
+        self.reason = "".join(each if each.isprintable() else "?" for each in line)
+        super().__init__(self.reason)
+
+
+class DiscoveryRefused(DiscoveryFailed):
+    """The source will not answer before a person acts: credentials or rights lack."""
+
+
+class IDiscovery(Interface):
+    """Lists the machines of a cluster."""
+
+    label = Attribute(
+        "What it asks, for people, such as ``the file /etc/peers``. It never changes:"
+        " an answer on disk is only used under the same label."
+    )
+
+    async def discover(watched: Collection[str] = ()) -> Sequence[Instance]:
+        """
+        Look them up now, this one included. It may be cancelled, and must not block.
+
+        :param watched: ids of instances that may have ended. Those that have are in the
+            answer as gone, if the source knows that, even if they are no longer listed.
+        :return: all of them, never a part. It is empty only if the source says that
+            there is nobody.
+        :raises DiscoveryFailed: the source gave no usable answer.
+        """
+
+
+class IDiscoveryPlugin(Interface):
+    """A Twisted plugin that adds a value to ``discovery.type``."""
+
+    name = Attribute("That value.")
+
+    def make(context: ProviderContext) -> IDiscovery:
+        """
+        Make the provider. It is called in a thread, and again later if it fails.
+
+        :raises DiscoveryFailed: the settings are of no use.
+        """

@@ -1,0 +1,46 @@
+"""Machines as discovery knows them."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from attrs import field, frozen
+from attrs.validators import instance_of, matches_re, optional
+
+from e2d.model.identities import Address
+
+__all__ = ["INSTANCE_ID", "Instance", "InstanceState"]
+
+INSTANCE_ID = r"[!-~]{1,64}"
+"""The form of an id: it is gossiped, stored and printed."""
+
+
+class InstanceState(Enum):
+    """Whether a machine can be a node."""
+
+    RUNNING = "running"
+    """It runs, or is being started."""
+    GOING = "going"
+    """It is stopped, or on its way out. It may still run, or run again."""
+    GONE = "gone"
+    """The provider says that it will never run again. Not being listed is not that."""
+
+
+@frozen
+class Instance:
+    """
+    One machine.
+
+    :param address: where it gossips; the host may be a name. None if it has none.
+    :param instance_id: never that of another machine; None if the provider has no ids.
+    :param is_self: whether the provider knows that it is this machine.
+    """
+
+    address: Address | None = field(validator=optional(instance_of(Address)))
+    instance_id: str | None = field(
+        default=None, validator=optional(matches_re(INSTANCE_ID))
+    )
+    state: InstanceState = field(
+        default=InstanceState.RUNNING, validator=instance_of(InstanceState)
+    )
+    is_self: bool = field(default=False, kw_only=True, validator=instance_of(bool))

@@ -1,0 +1,65 @@
+"""Makes discovery from a configuration, for the daemon and for ``e2d discover``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import partial
+from random import SystemRandom
+
+from twisted.application.service import IService
+from twisted.internet.threads import deferToThreadPool
+from twisted.python.threadpool import ThreadPool
+
+from e2d.config.configuration import Configuration
+from e2d.discovery.context import ProviderContext
+from e2d.discovery.last_answer import LastAnswerFile
+from e2d.discovery.providers import make_provider
+from e2d.discovery.service import DiscoveryService
+from e2d.interfaces import IDaemonReactor
+from e2d.services import ResourceService
+from e2d.tap.etcd import wall_clock
+
+__all__ = ["discovery_parts", "provider_context"]
+
+
+def provider_context(
+    reactor: IDaemonReactor, configuration: Configuration
+) -> tuple[IService, ProviderContext]:
+    """The context of the provider, and the service of its threads."""
+    # Its own, so that a provider that hangs does not hold up gossip.
+    pool = ThreadPool(minthreads=0, maxthreads=2, name="discovery")
+    return ResourceService(pool.start, pool.stop), ProviderContext(
+        reactor=reactor,
+        run_in_pool=partial(deferToThreadPool, reactor, pool),
+        utc_now=wall_clock,
+        settings=configuration.discovery,
+        port=configuration.gossip.advertise.port,
+        environment=os.environ,
+    )
+
+
+def discovery_parts(
+    reactor: IDaemonReactor,
+    configuration: Configuration,
+    directory: str,
+    on_change: Callable[[], None],
+) -> tuple[tuple[IService, ...], DiscoveryService | None]:
+    """
+    The services of discovery in order, and the one that asks; None without a provider.
+
+    :param directory: where the last answer is kept.
+    """
+    if not configuration.discovery.is_asked:
+        return (), None
+    threads, context = provider_context(reactor, configuration)
+    lookups = DiscoveryService(
+        clock=reactor,
+        run_in_pool=context.run_in_pool,
+        make_source=partial(make_provider, context),
+        last_answer=LastAnswerFile(directory),
+        interval=configuration.discovery.interval,
+        random=SystemRandom(),
+        on_change=on_change,
+    )
+    return (threads, lookups), lookups
