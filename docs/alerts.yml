@@ -155,3 +155,10 @@ groups:
         annotations:
           summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} ends soon."
           manual: tls
+      - alert: E2dDiscoveryFails
+        expr: e2d_discovery_failing == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot list the machines; nor could a new one."
+          manual: discovery

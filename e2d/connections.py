@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import cast
 
 from OpenSSL.SSL import Error as SSLError
+from service_identity import VerificationError
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import (
@@ -108,6 +109,8 @@ def _cause(error: BaseException) -> BaseException:
 def error_text(error: BaseException) -> str:
     """An error as one line."""
     error = _cause(error)
+    if isinstance(error, VerificationError):
+        return "TLS: the certificate is that of another host"
     if isinstance(error, SSLError):
         parts = error.args[0] if error.args else ()
         return "TLS: " + ("; ".join(str(part[-1]) for part in parts) or "refused")

@@ -116,6 +116,7 @@ def status_document(report: Report) -> Document:
         if report.ca_rotation is None
         else asdict(report.ca_rotation),
         "restart": None if report.restart is None else asdict(report.restart),
+        "discovery": None if report.discovery is None else asdict(report.discovery),
         "certificates": [
             {
                 "kind": each.kind,

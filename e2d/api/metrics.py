@@ -79,6 +79,11 @@ class ReportCollector(Collector):
             "kind",
             [(each.kind, each.expires_at.timestamp()) for each in report.certificates],
         )
+        if report.discovery is not None:
+            failing = report.discovery.problem is not None
+            yield _gauge(
+                "e2d_discovery_failing", "1 if the last lookup failed.", failing
+            )
         if report.ring is not None:
             yield from ring_metrics(report.ring)
 

@@ -26,11 +26,19 @@ from e2d.config import (
 )
 from e2d.config.original_flags import OriginalFlags
 
-__all__ = ["config", "load", "snapshot_warnings", "tls_errors", "tls_warnings"]
+__all__ = [
+    "config",
+    "file_option",
+    "json_option",
+    "load",
+    "snapshot_warnings",
+    "tls_errors",
+    "tls_warnings",
+]
 
 _WRONG_CONFIGURATION = 2
 
-_file_option = click.option(
+file_option = click.option(
     "-c",
     "--config",
     "path",
@@ -38,7 +46,7 @@ _file_option = click.option(
     type=click.Path(readable=False),
     help="The file; - for standard input. Default: config.yaml here, if there is one.",
 )
-_json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
 @click.group()
@@ -47,8 +55,8 @@ def config() -> None:
 
 
 @config.command()
-@_file_option
-@_json_option
+@file_option
+@json_option
 def check(path: str | None, *, as_json: bool) -> None:
     """
     List all errors of a configuration.
@@ -82,8 +90,8 @@ def check(path: str | None, *, as_json: bool) -> None:
 
 
 @config.command("show")
-@_file_option
-@_json_option
+@file_option
+@json_option
 def show_configuration(path: str | None, *, as_json: bool) -> None:
     """
     Print the effective configuration in the newest form.
@@ -105,7 +113,7 @@ def show_configuration(path: str | None, *, as_json: bool) -> None:
 
 
 @config.command()
-@_json_option
+@json_option
 def schema(*, as_json: bool) -> None:  # noqa: ARG001 - it is JSON either way
     """Print the JSON Schema of configurations, for editors and other checkers."""
     from e2d.config.reference import schema as make_schema

@@ -62,6 +62,9 @@ COMMANDS: Mapping[str, Command] = {
         "Bring a cluster back that has lost its quorum for good.",
     ),
     "gossip": Command("e2d.cli.gossip", "gossip", "Show the gossip ring."),
+    "discover": Command(
+        "e2d.cli.discover", "discover", "Show which machines discovery finds."
+    ),
     "restart": Command(
         "e2d.cli.control", "restart", "Stop etcd and start it again on its data."
     ),

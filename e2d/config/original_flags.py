@@ -156,16 +156,17 @@ _KEYS: dict[str, tuple[str, Callable[[str], _Value]]] = {
     "aws-role-session-name": ("snapshot.extraArgs", _session),
 }
 
-_WITHOUT_KEY = ("aws-access-key", "aws-secret-key", "do-access-token")
-"""Credentials: the original never used the first two, and nothing needs the third."""
+_WITHOUT_KEY = ("aws-access-key", "aws-secret-key")
+"""Credentials that the original never used."""
 
-_OF_SPACES = {
+_OF_DIGITALOCEAN = {
+    "do-access-token": "DIGITALOCEAN_ACCESS_TOKEN",
     "do-spaces-key": "SPACES_ACCESS_KEY",
     "do-spaces-secret": "SPACES_SECRET_KEY",
 }
-"""Credentials that the store reads from the environment, from either variable."""
+"""Credentials that are read from the environment, from either variable."""
 
-FLAGS = (*_KEYS, "host", "peer-discovery", *_WITHOUT_KEY, *_OF_SPACES)
+FLAGS = (*_KEYS, "host", "peer-discovery", *_WITHOUT_KEY, *_OF_DIGITALOCEAN)
 """Every flag, without its dashes."""
 
 
@@ -232,7 +233,7 @@ def given_settings(original: OriginalFlags, findings: Findings) -> tuple[Given, 
     for flag in _WITHOUT_KEY:
         if flag in texts:
             findings.warn(texts[flag].place, "", "has no effect in this version")
-    for flag, variable in _OF_SPACES.items():
+    for flag, variable in _OF_DIGITALOCEAN.items():
         if flag in texts and original.flags.get(flag):
             findings.warn(
                 texts[flag].place, "", f"has no effect: give it in {variable}"

@@ -72,6 +72,7 @@ from e2d.status.recovery_status import job_reports, recovery_report, recovery_wa
 from e2d.status.report import (
     ClusterReport,
     Decision,
+    DiscoveryReport,
     NodeReport,
     RecoveryReport,
     Report,
@@ -129,6 +130,7 @@ class ConvergenceService(Service):
     :param store_fails: whether the last heartbeat could not be written.
     :param jobs: returns the last job of each kind.
     :param ca_rotation: returns the last rotation of the CA.
+    :param discovery: returns what the provider answers; None: there is none.
     :param expiries: returns when this node's certificates end.
     """
 
@@ -149,6 +151,7 @@ class ConvergenceService(Service):
     _store_fails: Callable[[], bool] = lambda: False
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _ca_rotation: Callable[[], RotationReport | None] = lambda: None
+    _discovery: Callable[[], DiscoveryReport | None] = lambda: None
     _expiries: Callable[[], tuple[CertificateExpiry, ...]] = tuple
     _log: Logger = field(factory=Logger)
     _waiting_for_turn: list[Deferred[Situation]] = field(factory=list, init=False)
@@ -368,6 +371,7 @@ class ConvergenceService(Service):
             else recovery_report(situation, self._step_runner.restores),
             restart=None if situation is None else restart_report(situation),
             ca_rotation=self._ca_rotation(),
+            discovery=self._discovery(),
             certificates=self._expiries(),
             jobs=job_reports(self._jobs().values(), now),
             snapshots=snapshots,

@@ -30,6 +30,7 @@ class ProviderContext:
     The settings of a provider, and its access to the world.
 
     :param port: of addresses that have none: that of this node's own gossip.
+    :param uses_ipv6: whether this node gossips by IPv6.
     :param on_call: gets each request when it has ended.
     """
 
@@ -38,6 +39,7 @@ class ProviderContext:
     utc_now: Callable[[], datetime]
     settings: Discovery
     port: int
+    uses_ipv6: bool = False
     environment: Mapping[str, str] = field(repr=False)
     on_call: Callable[[Call], None] = lambda _call: None
 

@@ -159,6 +159,7 @@ class Session:
         """End all connections."""
         for each in self._connections:
             each.abort()
+        self._pool.cachedConnectionTimeout = 0  # for one whose answer is just ending
         self._pool.closeCachedConnections()
 
     async def request(

@@ -339,6 +339,7 @@ class Report:
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None
     recovery: RecoveryReport = RecoveryReport()
+    discovery: DiscoveryReport | None = None
     certificates: tuple[CertificateExpiry, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     restart: RestartReport | None = None

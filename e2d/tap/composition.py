@@ -155,7 +155,7 @@ class Composition:
             claims=None if backups is None else backups.claims,
         )
         observer = self._make_observer(etcd, ring, backups)
-        loop = self._make_loop(etcd, ring, observer, backups, recovery)
+        loop = self._make_loop(etcd, ring_parts, observer, backups, recovery)
         self._jobs.subscribe(loop.wake)
         orders = RecoveryOrders(
             situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
@@ -262,11 +262,13 @@ class Composition:
     def _make_loop(
         self,
         etcd: EtcdParts,
-        ring: IGossipRing | None,
+        ring_parts: RingParts | None,
         observer: Observer,
         backups: BackupParts | None,
         recovery: RecoveryRunner,
     ) -> ConvergenceService:
+        ring = None if ring_parts is None else ring_parts.gossip
+        lookups = None if ring_parts is None else ring_parts.discovery
         policy = policy_of(self._loaded.configuration)
         changer = MembershipChanger(
             clock=self._reactor,
@@ -308,6 +310,11 @@ class Composition:
             extra_warnings=lambda: (
                 *self.warnings(),
                 *etcd.directory.warnings,
+                *(
+                    [f"discovery fails: {lookups.problem}"]
+                    if lookups and lookups.problem
+                    else []
+                ),
                 *(() if etcd.renewer is None else etcd.renewer.warnings),
                 *(() if backups is None else backups.warnings()),
                 *(() if self._rotator is None else self._rotator.warnings()),
@@ -318,6 +325,7 @@ class Composition:
             snapshots=_no_snapshots if backups is None else backups.report,
             store_fails=lambda: backups is not None and backups.store_fails(),
             ca_rotation=lambda: self._rotator.report() if self._rotator else None,
+            discovery=lambda: None if lookups is None else lookups.report(),
             expiries=lambda: etcd.certificates.expiries,
             jobs=self._jobs.jobs,
         )

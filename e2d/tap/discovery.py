@@ -35,6 +35,7 @@ def provider_context(
         utc_now=wall_clock,
         settings=configuration.discovery,
         port=configuration.gossip.advertise.port,
+        uses_ipv6=":" in configuration.gossip.advertise.host,
         environment=os.environ,
     )
 

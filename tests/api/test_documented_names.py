@@ -25,6 +25,7 @@ from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.model import CertificateExpiry, Pause
 from e2d.status.report import (
     Decision,
+    DiscoveryReport,
     DrillReport,
     JobReport,
     MemberReport,
@@ -71,6 +72,9 @@ def complete_report() -> Report:
         recovery=RecoveryReport(generation=2),
         certificates=(
             CertificateExpiry(kind="ca", path="ca.crt", expires_at=report.at),
+        ),
+        discovery=DiscoveryReport(
+            source="", problem=None, refused=False, age_seconds=1, instances={"gone": 1}
         ),
         jobs=(
             JobReport(

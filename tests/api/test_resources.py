@@ -77,6 +77,7 @@ class ReadsTests(ReadsCase):
                 "gossip": None,
                 "jobs": [],
                 "certificates": [],
+                "discovery": None,
                 "restart": None,
                 "ca_rotation": None,
                 "recovery": [

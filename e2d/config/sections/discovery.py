@@ -85,6 +85,13 @@ class Discovery:
         default=None,
         about="The name that `dns` looks up.",
     )
+    nameservers: tuple[Address, ...] = key(
+        "discovery.nameservers",
+        ListOf(item=PeerAddress(port=53), what="addresses"),
+        default=(),
+        default_words="those of `/etc/resolv.conf`",
+        about="The IP addresses and ports of the servers that `dns` asks.",
+    )
     file: str | None = key(
         "discovery.file",
         PATH,

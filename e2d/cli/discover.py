@@ -1,0 +1,114 @@
+"""``e2d discover``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+import click
+from attrs import asdict, evolve
+
+from e2d.cli.config import file_option, json_option, load
+from e2d.cli.terminal import WrongUsage, print_json, run_with_reactor
+from e2d.cli.text import format_count, printable
+from e2d.config import ConfigurationError
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+    from e2d.interfaces import IDaemonReactor
+
+__all__ = ["discover"]
+
+
+@click.command()
+@file_option
+@click.option(
+    "--instance",
+    "watched",
+    metavar="ID",
+    multiple=True,
+    help="Also ask whether this one is gone.",
+)
+@json_option
+def discover(path: str | None, watched: Sequence[str], *, as_json: bool) -> None:
+    """
+    Ask the provider of discovery.type, and show its answer and its calls.
+
+    This needs no daemon, and uses the credentials of whoever runs it. The exit code is
+    1 if the provider refuses or can't be reached.
+    """
+    try:
+        loaded = load(path)
+    except ConfigurationError as error:
+        raise WrongUsage(str(error.problems[0])) from None
+    if not loaded.configuration.discovery.is_asked:
+        raise WrongUsage(
+            f"there is no provider to ask in {loaded.source}; name a file with -c that"
+            " has discovery.type and the key that it needs"
+        )
+    answer = run_with_reactor(
+        lambda reactor: _ask(reactor, loaded.configuration, watched)
+    )
+    if as_json:
+        print_json(answer)
+    else:
+        _print(answer)
+    if answer["problem"] is not None:
+        kind = "refused" if answer["refused"] else "no answer"
+        raise click.ClickException(
+            printable(f"{answer['source']}: {kind}: {answer['problem']}")
+        )
+
+
+async def _ask(
+    reactor: IDaemonReactor, configuration: Configuration, watched: Sequence[str]
+) -> dict[str, Any]:
+    from e2d.discovery.documents import instance_document
+    from e2d.discovery.providers import make_provider
+    from e2d.discovery.service import look_up
+    from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+    from e2d.tap.discovery import provider_context
+
+    answer: dict[str, Any] = {
+        "source": configuration.discovery.type,
+        "instances": None,
+        "problem": None,
+        "refused": False,
+        "calls": [],
+    }
+    threads, context = provider_context(reactor, configuration)
+    context = evolve(context, on_call=lambda call: answer["calls"].append(asdict(call)))
+    threads.startService()
+    try:
+        source = await context.run_in_pool(lambda: make_provider(context))
+        answer["source"] = source.label
+        found = await look_up(source, watched, reactor)
+        answer["instances"] = [instance_document(each) for each in found]
+    except DiscoveryFailed as failed:
+        answer |= {
+            "problem": failed.reason,
+            "refused": isinstance(failed, DiscoveryRefused),
+        }
+    finally:
+        threads.stopService()
+    return answer
+
+
+def _print(answer: dict[str, Any]) -> None:
+    for call in answer["calls"]:
+        click.echo(
+            printable(
+                f"{call['seconds'] * 1000:5.0f} ms  {call['what']}: {call['outcome']}"
+            )
+        )
+    found = answer["instances"]
+    if found is None:
+        return
+    count = format_count(len(found), "machine") if found else "nobody"
+    click.echo(printable(f"{answer['source']}: {count}"))
+    for each in found:
+        row = (
+            f"  {each['address'] or 'no address':21}  {each['state']:7} "
+            f" {each['id'] or ''}"
+        )
+        click.echo(printable(row.rstrip() + ("  (this one)" if each["self"] else "")))

@@ -1,0 +1,224 @@
+"""
+The provider ``digitalocean/tags``, by https://github.com/digitalocean/openapi.
+
+Note [Gone droplets]
+    The API answers 404 for a droplet that was destroyed, and also for one of another
+    team. So the id of an instance has its VPC in it, which belongs to one team. A 404
+    only counts if this machine is listed, and is in the same VPC.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from http import HTTPStatus
+from ipaddress import ip_address
+from typing import Any
+from urllib.parse import urlencode
+
+from attrs import define, field
+
+from zope.interface import implementer
+
+from e2d.config.document import encoding_of
+from e2d.discovery.context import ProviderContext
+from e2d.discovery.http import Reply, Session, Web
+from e2d.discovery.service import MAX_INSTANCES
+from e2d.files import read_file
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
+from e2d.model import Address, Instance, InstanceState
+
+__all__ = ["TaggedDroplets"]
+
+API_URL = "https://api.digitalocean.com"
+METADATA_URL = "http://169.254.169.254"
+METADATA_SECONDS = 2.0
+
+PAGE_SIZE = 200
+"""The most that the API allows."""
+
+MAX_WAIT_SECONDS = 3600.0
+"""A request counts against the rate limit for an hour."""
+
+TOKEN_VARIABLES = (
+    "DIGITALOCEAN_ACCESS_TOKEN",
+    "DIGITALOCEAN_TOKEN",
+    "E2D_DO_ACCESS_TOKEN",
+    "ACCESS_TOKEN",
+)
+"""Those of doctl, of Terraform, and of both lines of the original e2d."""
+
+_MALFORMED = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
+
+
+@implementer(IDiscovery)
+@define(eq=False)
+class TaggedDroplets:
+    """The droplets with the first tag of ``discovery.matches``."""
+
+    _context: ProviderContext
+    _web: Web = field(init=False)
+    _own_id: int | None = field(default=None, init=False)
+    _limited_until: float = field(default=-math.inf, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._web = Web(self._context)
+
+    @property
+    def _tag(self) -> str:
+        return self._context.settings.matches[0][0]
+
+    @property
+    def label(self) -> str:
+        """See `IDiscovery.label`."""
+        return f"the droplets with the tag {self._tag}"
+
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
+        """See `IDiscovery.discover`."""
+        token = await self._context.run_in_pool(self._read_token)
+        with self._web.session() as session:
+            self._own_id = self._own_id or await self._ask_own_id(session)
+            try:
+                listed = await self._list(session, token)
+                gone = [
+                    Instance(None, each, InstanceState.GONE)
+                    for each in _unlisted_neighbours(listed, watched)
+                    if await self._get(session, token, f"/{each.partition('@')[0]}")
+                    is None
+                ]
+            except _MALFORMED:
+                raise DiscoveryFailed(
+                    "the answer is not one of DigitalOcean's API"
+                ) from None
+        return [*listed, *gone]
+
+    def _read_token(self) -> str:
+        """Read it for each lookup, since tokens expire."""
+        path, environment = self._context.settings.token_file, self._context.environment
+        token = next(filter(None, map(environment.get, TOKEN_VARIABLES)), "")
+        if path is not None:
+            try:
+                content = read_file(os.path.realpath(path), 4096) or b""
+            except (OSError, ValueError) as error:
+                raise DiscoveryRefused(
+                    f"discovery.tokenFile can't be read: {error}"
+                ) from None
+            token = content.decode(encoding_of(content), "replace")
+        if not re.fullmatch("[!-~]+", token.strip()):
+            where = (
+                path
+                or f"{TOKEN_VARIABLES[0]}, or the file that discovery.tokenFile names"
+            )
+            raise DiscoveryRefused(
+                f"there is no token; put one, and nothing else, into {where}"
+            )
+        return token.strip()
+
+    async def _ask_own_id(self, session: Session) -> int | None:
+        """None on a machine that is no droplet, which finds the others all the same."""
+        url = self._context.environment.get("DIGITALOCEAN_METADATA_URL") or METADATA_URL
+        if url == "none":
+            return None
+        with suppress(DiscoveryFailed, ValueError):
+            reply = await session.request(
+                "GET", f"{url}/metadata/v1/id", {}, seconds=METADATA_SECONDS
+            )
+            return int(reply.body[:32]) if reply.status == HTTPStatus.OK else None
+        return None
+
+    async def _list(self, session: Session, token: str) -> list[Instance]:
+        found: dict[int, Instance] = {}
+        totals = set()
+        # By number: the link to the next page could lead the token elsewhere.
+        for number in range(1, MAX_INSTANCES // PAGE_SIZE + 2):
+            query = {"tag_name": self._tag, "per_page": PAGE_SIZE, "page": number}
+            page = await self._get(session, token, f"?{urlencode(query)}")
+            found |= {each["id"]: self._instance(each) for each in page["droplets"]}
+            totals.add(page["meta"]["total"])
+            if not (page.get("links") or {}).get("pages", {}).get("next"):
+                if totals != {len(found)}:
+                    raise DiscoveryFailed("the droplets changed while they were listed")
+                return list(found.values())
+        raise DiscoveryFailed(
+            f"they are over {MAX_INSTANCES}; give the cluster a tag of its own"
+        )
+
+    def _instance(self, droplet: dict[str, Any]) -> Instance:
+        networks = droplet["networks"]
+        private = [
+            each for each in networks.get("v4") or () if each["type"] == "private"
+        ]
+        ipv6 = networks.get("v6") or []
+        ordered = ipv6 + private if self._context.uses_ipv6 else private + ipv6
+        hosts = [str(ip_address(each["ip_address"])) for each in ordered]
+        runs = droplet["status"] in {"new", "active"}
+        return Instance(
+            Address(hosts[0], self._context.port) if hosts else None,
+            f"{droplet['id']:d}@{droplet.get('vpc_uuid') or ''}".removesuffix("@"),
+            InstanceState.RUNNING if runs else InstanceState.GOING,
+            is_self=droplet["id"] == self._own_id,
+        )
+
+    async def _get(self, session: Session, token: str, rest: str) -> Any:  # noqa: ANN401 - JSON
+        """
+        Read a document below ``/v2/droplets``; None if the API says that there is none.
+        """
+        context = self._context
+        base = (context.environment.get("DIGITALOCEAN_API_URL") or API_URL).rstrip("/")
+        limited = DiscoveryFailed(
+            "the token's rate limit is used up; give e2d a token of its own"
+        )
+        if context.reactor.seconds() < self._limited_until:
+            raise limited
+        reply = await session.request(
+            "GET", f"{base}/v2/droplets{rest}", {"Authorization": f"Bearer {token}"}
+        )
+        match reply.status:
+            case HTTPStatus.OK:
+                return dict(await context.run_in_pool(lambda: json.loads(reply.body)))
+            case HTTPStatus.NOT_FOUND if (
+                json.loads(reply.body[:4096])["id"] == "not_found"
+            ):
+                return None
+            case HTTPStatus.UNAUTHORIZED:
+                raise DiscoveryRefused(
+                    "the token is wrong or has expired; make another"
+                )
+            case HTTPStatus.FORBIDDEN:
+                raise DiscoveryRefused(
+                    "the token lacks the scope droplet:read; make another"
+                )
+            case HTTPStatus.TOO_MANY_REQUESTS:
+                self._limited_until = context.reactor.seconds() + self._wait_seconds(
+                    reply
+                )
+                raise limited
+            case _:
+                raise DiscoveryFailed(f"{base} answers HTTP {reply.status}")
+
+    def _wait_seconds(self, reply: Reply) -> float:
+        """
+        The limit of a minute has Retry-After, that of an hour the time of its reset.
+        """
+        headers = reply.headers
+        with suppress(KeyError, ValueError, OverflowError):
+            if "retry-after" in headers:
+                return min(int(headers["retry-after"]), MAX_WAIT_SECONDS)
+            if headers["ratelimit-remaining"] == "0":
+                now = self._context.utc_now().timestamp()
+                return min(int(headers["ratelimit-reset"]) - now, MAX_WAIT_SECONDS)
+        return 60.0
+
+
+def _unlisted_neighbours(
+    listed: Sequence[Instance], watched: Collection[str]
+) -> list[str]:
+    """The watched ids whose 404 would count; see Note [Gone droplets]."""
+    own = next((each.instance_id for each in listed if each.is_self), None) or ""
+    form = f"[0-9]+@{re.escape(own.partition('@')[2])}"
+    unlisted = set(watched) - {each.instance_id for each in listed}
+    return sorted(each for each in unlisted if "@" in own and re.fullmatch(form, each))

@@ -1,0 +1,230 @@
+"""
+The provider ``dns``: the SRV records of a name, or else its A and AAAA records.
+
+A name without records is no answer, since it may be misspelt. The messages are those of
+``twisted.names``. Its ``Resolver`` is not used: a query of that can't be cancelled, and
+it does not try the next server after a SERVFAIL.
+"""
+
+from __future__ import annotations
+
+import secrets
+import socket
+import struct
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+
+from attrs import define, field, frozen
+
+from twisted.internet.defer import Deferred
+from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.internet.error import CannotListenError
+from twisted.internet.protocol import ClientFactory, DatagramProtocol
+from twisted.names import dns
+from twisted.protocols.basic import Int16StringReceiver
+from zope.interface import implementer
+
+from e2d.config.endpoints import is_ip, read_peer
+from e2d.discovery.context import ProviderContext
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
+from e2d.model import Address, Instance
+
+__all__ = ["DNSRecords"]
+
+QUERY_SECONDS = 3.0
+"""Three queries to each of three servers fit into the time of a lookup."""
+
+_MAX_SERVERS = 3  # MAXNS in resolv.conf(5)
+_ERRORS = {
+    dns.OK: "NOERROR",
+    dns.ESERVER: "SERVFAIL",
+    dns.ENAME: "NXDOMAIN",
+    dns.EREFUSED: "REFUSED",
+}
+
+
+@define(eq=False)
+class _Query:
+    """:ivar answered: fires with the first answer to this very question."""
+
+    question: dns.Query
+    answered: Deferred[dns.Message] = field(factory=Deferred)
+    _id: int = field(factory=lambda: secrets.randbits(16))
+
+    def encode(self) -> bytes:
+        """The question on the wire."""
+        message = dns.Message(id=self._id, recDes=1)
+        message.queries = [self.question]
+        return bytes(message.toStr())
+
+    def receive(self, data: bytes) -> None:
+        """Take what the server sent, if it is the answer."""
+        message = dns.Message()
+        with suppress(EOFError, ValueError, struct.error):
+            message.fromStr(data)
+            is_ours = (message.id, message.queries) == (self._id, [self.question])
+            # Twisted drops records that are cut off; ANCOUNT says how many there were.
+            is_whole = len(message.answers) == int.from_bytes(data[6:8])
+            if (
+                is_ours
+                and message.answer
+                and (is_whole or message.trunc)
+                and not self.answered.called
+            ):
+                self.answered.callback(message)
+
+
+@define(eq=False)
+class _OverUDP(DatagramProtocol):
+    _query: _Query
+    noisy = False
+
+    def datagramReceived(self, datagram: bytes, addr: object) -> None:  # noqa: ARG002 - connected
+        """Pass it on."""
+        self._query.receive(datagram)
+
+
+@define(eq=False)
+class _OverTCP(Int16StringReceiver):
+    _query: _Query
+
+    def connectionMade(self) -> None:
+        """Ask."""
+        self.sendString(self._query.encode())
+
+    def stringReceived(self, string: bytes) -> None:
+        """Pass it on."""
+        self._query.receive(string)
+
+
+@implementer(IDiscovery)
+@frozen
+class DNSRecords:
+    """Looks up ``discovery.name``."""
+
+    _context: ProviderContext
+    _resolv_conf: str = "/etc/resolv.conf"
+
+    @property
+    def label(self) -> str:
+        """See `IDiscovery.label`."""
+        return f"the DNS name {self._name}"
+
+    @property
+    def _name(self) -> str:
+        return (self._context.settings.name or "").removesuffix(".")
+
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:  # noqa: ARG002 - no ids
+        """See `IDiscovery.discover`."""
+        context = self._context
+        *first, last = context.settings.nameservers or await context.run_in_pool(
+            self._system_servers
+        )
+        for server in first:
+            with suppress(DiscoveryFailed):
+                return await self._discover_at(server)
+        return await self._discover_at(last)
+
+    def _system_servers(self) -> tuple[Address, ...]:
+        lines: list[list[str]] = []
+        with suppress(OSError), open(self._resolv_conf, encoding="latin-1") as file:
+            lines = [each.split() for each in file.readlines(64 * 1024)]
+        hosts = [
+            host for each in lines if each[:1] == ["nameserver"] for host in each[1:2]
+        ]
+        return tuple(
+            Address(each, dns.PORT) for each in hosts[:_MAX_SERVERS] or ["127.0.0.1"]
+        )
+
+    async def _discover_at(self, server: Address) -> Sequence[Instance]:
+        if not is_ip(server.host.partition("%")[0]):
+            raise DiscoveryFailed(
+                f"the name server {server} must be given by its address"
+            )
+        if services := await self._records(server, dns.SRV):
+            return list(_targets(services))
+        found = [
+            Instance(
+                Address(socket.inet_ntop(family, each.address), self._context.port)
+            )
+            for kind, family in ((dns.A, socket.AF_INET), (dns.AAAA, socket.AF_INET6))
+            for each in await self._records(server, kind)
+        ]
+        if not found:
+            raise DiscoveryFailed(
+                f"{server} knows no SRV, A or AAAA record of it; add this node's at"
+                " least, and write discovery.name with its whole domain"
+            )
+        # A machine with both kinds of address gossips on one, and would be waited for.
+        family = [
+            each
+            for each in found
+            if each.address and (":" in each.address.host) == self._context.uses_ipv6
+        ]
+        return family or found
+
+    async def _records(self, server: Address, kind: int) -> list[Any]:
+        with self._context.call(
+            f"{dns.QUERY_TYPES[kind]} {self._name} at {server}"
+        ) as call:
+            try:
+                question = dns.Query(self._name, kind)
+                message = await self._ask_by_udp(server, _Query(question))
+                if message.trunc:
+                    message = await self._ask_by_tcp(server, _Query(question))
+            except TimedOut:
+                raise DiscoveryFailed(
+                    f"{server} gives no answer in {QUERY_SECONDS:g} s"
+                ) from None
+            except (OSError, CannotListenError, UnicodeError) as error:
+                raise DiscoveryFailed(
+                    f"{server} can't be asked for it: {error}"
+                ) from None
+            call.outcome = (
+                "a part"
+                if message.trunc
+                else _ERRORS.get(message.rCode, f"error {message.rCode}")
+            )
+        if message.trunc or message.rCode not in {dns.OK, dns.ENAME}:
+            failure = (
+                DiscoveryRefused if message.rCode == dns.EREFUSED else DiscoveryFailed
+            )
+            raise failure(f"{server} answers {call.outcome}")
+        return [each.payload for each in message.answers if each.type == kind]
+
+    async def _ask_by_udp(self, server: Address, query: _Query) -> dns.Message:
+        reactor = self._context.reactor
+        port: Any = reactor.listenUDP(
+            0, _OverUDP(query), "::" if ":" in server.host else "", 8192
+        )
+        try:
+            port.connect(server.host, server.port)
+            port.write(query.encode())
+            return await query.answered.addTimeout(QUERY_SECONDS, reactor)
+        finally:
+            port.stopListening()
+
+    async def _ask_by_tcp(self, server: Address, query: _Query) -> dns.Message:
+        reactor = self._context.reactor
+        factory: Any = ClientFactory.forProtocol(lambda: _OverTCP(query))
+        factory.noisy = False
+        connector = reactor.connectTCP(
+            server.host, server.port, factory, QUERY_SECONDS, None
+        )
+        try:
+            return await query.answered.addTimeout(QUERY_SECONDS, reactor)
+        finally:
+            connector.disconnect()
+
+
+def _targets(records: Sequence[dns.Record_SRV]) -> Iterator[Instance]:
+    for each in records:
+        host = each.target.name.decode("ascii", "replace")
+        try:
+            if host:  # RFC 2782: the target "." says that there is nobody
+                yield Instance(read_peer(f"{host}:{each.port}", each.port))
+        except ValueError:
+            raise DiscoveryFailed(
+                f"its SRV record for {host!a} is no address"
+            ) from None
