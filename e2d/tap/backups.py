@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import Callable
-from datetime import UTC, datetime
 from functools import partial
 from threading import Thread
 from typing import Any, TypeVar
@@ -45,6 +44,7 @@ from e2d.snapshots.store_wrappers import LazyStore
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.status.report import SnapshotReport
 from e2d.tap.drills import drill_directory, drill_schedule, make_drill
+from e2d.tap.etcd import wall_clock
 
 __all__ = [
     "BackupParts",
@@ -62,11 +62,6 @@ _T = TypeVar("_T")
 
 MAX_THREADS = 7
 """Two each for a snapshot, a drill and queries, and one for heartbeats."""
-
-
-def wall_clock() -> datetime:
-    """The time of day, which the names of snapshots contain."""
-    return datetime.now(tz=UTC)
 
 
 class _DaemonThread(Thread):

@@ -51,7 +51,7 @@ _T = TypeVar("_T")
 
 
 def wall_clock() -> datetime:
-    """The time of day, which an operator's pause ends by."""
+    """The time of day, for what outlives a reboot: pauses, snapshots, certificates."""
     return datetime.now(tz=UTC)
 
 
