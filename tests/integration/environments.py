@@ -112,7 +112,7 @@ def _not_the_project(directory: str, names: list[str]) -> set[str]:
 def source_copy(name: str) -> Path:
     """A copy of the source tree, for builds leave their traces in it."""
     path = workshop() / name
-    shutil.copytree(ROOT, path, ignore=_not_the_project)
+    shutil.copytree(ROOT, path, symlinks=True, ignore=_not_the_project)
     return path
 
 
