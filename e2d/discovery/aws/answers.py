@@ -1,0 +1,184 @@
+"""
+Reads the XML of EC2 and Auto Scaling. For anything else `ValueError` is raised.
+
+Only the elements of interest are built. A whole tree of 500 instances holds the
+interpreter's lock, and so the reactor, while it is made and while it is freed.
+"""
+
+from __future__ import annotations
+
+import re
+from http import HTTPStatus
+from ipaddress import ip_address
+from xml.etree.ElementTree import Element, TreeBuilder
+from xml.parsers import expat
+
+from attrs import field, frozen
+from attrs.validators import matches_re
+
+__all__ = [
+    "EC2_ID",
+    "ERROR_CODE",
+    "Described",
+    "error_code",
+    "group_names",
+    "groups",
+    "instances",
+    "is_transient",
+    "next_token",
+    "parse",
+]
+
+EC2_ID = re.compile(r"i-[0-9a-f]{8,32}")
+ERROR_CODE = re.compile(r"[A-Za-z.]{1,64}")
+
+_THROTTLED = {
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "Throttling",
+    "ThrottlingException",
+}
+"""https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html"""
+
+_WANTED = {
+    *("reservationSet", "instancesSet", "item", "instanceId", "instanceState", "name"),
+    *("privateIpAddress", "ipv6Address", "nextToken"),
+    *("DescribeAutoScalingGroupsResult", "AutoScalingGroups", "Instances", "member"),
+    *("DescribeAutoScalingInstancesResult", "AutoScalingInstances", "NextToken"),
+    *("AutoScalingGroupName", "InstanceId", "LifecycleState"),
+    *("Errors", "Error", "Code"),
+}
+
+_MAX_ELEMENTS, _MAX_DEPTH = 20_000, 64
+"""A page has up to 1000 instances, each with eight elements of interest."""
+
+_CHUNK_BYTES = 256 * 1024
+
+
+@frozen
+class Described:
+    """An instance as EC2 describes it; the host is its private address."""
+
+    instance_id: str = field(validator=matches_re(EC2_ID))
+    state: str
+    host: str | None
+
+
+class _PruningBuilder:
+    def __init__(self) -> None:
+        self.tree = TreeBuilder()
+        self._depth = self._skipped = self._count = 0
+
+    def start(self, tag: str, _attributes: object) -> None:
+        if self._skipped or (self._depth and tag not in _WANTED):
+            self._skipped += 1
+        else:
+            self._count += 1
+            self.tree.start(tag, {})
+        self._depth += 1
+        if self._count > _MAX_ELEMENTS or self._depth > _MAX_DEPTH:
+            raise ValueError("too many elements")
+
+    def end(self, tag: str) -> None:
+        self._depth -= 1
+        if self._skipped:
+            self._skipped -= 1
+        else:
+            self.tree.end(tag)
+
+    def data(self, text: str) -> None:
+        if not self._skipped:
+            self.tree.data(text)
+
+    def doctype(self, *_parts: object) -> None:
+        raise ValueError("a document type, which may define entities")
+
+
+def parse(body: bytes) -> Element:
+    """The root of an answer."""
+    builder, parser = _PruningBuilder(), expat.ParserCreate()
+    parser.buffer_text = True
+    parser.StartElementHandler = builder.start
+    parser.EndElementHandler = builder.end
+    parser.CharacterDataHandler = builder.data
+    parser.StartDoctypeDeclHandler = builder.doctype
+    try:
+        for start in range(0, len(body), _CHUNK_BYTES):
+            parser.Parse(body[start : start + _CHUNK_BYTES], False)
+        parser.Parse(b"", True)
+    except (expat.ExpatError, LookupError):
+        raise ValueError("not XML") from None
+    return builder.tree.close()
+
+
+def error_code(body: bytes) -> str | None:
+    """The code of an error. Its message is of no use: it may quote a session token."""
+    try:
+        code = _text(parse(body), ".//Error/Code")
+    except ValueError:
+        return None
+    return code if ERROR_CODE.fullmatch(code) else None
+
+
+def is_transient(status: int, code: str | None) -> bool:
+    """Whether the same request may succeed a little later."""
+    return (
+        code in _THROTTLED
+        or status == HTTPStatus.TOO_MANY_REQUESTS
+        or status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    )
+
+
+def next_token(root: Element) -> str:
+    """What asks for the next page; empty on the last."""
+    return (root.findtext("nextToken") or root.findtext("*/NextToken") or "").strip()
+
+
+def instances(root: Element) -> list[Described]:
+    """Read a page of ``DescribeInstances``."""
+    return [
+        Described(
+            _text(each, "instanceId"), _text(each, "instanceState/name"), _host(each)
+        )
+        for reservation in _child(root, "reservationSet")
+        for each in _child(reservation, "instancesSet")
+    ]
+
+
+def groups(root: Element) -> list[dict[str, str]]:
+    """Read a page of ``DescribeAutoScalingGroups``: lifecycle states by instance id."""
+    found = [
+        {
+            _text(each, "InstanceId"): _text(each, "LifecycleState")
+            for each in group.findall("Instances/member")
+        }
+        for group in _child(root, "*/AutoScalingGroups")
+    ]
+    if not all(EC2_ID.fullmatch(each) for group in found for each in group):
+        raise ValueError("not an instance id")
+    return found
+
+
+def group_names(root: Element) -> list[str]:
+    """Read a page of ``DescribeAutoScalingInstances``."""
+    listed = _child(root, "*/AutoScalingInstances")
+    return [_text(each, "AutoScalingGroupName") for each in listed]
+
+
+def _host(instance: Element) -> str | None:
+    text = instance.findtext("privateIpAddress") or instance.findtext("ipv6Address")
+    return str(ip_address(text.strip())) if text else None
+
+
+def _child(parent: Element, path: str) -> Element:
+    child = parent.find(path)
+    if child is None:
+        raise ValueError(f"no {path}")
+    return child
+
+
+def _text(parent: Element, path: str) -> str:
+    text = (_child(parent, path).text or "").strip()
+    if not text:
+        raise ValueError(f"an empty {path}")
+    return text

@@ -1,0 +1,157 @@
+"""The Query APIs of EC2 and Auto Scaling: signed requests, retries and pages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from http import HTTPStatus
+from random import SystemRandom
+from typing import TypeVar
+from urllib.parse import urlencode
+from xml.etree.ElementTree import Element
+
+from attrs import define, field
+from botocore.credentials import ReadOnlyCredentials
+
+from twisted.internet.task import deferLater
+
+from e2d.discovery.aws.answers import error_code, is_transient, next_token, parse
+from e2d.discovery.aws.credentials import CredentialChain, sign
+from e2d.discovery.aws.settings import find_endpoint
+from e2d.discovery.context import ProviderContext
+from e2d.discovery.http import Reply, Session
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+from e2d.services import Backoff
+
+__all__ = ["QueryClient", "Region"]
+
+_T = TypeVar("_T")
+
+_VERSIONS = {"ec2": "2016-11-15", "autoscaling": "2011-01-01"}
+_FORM = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
+
+ATTEMPTS = 4
+RETRY = Backoff(initial=0.5, maximum=2.0, jitter=0.5)
+"""For one request, so that the pages before it are not asked for again."""
+
+MAX_PAGES, MAX_ITEMS = 100, 10_000
+"""EC2 filters each page after cutting it, so large accounts have many empty pages."""
+
+# https://docs.aws.amazon.com/AWSEC2/latest/APIReference/errors-overview.html
+_DENIED = {"AccessDenied", "AccessDeniedException", "UnauthorizedOperation"}
+_REJECTED = {
+    "AuthFailure",
+    "ExpiredToken",
+    "ExpiredTokenException",
+    "InvalidClientTokenId",
+    "RequestExpired",
+    "SignatureDoesNotMatch",
+}
+
+
+class Region:
+    """
+    What is kept from one lookup to the next. Making it blocks.
+
+    :raises DiscoveryFailed: it has no endpoints.
+    """
+
+    def __init__(self, context: ProviderContext, name: str) -> None:
+        self.name = name
+        self.urls = {service: find_endpoint(service, name) for service in _VERSIONS}
+        self.credentials = CredentialChain(context, name)
+
+
+@define(eq=False, repr=False)
+class QueryClient:
+    """Makes the requests of one lookup."""
+
+    _context: ProviderContext
+    _session: Session
+    region: Region
+    _keys: ReadOnlyCredentials | None = field(default=None, init=False)
+
+    async def describe(
+        self,
+        action: str,
+        parameters: Mapping[str, str],
+        read: Callable[[Element], list[_T]],
+    ) -> list[_T]:
+        """
+        Get the items of all pages.
+
+        :param action: as IAM names it, such as ``ec2:DescribeInstances``.
+        :param read: finds the items of a page; called in a thread.
+        :raises DiscoveryFailed: a page is missing.
+        """
+
+        def read_page(body: bytes) -> tuple[list[_T], str]:
+            try:
+                root = parse(body)
+                return read(root), next_token(root)
+            except ValueError:
+                raise DiscoveryFailed(
+                    f"{action}: the answer is not one of AWS; check the endpoint"
+                ) from None
+
+        found: list[_T] = []
+        for _ in range(MAX_PAGES):
+            body = await self._call(action, parameters)
+            items, token = await self._context.run_in_pool(partial(read_page, body))
+            found += items
+            if not token:
+                return found
+            if len(found) > MAX_ITEMS or token == parameters.get("NextToken"):
+                break
+            parameters = {**parameters, "NextToken": token}
+        raise DiscoveryFailed(f"{action}: too many pages; narrow discovery.matches")
+
+    async def _call(self, action: str, parameters: Mapping[str, str]) -> bytes:
+        failures, has_renewed = 0, False
+        while True:
+            reply = await self._send(action, parameters)
+            if reply.status == HTTPStatus.OK:
+                return reply.body
+            code = await self._context.run_in_pool(partial(error_code, reply.body))
+            failures += 1
+            if code in _REJECTED | _DENIED:
+                # They have expired under way, or a person is about to change them.
+                self.region.credentials.forget()
+            if code in _REJECTED and not has_renewed:
+                self._keys, has_renewed = None, True
+            elif is_transient(reply.status, code) and failures < ATTEMPTS:
+                delay = RETRY.delay(failures, SystemRandom())
+                await deferLater(self._context.reactor, delay)
+            else:
+                raise _explain(action, reply.status, code)
+
+    async def _send(self, action: str, parameters: Mapping[str, str]) -> Reply:
+        if self._keys is None:
+            self._keys = await self.region.credentials.keys()
+        service, _, name = action.partition(":")
+        url = self.region.urls[service]
+        form = {"Action": name, "Version": _VERSIONS[service], **parameters}
+        body = urlencode(form).encode()
+        headers = sign(
+            url,
+            _FORM,
+            body,
+            keys=self._keys,
+            service=service,
+            region=self.region.name,
+            now=self._context.utc_now(),
+        )
+        return await self._session.request(
+            "POST", url, headers, body, what=f"{action} at {url}"
+        )
+
+
+def _explain(action: str, status: int, code: str | None) -> DiscoveryFailed:
+    said = f"{action}: {code or f'HTTP {status}'}"
+    if code in _DENIED:
+        return DiscoveryRefused(f"{said}; allow {action} in the IAM policy")
+    if code in _REJECTED:
+        return DiscoveryRefused(f"{said}; check the credentials and this host's clock")
+    if status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
+        return DiscoveryRefused(f"{said}; check the account and the endpoint")
+    return DiscoveryFailed(said)

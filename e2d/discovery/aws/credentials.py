@@ -1,0 +1,173 @@
+"""
+Credentials from botocore's chain, and signatures with them.
+
+The chain blocks, and can't be cancelled. It runs in one thread of its own that nobody
+joins, so a source that hangs neither fills the pool nor delays the end of e2d.
+"""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from threading import Thread
+from typing import Any
+
+from attrs import define, field
+from botocore.auth import SIGV4_TIMESTAMP, SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
+from botocore.credentials import ProcessProvider, ReadOnlyCredentials
+from botocore.exceptions import ClientError, NoCredentialsError, PartialCredentialsError
+from botocore.session import Session
+
+from twisted.internet.defer import Deferred
+from twisted.internet.defer import TimeoutError as TimedOut
+
+from e2d.discovery.aws.answers import ERROR_CODE, is_transient
+from e2d.discovery.context import ProviderContext
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+
+__all__ = ["CredentialChain", "sign"]
+
+WAIT_SECONDS = 15.0
+"""Half of what a lookup may take. What comes later serves the next lookup."""
+
+PROCESS_SECONDS = 60.0
+"""A ``credential_process`` is then killed; botocore would wait for ever."""
+
+
+def sign(
+    url: str,
+    headers: Mapping[str, str],
+    body: bytes,
+    *,
+    keys: ReadOnlyCredentials,
+    service: str,
+    region: str,
+    now: datetime,
+) -> dict[str, str]:
+    """The headers of a POST with its signature: ``add_auth``, but at a given time."""
+    timestamp = now.astimezone(UTC).strftime(SIGV4_TIMESTAMP)
+    sent = {**headers, "X-Amz-Date": timestamp}
+    if keys.token:
+        sent["X-Amz-Security-Token"] = keys.token
+    request = AWSRequest("POST", url, sent, body)
+    request.context["timestamp"] = timestamp
+    signer = SigV4Auth(keys, service, region)
+    text = signer.string_to_sign(request, signer.canonical_request(request))
+    names = signer.signed_headers(signer.headers_to_sign(request))
+    return {
+        **sent,
+        "Authorization": f"AWS4-HMAC-SHA256 Credential={signer.scope(request)},"
+        f" SignedHeaders={names}, Signature={signer.signature(text, request)}",
+    }
+
+
+@define(eq=False, repr=False)
+class CredentialChain:
+    """Finds credentials, and renews them before they expire."""
+
+    _context: ProviderContext
+    _region: str
+    _credentials: Any = field(default=None, init=False)
+    _is_busy: bool = field(default=False, init=False)
+    _waiting: list[Deferred[Any]] = field(factory=list, init=False)
+
+    def forget(self) -> None:
+        """Search the chain anew next time: AWS has rejected what it gave."""
+        self._credentials = None
+
+    async def keys(self) -> ReadOnlyCredentials:
+        """:raises DiscoveryFailed: there are none now."""
+        waiting: Deferred[Any] = Deferred(self._waiting.remove)
+        self._waiting.append(waiting)
+        if not self._is_busy:
+            Thread(target=self._work, name="credentials", daemon=True).start()
+            self._is_busy = True
+        with self._context.call("credentials") as call:
+            try:
+                found = await waiting.addTimeout(WAIT_SECONDS, self._context.reactor)
+            except TimedOut:
+                raise DiscoveryFailed(
+                    f"credentials: their source gave no answer in {WAIT_SECONDS:g} s"
+                ) from None
+            if isinstance(found, DiscoveryFailed):
+                call.outcome = "none"
+                raise found
+            keys, call.outcome = found
+            return keys
+
+    def _work(self) -> None:
+        found: object
+        try:
+            credentials = self._credentials or _search(self._region)
+            found = _checked(credentials.get_frozen_credentials()), credentials.method
+        except Exception as error:  # noqa: BLE001 - for junk, botocore raises anything
+            credentials, found = None, _explain(error)
+        self._context.reactor.callFromThread(self._finish, credentials, found)
+
+    def _finish(self, credentials: object, found: object) -> None:
+        self._credentials, self._is_busy = credentials, False
+        waiting, self._waiting = self._waiting, []
+        for each in waiting:
+            each.callback(found)
+
+
+class _LimitedProcess(subprocess.Popen[bytes]):
+    def communicate(self, *_args: object, **_kwargs: object) -> tuple[bytes, bytes]:
+        """Read all that it prints, or kill it."""
+        with self:
+            try:
+                return super().communicate(timeout=PROCESS_SECONDS)
+            finally:
+                self.kill()
+
+
+def _search(region: str) -> Any:  # noqa: ANN401 - botocore has no types
+    session = Session()
+    session.set_config_variable("region", region)
+    session.set_config_variable("sts_regional_endpoints", "regional")
+    session.set_config_variable("ec2_metadata_v1_disabled", True)
+    session.set_default_client_config(
+        Config(connect_timeout=5, read_timeout=5, retries={"total_max_attempts": 2})
+    )
+    chain = session.get_component("credential_provider")
+    place = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
+    chain.providers[place] = ProcessProvider(
+        session.profile or "default", lambda: session.full_config, _LimitedProcess
+    )
+    credentials = chain.load_credentials()
+    if credentials is None:
+        raise NoCredentialsError
+    return credentials
+
+
+def _checked(keys: ReadOnlyCredentials) -> ReadOnlyCredentials:
+    text = keys.access_key + keys.secret_key + (keys.token or "")
+    if not (text.isascii() and text.isprintable()):
+        raise ValueError("they do not fit into a header")
+    return keys
+
+
+def _explain(error: Exception) -> DiscoveryFailed:
+    """Leave out botocore's text where it may quote a source, and with it a secret."""
+    if isinstance(error, NoCredentialsError):
+        return DiscoveryRefused(
+            "no credentials were found; give the instance a role, or set"
+            " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        )
+    if isinstance(error, PartialCredentialsError):
+        return DiscoveryRefused(str(error))
+    if isinstance(error, ClientError):
+        code = str(error.response.get("Error", {}).get("Code"))
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+        if ERROR_CODE.fullmatch(code) and not is_transient(status, code):
+            return DiscoveryRefused(
+                f"sts:{error.operation_name}: {code}; check the role's trust policy,"
+                " and the identity that assumes it"
+            )
+    return DiscoveryFailed(
+        f"credentials: their source failed ({type(error).__name__}); for details run"
+        " aws sts get-caller-identity as e2d's user"
+    )

@@ -1,0 +1,203 @@
+"""
+``aws/autoscaling-group`` and ``aws/tags``.
+
+An instance is gone only if EC2 calls it ``terminated``. One that is shutting down, or
+that its group has given up, may still run etcd. An id that EC2 does not know may be too
+new, or of another region or account.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from zope.interface import implementer
+
+from e2d.discovery.aws import answers
+from e2d.discovery.aws.answers import EC2_ID, Described
+from e2d.discovery.aws.api import QueryClient, Region
+from e2d.discovery.aws.metadata import Identity, fetch_identity
+from e2d.discovery.aws.settings import read_settings
+from e2d.discovery.context import ProviderContext
+from e2d.discovery.http import Session, Web
+from e2d.interfaces import DiscoveryFailed, IDiscovery
+from e2d.model import Address, Instance, InstanceState
+
+__all__ = ["AutoScalingGroup", "TaggedInstances"]
+
+_MAX_FILTER_VALUES = 200
+"""https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/Using_Filtering.html"""
+
+_RUNNING = {"pending", "running"}
+
+_OUTSIDE_THE_GROUP = ("Terminat", "Detach", "Warmed")
+"""
+How those lifecycle states begin. An instance on standby still belongs to its group.
+https://docs.aws.amazon.com/autoscaling/ec2/userguide/ec2-auto-scaling-lifecycle.html
+"""
+
+_Listing = tuple[dict[str, bool], dict[str, Described]]
+"""By id: whether a listed instance is meant to be a node, and what EC2 said so far."""
+
+
+class _Provider:
+    """
+    What both have in common. Making it blocks.
+
+    :param missing: the settings that the metadata service has to stand in for.
+    """
+
+    def __init__(self, context: ProviderContext, *missing: str) -> None:
+        self._context = context
+        self._settings = read_settings(context.environment)
+        self._missing = missing if self._settings.region else (*missing, "AWS_REGION")
+        self._web = Web(context, self._settings.ca_file)
+        self._identity: Identity | None = None
+        self._region: Region | None = None
+
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
+        """See `IDiscovery.discover`."""
+        with self._web.session() as session:
+            await self._identify(session)
+            client = QueryClient(self._context, session, await self._find_region())
+            listed, described = await self._list(client)
+            wanted = {*listed, *filter(EC2_ID.fullmatch, watched)}
+            rest = sorted(wanted - described.keys())
+            # As a filter: with InstanceId, one unknown id fails the whole request.
+            for start in range(0, len(rest), _MAX_FILTER_VALUES):
+                batch = rest[start : start + _MAX_FILTER_VALUES]
+                described |= await _describe(client, {"instance-id": batch})
+        own = {self._identity.instance_id} if self._identity else set()
+        return [
+            Instance(
+                self._address(described.get(each)),
+                each,
+                _state(described.get(each), is_meant=listed.get(each, False)),
+                is_self=each in own,
+            )
+            for each in sorted({*listed, *own, *(wanted & described.keys())})
+        ]
+
+    async def _list(self, client: QueryClient) -> _Listing:
+        raise NotImplementedError
+
+    async def _identify(self, session: Session) -> None:
+        if self._identity is not None:
+            return
+        try:
+            self._identity = await fetch_identity(session, self._settings.metadata_url)
+        except DiscoveryFailed as failed:
+            if self._missing:
+                raise type(failed)(
+                    f"{failed.reason}; let e2d reach the instance metadata service, or"
+                    f" set {' and '.join(self._missing)}"
+                ) from None
+
+    async def _find_region(self) -> Region:
+        if self._region is None:
+            name = self._settings.region or self._own().region
+            self._region = await self._context.run_in_pool(
+                lambda: Region(self._context, name)
+            )
+        return self._region
+
+    def _own(self) -> Identity:
+        assert self._identity is not None
+        return self._identity
+
+    def _address(self, described: Described | None) -> Address | None:
+        # That of a terminated instance may already belong to another.
+        if described is None or not described.host or described.state == "terminated":
+            return None
+        return Address(described.host, self._context.port)
+
+
+@implementer(IDiscovery)
+class AutoScalingGroup(_Provider):
+    """The instances of the group ``discovery.matches.name``, or of this one's group."""
+
+    def __init__(self, context: ProviderContext) -> None:
+        self._name = dict(context.settings.matches).get("name")
+        super().__init__(context, *(() if self._name else ("discovery.matches.name",)))
+        self.label = f"the Auto Scaling group {self._name or 'of this instance'}"
+
+    async def _list(self, client: QueryClient) -> _Listing:
+        # It is kept, so that a detached instance still finds the others.
+        name = self._name = self._name or await self._own_group(client)
+        groups = await client.describe(
+            "autoscaling:DescribeAutoScalingGroups",
+            {"AutoScalingGroupNames.member.1": name},
+            answers.groups,
+        )
+        if not groups:
+            raise DiscoveryFailed(
+                f"{client.region.name} has no group {name}; check"
+                " discovery.matches.name and AWS_REGION"
+            )
+        listed = {
+            instance_id: not state.startswith(_OUTSIDE_THE_GROUP)
+            for group in groups
+            for instance_id, state in group.items()
+        }
+        if len(listed) <= _MAX_FILTER_VALUES:
+            return listed, {}
+        return listed, await _describe(
+            client, {"tag:aws:autoscaling:groupName": [name]}
+        )
+
+    async def _own_group(self, client: QueryClient) -> str:
+        own = self._own().instance_id
+        names = await client.describe(
+            "autoscaling:DescribeAutoScalingInstances",
+            {"InstanceIds.member.1": own},
+            answers.group_names,
+        )
+        if not names:
+            raise DiscoveryFailed(
+                f"{own} is in no group of {client.region.name}; attach it, or set"
+                " discovery.matches.name"
+            )
+        return names[0]
+
+
+@implementer(IDiscovery)
+class TaggedInstances(_Provider):
+    """The pending and running instances with all tags of ``discovery.matches``."""
+
+    def __init__(self, context: ProviderContext) -> None:
+        super().__init__(context)
+        tags = sorted(context.settings.matches)
+        if not tags:
+            raise DiscoveryFailed("aws/tags needs a tag in discovery.matches")
+        self._filters = {f"tag:{key}": [value] for key, value in tags}
+        self.label = "the EC2 instances with " + ", ".join(map("=".join, tags))
+
+    async def _list(self, client: QueryClient) -> _Listing:
+        # In any state, which spares a request for those that are watched.
+        described = await _describe(client, self._filters)
+        running = (key for key, each in described.items() if each.state in _RUNNING)
+        return dict.fromkeys(running, True), described
+
+
+async def _describe(
+    client: QueryClient, filters: Mapping[str, Sequence[str]]
+) -> dict[str, Described]:
+    parameters = {}
+    for number, (name, values) in enumerate(filters.items(), start=1):
+        parameters[f"Filter.{number}.Name"] = name
+        for place, value in enumerate(values, start=1):
+            parameters[f"Filter.{number}.Value.{place}"] = value
+    parameters["MaxResults"] = "1000"
+    found = await client.describe(
+        "ec2:DescribeInstances", parameters, answers.instances
+    )
+    return {each.instance_id: each for each in found}
+
+
+def _state(described: Described | None, *, is_meant: bool) -> InstanceState:
+    # A group lists a new instance before EC2 does.
+    state = "pending" if described is None else described.state
+    if state == "terminated":
+        return InstanceState.GONE
+    if is_meant and state in _RUNNING:
+        return InstanceState.RUNNING
+    return InstanceState.GOING

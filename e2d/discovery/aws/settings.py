@@ -1,0 +1,105 @@
+"""What the ``AWS_*`` variables, the shared files and botocore's data say."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from attrs import frozen
+from botocore.configprovider import ConfiguredEndpointProvider
+from botocore.endpoint_provider import EndpointProvider
+from botocore.exceptions import BotoCoreError
+from botocore.session import Session
+from botocore.utils import (
+    METADATA_BASE_URL,
+    METADATA_BASE_URL_IPv6,
+    resolve_imds_endpoint_mode,
+)
+
+from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+
+__all__ = ["REGION", "Settings", "find_endpoint", "read_settings"]
+
+REGION = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
+"""It becomes a part of a host name."""
+
+
+@frozen(kw_only=True)
+class Settings:
+    """
+    What is known before any request.
+
+    :param region: None for that of this instance.
+    :param metadata_url: None if the metadata service must not be asked.
+    """
+
+    region: str | None
+    metadata_url: str | None
+    ca_file: str | None
+
+
+def read_settings(environment: Mapping[str, str]) -> Settings:
+    """
+    Read them. Blocks. Whatever botocore knows it reads from the process's environment.
+
+    :raises DiscoveryFailed: they are of no use.
+    """
+    try:
+        session = Session()
+        get = session.get_config_variable
+        region = environment.get("AWS_REGION") or get("region") or None
+        is_ipv6 = resolve_imds_endpoint_mode(session) == "ipv6"
+        url, ca_file = get("ec2_metadata_service_endpoint"), get("ca_bundle")
+    except BotoCoreError as error:
+        raise DiscoveryRefused(f"the settings of AWS: {error}") from None
+    if region is not None and not REGION.fullmatch(region):
+        raise DiscoveryRefused(f"{region!r} is not a region; correct AWS_REGION")
+    url = url or (METADATA_BASE_URL_IPv6 if is_ipv6 else METADATA_BASE_URL)
+    is_off = environment.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
+    return Settings(
+        region=region,
+        metadata_url=None if is_off else _checked(url, "the metadata service"),
+        ca_file=ca_file,
+    )
+
+
+def find_endpoint(service: str, region: str) -> str:
+    """
+    The URL that boto3 would use, without loading the large model of the API. Blocks.
+
+    :raises DiscoveryFailed: there is none.
+    """
+    try:
+        session = Session()
+        get = session.get_config_variable
+        url = ConfiguredEndpointProvider(
+            session.full_config, session.get_scoped_config(), service
+        ).provide()
+        if not url or get("ignore_configured_endpoint_urls"):
+            loader = session.get_component("data_loader")
+            rules = EndpointProvider(
+                loader.load_service_model(service, "endpoint-rule-set-1"),
+                loader.load_data("partitions"),
+            )
+            url = rules.resolve_endpoint(
+                Region=region,
+                UseFIPS=bool(get("use_fips_endpoint")),
+                UseDualStack=bool(get("use_dualstack_endpoint")),
+            ).url
+    except BotoCoreError as error:
+        raise DiscoveryRefused(f"the endpoint of {service}: {error}") from None
+    return _checked(url, service)
+
+
+def _checked(url: str, service: str) -> str:
+    try:
+        parts = urlsplit(url)
+        is_usable = parts.hostname and parts.port != 0 and "@" not in parts.netloc
+    except ValueError:
+        is_usable = False
+    if not is_usable or not re.fullmatch(r"https?://[!-~]+", url):
+        raise DiscoveryFailed(
+            f"the endpoint of {service} is of no use; write it as https://HOST[:PORT]"
+        )
+    return url.rstrip("/") + "/"
