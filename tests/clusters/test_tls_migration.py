@@ -14,7 +14,7 @@ from pathlib import Path
 from e2d.cli.tls_migration import migration_document
 from tests.clusters.test_rolling_restart import answers, write
 from tests.integration.cluster_node import Node
-from tests.integration.clusters import FORMING, POLL, Cluster, ClusterTestCase, long
+from tests.integration.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase, long
 from tests.integration.daemon import E2D
 from tests.integration.lines import line_at_hand
 from tests.integration.load import Gateway
@@ -221,3 +221,39 @@ class OtherWaysTests(MigrationTestCase):
         for command in ("save", "verify"):
             done = nodes[0].e2d("snapshot", command)
             self.assertEqual(done.code, 0, done)
+
+
+@long
+class WithoutKeyTests(MigrationTestCase):
+    """The CA's key stays elsewhere."""
+
+    def configure(self, node: Node, stage: str) -> None:
+        """Give a node its own certificates and a gossip key, and configure a stage."""
+        pki = node.root / "pki"
+        if not pki.exists():
+            where = (f"--cert-dir={self.authority}", f"--out-dir={pki}")
+            made = node.run(*E2D, "certs", "generate", "all", *where)
+            self.assertEqual(made.code, 0, made)
+        super().configure(node, stage)
+        gossip = {**NO_KEYS, "keys": [KEY], "insecure": stage != "tls"}
+        node.configure(caKey=None, gossip=gossip)
+        node.options += ("--user=root:secret",)
+
+    def test_with_authentication(self) -> None:
+        """e2d logs in at each stage."""
+        line, auth = line_at_hand("3.5"), {"user": "root", "password": "secret"}
+        etcd = {"binary": line.binary("etcd"), "auth": auth}
+        cluster = self.cluster(line, gossip=NO_KEYS, etcd=etcd)
+        nodes = self.found(cluster)
+        nodes[0].ctl("user", "add", "root:secret")
+        nodes[0].ctl("user", "grant-role", "root", "root")
+        nodes[0].ctl("auth", "enable")
+        for stage in ("accept", "prefer", "tls"):
+            for node in nodes:
+                self.configure(node, stage)
+                node.stop()
+                node.start()
+                last = stage == "tls" and node is nodes[-1]
+                await_next(node, "done" if last else "configure", stage, node)
+            cluster.write(nodes[0], 1)
+        cluster.check(*nodes)
