@@ -120,6 +120,8 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
             return _paused_data(step, situation) or two_clusters(situation)
         case AddMember() | PromoteLearner() | RemoveMember() | MoveLeader():
             return _membership_forbidden(situation) or _originals(situation)
+        case UpdatePeerURL() if _changes_own_scheme(step, situation):
+            return two_clusters(situation)
         case UpdatePeerURL() | RecordCluster() | ForgetMembers():
             return _membership_forbidden(situation)
         case RecordRecovery(stops_etcd=True) | StartJob(RestoreRequest()):
@@ -154,6 +156,21 @@ def _membership_forbidden(situation: Situation) -> Wait | Halt | None:
         or paused_anywhere(situation)
         or _unheard_peers(membership)
     )
+
+
+def _changes_own_scheme(step: UpdatePeerURL, situation: Situation) -> bool:
+    """
+    Whether the step only lists the scheme that a person has configured on this node.
+
+    Members, votes and addresses stay. Its etcd has the scheme already, so a pause that
+    held this back on one node after the other would cost the quorum.
+    """
+    membership = situation.membership
+    view = None if membership is None else membership.find(step.member_id)
+    if view is None or not view.local or not situation.policy.switches_to_tls:
+        return False
+    listed = [url.partition("://")[2] for url in view.member.peer_urls]
+    return listed == [step.peer_url.partition("://")[2]]
 
 
 def _restart_forbidden(situation: Situation) -> Wait | Halt | None:

@@ -281,7 +281,7 @@ def _waits(step: Step) -> int:
 def _own_address(situation: Situation) -> Step | None:
     """See Note [A new peer address]."""
     child = situation.observation.child
-    if situation.pause is not None:
+    if situation.pause is not None and not situation.policy.switches_to_tls:
         return None
     if isinstance(child, Serving) and child.address_drift is not None:
         return None

@@ -48,7 +48,8 @@ def stage_refusal(
     """
     Why this member must not start at a stage, and what to do; None if it may.
 
-    It may always start as it ran before: its list may be out of date.
+    It may always start as it ran before: its list may be out of date. So may a new
+    member that is not in its own list yet: it has only the cluster's early history.
     """
     stages = {
         each: stage
@@ -61,7 +62,7 @@ def stage_refusal(
         for each, stage in stages.items()
         if each.member_id != local_id and abs(stage - wanted) > 1
     }
-    if wanted is own or not apart:
+    if own in {wanted, None} or not apart:
         return None
     farthest = max(apart.values(), key=lambda stage: abs(stage - wanted))
     names = list_names(f"{name} ({apart[name].word})" for name in sorted(apart))
@@ -124,6 +125,6 @@ def _obstacle(member: MemberStage) -> tuple[str, str, str] | None:
     if member.stage is None or not member.serves:
         return "wait", name, f"wait until {name} serves and is alive in the gossip ring"
     if member.url_outdated:
-        line = f"wait until etcd lists the new peer URL of {name}; a pause prevents it"
+        line = f"wait until etcd lists the new peer URL of {name}"
         return "wait", name, line
     return None

@@ -29,6 +29,7 @@ from tests.cluster.builders import (
     LOOK,
     NOW,
     ORIGINAL,
+    PAUSE,
     SELF,
     THREE,
     WELL,
@@ -183,6 +184,13 @@ class SwitchingTests(SynchronousTestCase):
         found = step(cluster(3), evolve(SWITCHED, switches_to_tls=True))
         assert isinstance(found, UpdatePeerURL)
         self.assertEqual(found.peer_url, secure(1))
+
+    def test_paused(self) -> None:
+        """A pause holds a new address back, but not the new scheme."""
+        seen = evolve(cluster(3), pause=PAUSE)
+        policy = evolve(SWITCHED, switches_to_tls=True)
+        self.assertIsInstance(step(seen, policy), UpdatePeerURL)
+        self.assertIsInstance(step(seen, evolve(policy, peer_url=secure(9))), Wait)
 
     def test_plaintext_refused(self) -> None:
         """An etcd that shuts plaintext clients out too early is restarted."""

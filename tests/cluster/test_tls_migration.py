@@ -78,6 +78,11 @@ class RefusalTests(SynchronousTestCase):
         """No list keeps a member from starting as it ran."""
         self.assertIsNone(stage_refusal(TLS, FIRST, listed(TLS, PLAINTEXT)))
 
+    def test_catching_up(self) -> None:
+        """A new member starts although its log ends before the switch."""
+        early = listed(PLAINTEXT, PLAINTEXT)
+        self.assertIsNone(stage_refusal(TLS, MemberID(4), early))
+
     def test_unstarted(self) -> None:
         """A member that never started has no stage."""
         own, other = listed(ACCEPT, ACCEPT)

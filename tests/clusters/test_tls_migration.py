@@ -14,7 +14,14 @@ from pathlib import Path
 from e2d.cli.tls_migration import migration_document
 from tests.clusters.test_rolling_restart import answers, write
 from tests.integration.cluster_node import Node
-from tests.integration.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase, long
+from tests.integration.clusters import (
+    FORMING,
+    KEY,
+    POLL,
+    Cluster,
+    ClusterTestCase,
+    long,
+)
 from tests.integration.daemon import E2D
 from tests.integration.lines import line_at_hand
 from tests.integration.load import Gateway
@@ -192,6 +199,16 @@ class OtherWaysTests(MigrationTestCase):
         cluster.await_voters("n1", "n2", "n3")
         self.switch(nodes[:2], "prefer")
         self.switch(nodes[:2], "accept")
+        cluster.check(*nodes)
+
+    def test_paused(self) -> None:
+        """The quorum stays if the members change their scheme during a pause."""
+        cluster = self.cluster(gossip=NO_KEYS)
+        nodes = self.found(cluster)
+        self.assertEqual(nodes[2].e2d("pause").code, 0)
+        self.switch(nodes, "accept")
+        self.switch(nodes, "prefer")
+        cluster.write(nodes[0], 1)
         cluster.check(*nodes)
 
     def test_spare(self) -> None:

@@ -102,9 +102,9 @@ def _not_listed(peer_url: str) -> Wait:
     return Wait(
         code=Code.MIXED_TLS,
         reason=f"etcd's list does not have this member at {peer_url} yet, which takes a"
-        " quorum and no pause: change no other node meanwhile",
-        remedy="e2d resume where a node is paused; if this lasts, set certs.migration:"
-        f" {before} here again, and restart e2d",
+        " quorum: change no other node meanwhile",
+        remedy=f"if this lasts, set certs.migration: {before} here again, and restart"
+        " e2d",
     )
 
 
