@@ -316,6 +316,23 @@ class ChangedFileTests(ClusterTestCase):
         node.wait_status("a restart", lambda status: status["etcd"]["starts"] == 2)
         cluster.await_voters(*cluster.nodes)
 
+    def test_adopted_without_record(self) -> None:
+        """An etcd whose CAs are not known is warned of until its restart."""
+        cluster = self.cluster(requiredClusterSize=1)
+        node = cluster.add("n1")
+        give_ca([node])
+        start(cluster)
+        node.kill()
+        path = node.data / "e2d/launch.json"
+        record = json.loads(path.read_text())
+        del record["trusted_cas"]
+        path.write_text(json.dumps(record))
+        node.start()
+        await_warning(node, "run e2d restart once")
+        done = node.e2d("restart", "--yes")
+        self.assertEqual(done.code, 0, done)
+        node.wait_status("no warning", lambda each: "W28" not in str(each["warnings"]))
+
     def test_expired(self) -> None:
         """A cluster that has lost its quorum to an expired CA comes back."""
         cluster = self.cluster(evictAfter="10m")

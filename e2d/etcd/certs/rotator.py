@@ -24,7 +24,7 @@ from e2d.etcd.certs.ca_directory import CADirectory, first_defect
 from e2d.etcd.certs.pem_files import CertificateError, locked
 from e2d.files import RunInPool
 from e2d.interfaces import ClusterChangeRefused, IRotationControl, KeyChangeRefused
-from e2d.model import Absent, ChildFailed, ChildState, HoldsMember
+from e2d.model import Absent, ChildFailed, ChildState, HoldsMember, Serving
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustedCAs, TrustReport
 from e2d.services import Repeater
 from e2d.status.report import RotationReport
@@ -34,6 +34,11 @@ __all__ = ["CARotator"]
 _T = TypeVar("_T")
 
 BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0
+
+_UNKNOWN_CAS = (
+    f"{Code.CA_NOT_LOADED.value}: the e2d that started etcd left no record of its CAs,"
+    " so a renewed caCert is not taken up: run e2d restart once"
+)
 
 
 @implementer(IRotationControl)
@@ -127,6 +132,8 @@ class CARotator(Service):
         """What a rotation waits for, and why etcd keeps an old CA file."""
         situation, report = self._situation(), self.report()
         lines = () if situation is None else reload_warnings(situation)
+        if isinstance(self._child(), Serving) and self._started_with() is None:
+            lines = (*lines, _UNKNOWN_CAS)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
             problem = (
