@@ -101,6 +101,7 @@ class GenerateTests(CertsTestCase):
                 (theirs / Path(each.name).name).write_bytes(
                     archive.extractfile(each).read()
                 )
+        (theirs / "ca.key").chmod(0o600)
         self.certs("init", "--renew", where=theirs)
         self.certs("gen", "all", where=theirs)
         self.certs("gen", "all")

@@ -39,6 +39,7 @@ class RenewerTests(SynchronousTestCase):
         ca = make_authority(KEY_TYPES["p256"](), timedelta(1000), NOW)
         (self.pki / "ca.crt").write_bytes(certificate_pem(ca.certificate))
         (self.pki / "ca.key").write_bytes(key_pem(ca.key))
+        (self.pki / "ca.key").chmod(0o600)
 
     def configure(self, more: str) -> None:
         """Make the renewer anew."""
@@ -80,6 +81,20 @@ class RenewerTests(SynchronousTestCase):
             for each in certificate_expiries(self.configuration)
         }
         self.assertEqual(days, {"ca": 1000, "server": 365, "peer": 365, "client": 365})
+
+    def test_cause_of_missing_files(self) -> None:
+        """One finding names the CA's key, instead of one for each file."""
+        for name in ("ca.key", *CERTIFICATES):
+            (self.pki / name).unlink()
+        (found,) = examine_certificates(self.configuration, NOW)
+        self.assertIn(f"can't be issued: {self.pki}/ca.key does not", found.problem)
+
+    def test_exposed_key(self) -> None:
+        """A key that all can read is warned of; its group may read it."""
+        (self.pki / "ca.key").chmod(0o644)
+        (self.pki / "peer.key").chmod(0o640)
+        (found,) = examine_certificates(self.configuration, NOW)
+        self.assertEqual((found.path, found.stops), (f"{self.pki}/ca.key", False))
 
     def test_in_time(self) -> None:
         """From 45 to 36 days before the end, with the same keys; see W-31."""

@@ -97,9 +97,9 @@ class CertificateMonitor:
         return self._file_findings
 
     def _paths(self) -> Iterator[str]:
-        if self._configuration.ca_cert is not None:
-            yield self._configuration.ca_cert
-        certs = self._configuration.certs
+        node = self._configuration
+        yield from filter(None, (node.ca_cert, node.ca_key))
+        certs = node.certs
         for pair in (certs.server, certs.peer, certs.client):
             if pair is not None:
                 yield from (pair.cert, pair.key)

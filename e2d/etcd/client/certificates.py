@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import os
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from attrs import evolve
+
 from e2d.config.configuration import Configuration
 from e2d.config.sections.certificates import CertificatePair
-from e2d.etcd.certs.pem_files import CertificateError, read_certificates, read_pem
+from e2d.etcd.certs.pem_files import (
+    CertificateError,
+    load_authority,
+    read_certificates,
+    read_pem,
+)
 from e2d.etcd.client.access import client_tls, own_etcd_address
 from e2d.model import CertificateExpiry, CertificateFinding
 from e2d.pki.certificate_checks import (
@@ -41,7 +50,41 @@ def examine_certificates(
         return ()
     soon = timedelta(seconds=configuration.certs.renew_before)
     leaves = tuple(_leaves(configuration))
-    return check_certificates(read_pem(configuration.ca_cert), leaves, now, soon)
+    found = check_certificates(read_pem(configuration.ca_cert), leaves, now, soon)
+    return (*_with_cause(found, configuration, now), *_exposed_keys(configuration))
+
+
+def _with_cause(
+    findings: tuple[CertificateFinding, ...],
+    configuration: Configuration,
+    now: datetime,
+) -> tuple[CertificateFinding, ...]:
+    """Of files that are missing because the CA can't sign, the first says why."""
+    ca_cert, ca_key = configuration.ca_cert, configuration.ca_key
+    missing = [each for each in findings if not os.path.lexists(each.path)]
+    if not (missing and ca_key and ca_cert and os.path.exists(ca_cert)):
+        return findings
+    try:
+        load_authority(ca_cert, ca_key, now)
+    except CertificateError as error:
+        cause, _, remedy = str(error).rpartition("; ")
+        first = evolve(missing[0], problem=f"can't be issued: {cause}", remedy=remedy)
+        return (first, *(each for each in findings if each not in missing))
+    return findings
+
+
+def _exposed_keys(configuration: Configuration) -> Iterator[CertificateFinding]:
+    certs = configuration.certs
+    keys = (configuration.ca_key, certs.server_key, certs.peer_key, certs.client_key)
+    for path in dict.fromkeys(filter(None, keys)):
+        with suppress(OSError):
+            if os.stat(path).st_mode & stat.S_IROTH:
+                yield CertificateFinding(
+                    path=path,
+                    problem="is a private key, and its mode lets all users read it",
+                    remedy="give it to the user that e2d runs as, and chmod o-r it",
+                    stops=False,
+                )
 
 
 def certificate_paths(configuration: Configuration) -> dict[str, str]:
