@@ -96,6 +96,15 @@ class RenewerTests(SynchronousTestCase):
         (found,) = examine_certificates(self.configuration, NOW)
         self.assertEqual((found.path, found.stops), (f"{self.pki}/ca.key", False))
 
+    def test_older_than_the_switch(self) -> None:
+        """A certificate that shuts plaintext JSON clients out is warned of."""
+        self.configure("certs: {migration: accept}")
+        (found,) = examine_certificates(self.configuration, NOW)
+        self.assertIn("JSON gateway", found.problem)
+        (self.pki / "server.crt").unlink()
+        self.renewer.renew()
+        self.assertEqual(examine_certificates(self.configuration, NOW), ())
+
     def test_in_time(self) -> None:
         """From 45 to 36 days before the end, with the same keys; see W-31."""
         self.assertEqual(self.written(365 - 45), set())

@@ -184,7 +184,7 @@ def _server_leaf(
     return _leaf(
         pair,
         RequiredUse(word=SERVER, why="clients refuse it", stops=True),
-        *([for_gateway] if configuration.certs.json_gateway else []),
+        *([for_gateway] if configuration.certs.serves_json else []),
         *([] if advertised == local else [for_others]),
         RequiredHost(
             name=local,
