@@ -30,6 +30,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
+from e2d.model.instances import read_instance_id
 
 __all__ = [
     "HEARTBEAT_NAME",
@@ -327,6 +328,7 @@ class ClusterHeartbeat:
     :param interval: seconds between two heartbeats; None if it does not say.
     :param snapshot: the name of the newest complete backup in this folder, without its
         suffix; None if there is none, or the heartbeat does not say.
+    :param instances: the instance ids of those members that have one.
     """
 
     folder: ClusterFolder
@@ -338,6 +340,7 @@ class ClusterHeartbeat:
     size: int | None = None
     interval: float | None = None
     snapshot: str | None = None
+    instances: tuple[tuple[MemberID, str], ...] = ()
 
 
 def heartbeat_path(folder: ClusterFolder) -> str:
@@ -348,6 +351,7 @@ def heartbeat_path(folder: ClusterFolder) -> str:
 def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> bytes:
     """Encode a heartbeat; see `encode_manifest` for the key."""
     voters = [each for each in heartbeat.members if each.role is EtcdRole.VOTER]
+    instances = {key: {"instance_id": each} for key, each in heartbeat.instances}
     document = {
         "format": HEARTBEAT_FORMAT,
         "name": heartbeat_path(heartbeat.folder),
@@ -363,6 +367,7 @@ def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> 
                 "member_id": format_id(each.member_id),
                 "name": each.name,
                 "peer_urls": list(each.peer_urls),
+                **instances.get(each.member_id, {}),
             }
             for each in voters
         ],
@@ -398,6 +403,11 @@ def decode_heartbeat(
         size=_optional(document, "size", int),
         interval=_decode_interval(document.get("interval")),
         snapshot=_decode_backup(document, "snapshot", folder),
+        instances=tuple(
+            (_decode_voter(each).member_id, instance_id)
+            for each in _field(document, "voters", list)
+            if (instance_id := read_instance_id(each.get("instance_id")))
+        ),
     )
 
 

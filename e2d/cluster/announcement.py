@@ -192,6 +192,7 @@ def own_state(
         recovery=situation.recovery.report,
         follows_restarts=True,
         trust=None if observation.ca_file is None else observation.ca_file.report,
+        instance_id=observation.instances.own_id,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

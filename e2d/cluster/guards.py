@@ -253,7 +253,7 @@ def _missing(membership: Membership) -> tuple[str, ...]:
     members = [
         title(view.member)
         for view in membership.members
-        if not view.local and not view.peer
+        if not view.local and not view.peer and not membership.gone_instance(view)
     ]
     return (*members, *silent, *_awaited_seeds(membership))
 

@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from e2d.cluster.conditions import Condition
 from e2d.cluster.etcd_keys import ClusterKeys
+from e2d.cluster.instances import InstanceView
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.model import (
     Address,
@@ -86,6 +87,7 @@ class Observation:
         `RingView.unreached_seeds`.
     :param failed_discovery: why discovery could not find the other nodes, a line for
         each source.
+    :param instances: where nodes run, and which instances are gone.
     :param ring_problem: why this node does not gossip although it should, one line.
     :param bootstrap_record: this node's bootstrap record; None if it cannot be read.
     :param lineage: the lineage of this disk's cluster, as recorded on the disk.
@@ -150,6 +152,7 @@ class Observation:
     clashes: tuple[NameClash, ...] = ()
     unreached_seeds: tuple[Address, ...] = ()
     failed_discovery: tuple[str, ...] = ()
+    instances: InstanceView = InstanceView()
     ring_problem: str | None = None
     bootstrap_record: BootstrapRecord | None = None
     lineage: str | None = None

@@ -21,11 +21,12 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
-from e2d.model import EtcdRole, Serving
+from e2d.model import EtcdRole, MemberRef, Serving
 
 __all__ = [
     "heartbeat_content",
     "may_prune",
+    "member_instances",
     "should_take_snapshots",
     "snapshots_are_late",
 ]
@@ -94,7 +95,12 @@ def heartbeat_content(observation: Observation) -> object:
         for each in members
         if each.role is EtcdRole.VOTER
     }
-    return voters, keys.size, keys.snapshot
+    return voters, keys.size, keys.snapshot, observation.instances.by_member
+
+
+def member_instances(situation: Situation | None) -> dict[MemberRef, str]:
+    """The instance ids for the heartbeat."""
+    return {} if situation is None else situation.observation.instances.by_member
 
 
 def _has_store(view: MemberView) -> bool:

@@ -93,6 +93,7 @@ class RemovalReason(Enum):
     """Why a member may be removed. Each reason has evidence of its own."""
 
     DEAD = "dead"
+    GONE = "gone"
     UNFIT = "unfit"
     REPLACED = "replaced"
     ORPHAN = "orphan"

@@ -7,7 +7,7 @@ time limit of its own. An answer that did not come is None in the observation.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from attrs import define, evolve, field
@@ -26,6 +26,7 @@ from e2d.cluster.memory.last_heard import (
     LastHeardPeers,
     PeersHeard,
 )
+from e2d.cluster.memory.placements import Placements, silent_instances
 from e2d.cluster.memory.raft_progress import LogPositions, RaftTraffic
 from e2d.cluster.memory.timers import ConditionTimers
 from e2d.cluster.observation import Observation
@@ -57,6 +58,7 @@ from e2d.model import (
     EtcdStatus,
     GossipMember,
     HoldsMember,
+    Instance,
     Job,
     JobKind,
     Joining,
@@ -102,6 +104,8 @@ class Observer:
     :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
     :param jobs: the last job of each kind.
+    :param instances: what discovery says now; None without a provider.
+    :param watch: tells discovery which instances are silent.
     """
 
     _clock: IReactorTime
@@ -119,6 +123,8 @@ class Observer:
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
+    _instances: Callable[[], Sequence[Instance]] | None = None
+    _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
@@ -132,6 +138,7 @@ class Observer:
     _data_holders: DataHolders = field(factory=DataHolders, init=False)
     _peers_heard: PeersHeard = field(factory=PeersHeard, init=False)
     _last_heard: LastHeardPeers = field(factory=LastHeardPeers, init=False)
+    _placements: Placements = field(factory=Placements, init=False)
     _peers: tuple[Peer, ...] = field(default=(), init=False)
     _store_max_age: float | None = field(default=None, init=False)
     _restore_files: bool | None = field(default=None, init=False)
@@ -216,6 +223,10 @@ class Observer:
             ),
         )
         # The rest follows from these answers, together with those of earlier turns.
+        if self._instances is not None:
+            listed = self._instances()
+            seen = self._placements.update(Situation(seen, self._policy), listed)
+            self._watch(silent_instances(seen))
         situation = Situation(seen, self._policy)
         self._store_max_age = store_check_seconds(situation)
         peers = self._peers = situation.peers

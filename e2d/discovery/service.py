@@ -130,6 +130,11 @@ class DiscoveryService(Service):
         """Whether the provider has answered since e2d started."""
         return self._answered is not None
 
+    def current(self) -> tuple[Instance, ...]:
+        """What the provider says now; nothing if the last lookup did not succeed."""
+        is_fresh = self.has_answered and self._failure is None
+        return (self.instances or ()) if is_fresh else ()
+
     @property
     def addresses(self) -> tuple[Address, ...] | None:
         """Those of the other machines that run; None while they are not known."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import Enum
 
 from attrs import field, frozen
@@ -9,10 +10,16 @@ from attrs.validators import instance_of, matches_re, optional
 
 from e2d.model.identities import Address
 
-__all__ = ["INSTANCE_ID", "Instance", "InstanceState"]
+__all__ = ["INSTANCE_ID", "Instance", "InstanceState", "read_instance_id"]
 
 INSTANCE_ID = r"[!-~]{1,64}"
 """The form of an id: it is gossiped, stored and printed."""
+
+
+def read_instance_id(value: object) -> str | None:
+    """An id from another node or a store; None if it is none."""
+    valid = isinstance(value, str) and re.fullmatch(INSTANCE_ID, value)
+    return str(value) if valid else None
 
 
 class InstanceState(Enum):

@@ -111,6 +111,7 @@ class PeerState:
     :param recovery: what it knows of recoveries; None: nothing.
     :param follows_restarts: whether its e2d knows rolling restarts.
     :param trust: its CA, and its part in a rotation; None: no TLS, or not known.
+    :param instance_id: of its machine, as discovery told this run of its e2d.
     """
 
     data: DataKind | None
@@ -129,6 +130,7 @@ class PeerState:
     recovery: RecoveryState | None = None
     follows_restarts: bool = False
     trust: TrustReport | None = None
+    instance_id: str | None = None
 
 
 @frozen(kw_only=True)

@@ -108,7 +108,9 @@ class RestoreProposal:
     :param first_revision: as of `RestoredData`.
     :param ordered: whether there was a `RecoveryOrder` for it.
     :param assumed: whether a majority of the old voters only counts as gone, by its
-        silence or a person's word: it could come back.
+        silence or the word of a person or of discovery: it could come back.
+    :param instances: the instance ids of its nodes. They are not compared, since an
+        older e2d leaves them out of its promise.
     """
 
     proposal_id: str
@@ -122,6 +124,7 @@ class RestoreProposal:
     first_revision: int
     ordered: bool = False
     assumed: bool = False
+    instances: tuple[tuple[NodeID, str], ...] = field(default=(), eq=False)
 
     @property
     def restorer(self) -> InitialMember:

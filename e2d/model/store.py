@@ -8,7 +8,7 @@ from enum import Enum
 from attrs import field, frozen
 
 from e2d.model.etcd import EtcdMember
-from e2d.model.identities import ClusterID
+from e2d.model.identities import ClusterID, MemberID
 from e2d.model.recovery import RestoreProposal, SnapshotSource
 
 __all__ = [
@@ -50,6 +50,7 @@ class StoredCluster:
     A cluster that has a folder in the store, and what its heartbeat says.
 
     :param voters: none if there is no heartbeat that can be read.
+    :param instances: the instance ids of those voters that have one.
     :param size: its size in force; None if it is not known.
     :param revision: the highest of its heartbeat and its backups.
     :param backup_revision: that its newest backup has at least; 0 if it has none.
@@ -64,6 +65,7 @@ class StoredCluster:
     generation: int
     cluster_id: ClusterID
     voters: tuple[EtcdMember, ...] = ()
+    instances: tuple[tuple[MemberID, str], ...] = ()
     size: int | None = None
     revision: int = field(default=0, eq=False)
     backup_revision: int = 0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
 
@@ -17,6 +17,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.files import RunInPool
 from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.model import MemberRef
 from e2d.services import Repeater
 from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.keys import SnapshotKeys
@@ -50,6 +51,7 @@ class HeartbeatWriter:
     :param keys: loads the key that signs; called in a thread.
     :param nonce: returns random bytes, given their number.
     :param interval: see `heartbeat_interval`.
+    :param instances: returns the instance ids of members.
     """
 
     _observe: Callable[[], Awaitable[ClusterState]]
@@ -60,6 +62,7 @@ class HeartbeatWriter:
     _nonce: Callable[[int], bytes]
     _cluster_name: str
     interval: float
+    _instances: Callable[[], Mapping[MemberRef, str]] = dict
     _has_marked: bool = field(default=False, init=False)
 
     async def write(self) -> None:
@@ -81,6 +84,11 @@ class HeartbeatWriter:
             size=None if size is None else size.size,
             interval=self.interval,
             snapshot=None if last is None else last.name,
+            instances=tuple(
+                (member.member_id, instance_id)
+                for member, instance_id in self._instances().items()
+                if member.cluster_id == state.folder.cluster_id
+            ),
         )
         try:
             keys = await self._run_in_pool(self._keys)

@@ -201,6 +201,7 @@ def _cluster(
         generation=folder.generation,
         cluster_id=folder.cluster_id,
         voters=() if beat is None else tuple(beat.members),
+        instances=() if beat is None else beat.instances,
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, newest.revision if newest else 0),
         backup_revision=0 if newest is None else newest.revision,

@@ -25,6 +25,7 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdClient, ISnapshotStore
 from e2d.jobs import JobRunner
+from e2d.model import MemberRef
 from e2d.services import ResourceService
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.directory import DirectoryStore
@@ -136,6 +137,7 @@ class LoopCallbacks:
 
     :param takes_snapshots: whether this node takes the cluster's snapshots.
     :param heartbeat_content: changes when a heartbeat is due before its time.
+    :param instances: the instance ids of members, for the heartbeat.
     :param drill_view: what drills need to know of the cluster.
     :param may_prune: whether old snapshots may be removed.
     :param wake: starts a turn of the loop.
@@ -143,6 +145,7 @@ class LoopCallbacks:
 
     takes_snapshots: Callable[[], bool]
     heartbeat_content: Callable[[], object]
+    instances: Callable[[], dict[MemberRef, str]]
     drill_view: Callable[[], DrillView | None]
     may_prune: Callable[[], bool]
     wake: Callable[[], None]
@@ -172,6 +175,7 @@ def backup_parts(
     heartbeats = HeartbeatService(
         clock=reactor,
         writer=HeartbeatWriter(
+            instances=loop.instances,
             observe=taker.observe,
             store=store,
             keys=keys,

@@ -16,6 +16,7 @@ from twisted.application.service import IService
 
 from e2d import __version__
 from e2d.api.listen_addresses import SocketLocation, exposure_warning, socket_location
+from e2d.cluster.snapshots import member_instances
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
 from e2d.convergence.act import StepRunner
@@ -37,7 +38,6 @@ from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import (
     IClusterControl,
     IDaemonReactor,
-    IGossipRing,
     IRecoveryControl,
     IRestartControl,
     IRingKeys,
@@ -154,7 +154,7 @@ class Composition:
             restorer=restorer,
             claims=None if backups is None else backups.claims,
         )
-        observer = self._make_observer(etcd, ring, backups)
+        observer = self._make_observer(etcd, ring_parts, backups)
         loop = self._make_loop(etcd, ring_parts, observer, backups, recovery)
         self._jobs.subscribe(loop.wake)
         orders = RecoveryOrders(
@@ -210,6 +210,7 @@ class Composition:
             LoopCallbacks(
                 takes_snapshots=lambda: loop().takes_snapshots(),
                 heartbeat_content=lambda: loop().heartbeat_content(),
+                instances=lambda: member_instances(loop().last_situation()),
                 drill_view=lambda: loop().drill_view(),
                 may_prune=lambda: loop().may_prune(),
                 wake=lambda: loop().wake(),
@@ -233,9 +234,10 @@ class Composition:
     def _make_observer(
         self,
         etcd: EtcdParts,
-        ring: IGossipRing | None,
+        ring: RingParts | None,
         backups: BackupParts | None,
     ) -> Observer:
+        discovery = None if ring is None else ring.discovery
         configuration = self._loaded.configuration
         policy = policy_of(configuration)
         override = configuration.override_name
@@ -251,7 +253,9 @@ class Composition:
             override=None if override is None else NodeName(override),
             fresh_name=default_name(self._loaded.configuration),
             nonce=secrets.token_bytes,
-            ring=ring,
+            ring=None if ring is None else ring.gossip,
+            instances=None if discovery is None else discovery.current,
+            watch=(lambda _ids: None) if discovery is None else discovery.watch,
             certificates=etcd.certificates.findings,
             refuses_plaintext=etcd.server.refuses_plaintext,
             ca_file=lambda: self._rotator.ca_file() if self._rotator else None,

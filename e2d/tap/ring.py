@@ -131,6 +131,7 @@ def ring_parts(
 
     def discovery_changed() -> None:
         rejoining.discovery_changed()
+        ring.unreached_peers_changed()  # which wakes the loop
 
     def unreached_peers() -> UnreachedPeers:
         return UnreachedPeers(

@@ -11,6 +11,7 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.snapshots import member_instances
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.claims import StoreClaims
@@ -93,6 +94,7 @@ def make_backups(
             nonce=nonce,
             cluster_name=policy.cluster_name,
             interval=heartbeat_interval(policy.snapshot_interval),
+            instances=lambda: member_instances(daemon.service.last_situation()),
         ),
         is_responsible=is_responsible,
         content=lambda: daemon.service.heartbeat_content(),  # noqa: PLW0108 - made later

@@ -33,6 +33,7 @@ from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.restarts import RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService, NodeSettings
+from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
@@ -211,6 +212,7 @@ class SimulatedDaemon:
     restarts: RestartOrders = field(init=False)
     _jobs: JobRunner = field(init=False)
     _backups: Backups | None = field(default=None, init=False)
+    _discovery: DiscoveryService | None = field(default=None, init=False)
     _held: list[Deferred[None]] = field(factory=list, init=False)
     _logger: Logger = field(init=False)
 
@@ -225,11 +227,15 @@ class SimulatedDaemon:
         self._jobs.subscribe(self.wake)
         if self.host.store is not None:
             self._backups = make_backups(self, self.host.store, self._side_log("store"))
+        if simulation.cloud is not None:
+            self._discovery = simulation.cloud.discovery(self, self._side_log("cloud"))
         self.service = self._compose()
 
     def start(self) -> None:
         """Start the loop."""
         self.service.startService()
+        if self._discovery is not None:
+            self._discovery.startService()
         for each in () if self._backups is None else self._backups.services:
             each.startService()
 
@@ -383,6 +389,8 @@ class SimulatedDaemon:
             nonce=random.randbytes,
             ring=self.membership,
             store=backups.check.current_answer if backups else lambda _age: None,
+            instances=self._discovery.current if self._discovery else None,
+            watch=self._discovery.watch if self._discovery else lambda _ids: None,
             jobs=self._jobs.jobs,
             log=self._logger,
         )

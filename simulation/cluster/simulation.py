@@ -22,6 +22,7 @@ from twisted.internet.task import Clock
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, SIZE, ClusterKeys, read_keys
 from e2d.cluster.policy import Policy
 from e2d.model import MemberID, NodeName, Revision
+from simulation.cluster.cloud import Cloud
 from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
 from simulation.cluster.ring import MakeRing, SimulatedRing, instant_ring
 from simulation.cluster.stores import SimulatedStore
@@ -117,6 +118,7 @@ class ClusterSimulation:
     :param rules: of the etcd release line.
     :param walls: factor for the errors of wall clocks; 0 makes them right.
     :param make_ring: makes the gossip ring.
+    :ivar cloud: the provider of daemons that start; None: they have none.
     :ivar late: the part of all changes, 0 to 1, that take effect after their callers
         timed out.
     :ivar latency: the longest delay of a request and of its answer, in seconds.
@@ -140,6 +142,7 @@ class ClusterSimulation:
     world: EtcdWorld = field(init=False)
     ring: SimulatedRing = field(init=False)
     hosts: list[Host] = field(factory=list, init=False)
+    cloud: Cloud | None = field(default=None, init=False)
     late: float = field(default=0.0, init=False)
     latency: float = field(default=0.0, init=False)
     watches: list[Callable[[], None]] = field(factory=list, init=False)

@@ -136,6 +136,17 @@ class HeartbeatTests(SynchronousTestCase):
         with self.assertRaises(ArchiveError):
             decode_heartbeat(content, FOLDER, (b"other",))
 
+    def test_instance_ids(self) -> None:
+        """They are one more key of a voter, in the same format."""
+        beat = evolve(HEARTBEAT, instances=((VOTER.member_id, "i-1"),))
+        content = encode_heartbeat(beat, None)
+        document = json.loads(encode_heartbeat(HEARTBEAT, None))
+        document["voters"][0]["instance_id"] = "i-1"
+        self.assertEqual(json.loads(content), document)
+        self.assertEqual(decode_heartbeat(content, FOLDER, ()), beat)
+        junk = content.replace(b'"i-1"', b"[]")
+        self.assertEqual(decode_heartbeat(junk, FOLDER, ()), HEARTBEAT)
+
     def test_without_a_name(self) -> None:
         """The first heartbeats had no folder, size, interval or snapshot."""
         document = json.loads(encode_heartbeat(HEARTBEAT, None))

@@ -19,6 +19,7 @@ from e2d.cluster.etcd_keys import (
     RemovalRequest,
     SizeInForce,
 )
+from e2d.cluster.instances import InstanceView, Placement
 from e2d.cluster.membership.changes import needs_closer_look
 from e2d.cluster.membership.joining import invitation
 from e2d.cluster.membership.size import size_warning
@@ -317,9 +318,14 @@ WORDS = st.builds(
     record=AGREEMENTS,
     paused=st.sampled_from([False, False, False, True]),
 )
+TERMINATED = InstanceView(
+    placements=(Placement(instance_id="i-3", member=member_ref(3)),),
+    gone=frozenset({"i-3"}),
+)
 DISTURBANCES: list[st.SearchStrategy[Change]] = [
     st.builds(lambda n: lambda o: dead(o, n), NUMBERS),
     st.builds(lambda n: lambda o: dead(o, n), NUMBERS),
+    st.just(lambda o: evolve(dead(o, 3), instances=TERMINATED)),
     st.builds(lambda n: lambda o: mute(without_node(o, n), n), NUMBERS),
     st.builds(
         lambda n, m, said: (

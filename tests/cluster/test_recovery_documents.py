@@ -11,7 +11,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.request_parsing import BadRequest, parse_recovery
 from e2d.cluster.recovery.commands import RecoveryCommand
-from e2d.cluster.recovery.documents import state_from_json, state_to_json
+from e2d.cluster.recovery.documents import (
+    proposal_from_json,
+    proposal_to_json,
+    state_from_json,
+    state_to_json,
+)
 from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
 from e2d.model import (
     LogPosition,
@@ -67,6 +72,14 @@ def damaged(value):
 
 class StateTests(SynchronousTestCase):
     """What a node reports."""
+
+    def test_instance_ids(self) -> None:
+        """They are kept, and an older node's promise without them is the same."""
+        instances = ((PROPOSAL.restorer.node_id, "i-1"),)
+        document = proposal_to_json(evolve(PROPOSAL, instances=instances))
+        self.assertIn('"instance_id": "i-1"', json.dumps(document["nodes"]))
+        decoded = proposal_from_json(document)
+        self.assertEqual((decoded, decoded.instances), (PROPOSAL, instances))
 
     def test_gossiped(self):
         """It arrives whole, after the values that older versions read."""

@@ -62,6 +62,15 @@ class ReadingTests(SynchronousTestCase):
         """Decoding gives the same state."""
         self.assertEqual(read_peer_state(peer_state_values(state)), state)
 
+    def test_instance_id(self) -> None:
+        """It is value 16. One that is no id costs nothing else."""
+        state = evolve(PEER_STATE, instance_id="i-1")
+        before = [*values(), None, False, None]
+        self.assertEqual(peer_state_values(state), [*before, "i-1"])
+        self.assertEqual(read_peer_state([*before, "i-1"]), state)
+        for junk in (1, "", "i-1\n", "i" * 65, ["i-1"]):
+            self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
+
     def test_newer_version(self) -> None:
         """What a newer version adds is passed over, at every depth."""
         newer = [*values(), {"more": 1}]

@@ -16,7 +16,7 @@ from simulation.recovery.scenarios import SCENARIOS, RecoveryScenario
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
 
-__all__ = ["MUTANTS", "RecoveryMutant"]
+__all__ = ["MUTANTS", "RecoveryMutant", "changed_parts"]
 
 _CHOOSING = "cluster.recovery.choosing"
 _FENCING = "cluster.recovery.fencing"
@@ -49,20 +49,25 @@ class RecoveryMutant:
 
     def load(self) -> RecoveryScenario:
         """Its scenario, with the changed parts."""
-        modules = load_changed(self.name, _COPIED, self.edits, _COPIED)
-        parts = DaemonParts(
-            observer=modules["convergence.observe"].Observer,
-            queries=modules["convergence.etcd_queries"].EtcdQueries,
-            step_runner=modules["convergence.act"].StepRunner,
-            changer=modules["convergence.membership_changes"].MembershipChanger,
-            handover=modules["convergence.handover"].Handover,
-            service=modules["convergence.service"].ConvergenceService,
-            recovery=modules[_STEPS].RecoveryRunner,
-            orders=modules["convergence.recovery_orders"].RecoveryOrders,
-            store_check=modules[_CHECK].StoreCheck,
-            claims=modules[_CLAIMS].StoreClaims,
-        )
+        parts = changed_parts(self.name, self.edits)
         return evolve(SCENARIOS[self.caught[0]], parts=parts)
+
+
+def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
+    """The parts of a daemon with changed sources."""
+    modules = load_changed(name, _COPIED, edits, _COPIED)
+    return DaemonParts(
+        observer=modules["convergence.observe"].Observer,
+        queries=modules["convergence.etcd_queries"].EtcdQueries,
+        step_runner=modules["convergence.act"].StepRunner,
+        changer=modules["convergence.membership_changes"].MembershipChanger,
+        handover=modules["convergence.handover"].Handover,
+        service=modules["convergence.service"].ConvergenceService,
+        recovery=modules[_STEPS].RecoveryRunner,
+        orders=modules["convergence.recovery_orders"].RecoveryOrders,
+        store_check=modules[_CHECK].StoreCheck,
+        claims=modules[_CLAIMS].StoreClaims,
+    )
 
 
 def _mutant(name: str, caught: tuple[str, int, str], *edits: Edit) -> RecoveryMutant:
@@ -152,7 +157,7 @@ MUTANTS = (
         ("majority_away", 0, "unwanted"),
         (
             _ORDERS,
-            "{Account.REPLACED, Account.SILENT}",
+            "{Account.REPLACED, Account.GONE, Account.SILENT}",
             "{Account.REPLACED, Account.NAMED, None}",
         ),
         (_ORDERS, " or unaccounted(fences(situation))", ""),

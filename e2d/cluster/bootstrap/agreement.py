@@ -19,6 +19,12 @@ A report may be old, repeated, out of order, or never arrive: any earlier record
 node may be the one that another node acts on. ``tests/simulation/founding_search``
 searches all of these cases.
 
+Note [Members that are gone]
+
+A node whose instance is gone cannot withdraw, and may have started. So it counts as
+withdrawn only once all the others have withdrawn: one that is not heard may have had a
+quorum with it, and hold the data.
+
 Note [Three simpler rules that fail]
 
 Each of these leads to two clusters: to identify nodes by name in place of node id; to
@@ -49,11 +55,13 @@ class BootstrapRules:
     :param may_bind: whether this node may bind itself to a proposal of another node. By
         default it may not, which is enough for questions about what is known.
     :param may_commit: whether this node may commit a proposal of its own now.
+    :param gone: see Note [Members that are gone].
     """
 
     node_id: NodeID
     may_bind: Callable[[BootstrapProposal], bool] = lambda _founding: False
     may_commit: bool = True
+    gone: frozenset[NodeID] = frozenset()
 
     def advance(
         self,
@@ -137,6 +145,8 @@ class BootstrapRules:
             if proposal.proposal_id
             in self._record_of(node_id, record, others).withdrawn
         ]
+        if self.gone.union(withdrew).issuperset(proposal.node_ids):
+            return True
         return len(withdrew) >= proposal.majority
 
     def is_committed(

@@ -204,6 +204,7 @@ def _next_record(
     assert record is not None
     rules = BootstrapRules(
         node_id=candidates.me,
+        gone=candidates.observation.instances.gone_nodes,
         may_bind=lambda proposal: forbidden is None and _accepts(proposal, candidates),
         # News since the proposal still counts: only a commit cannot be taken back.
         may_commit=against is None and has_claim(candidates.situation, record.proposal),
@@ -369,7 +370,8 @@ def _gives_up(
     ):
         return True
     waited = observation.lasted(BoundTo(proposal.proposal_id)) or 0.0
-    if waited < _patience(record, policy):
+    all_exist = observation.instances.gone_nodes.isdisjoint(proposal.node_ids)
+    if all_exist and waited < _patience(record, policy):
         return False
     same = proposal.members == _members(candidates)
     return against is not None or not same  # Note [Nothing better to propose]

@@ -60,7 +60,10 @@ def withdrawal_check(situation: Situation) -> IsWithdrawn:
     """A function that tells which proposals are over, by what is known now."""
     record = situation.observation.bootstrap_record or BootstrapRecord()
     records = bootstrap_records(situation.peers)
-    rules = BootstrapRules(node_id=situation.observation.node_id or _NOBODY)
+    rules = BootstrapRules(
+        node_id=situation.observation.node_id or _NOBODY,
+        gone=situation.observation.instances.gone_nodes,
+    )
     known = (record, *records.values())
     return lambda proposal: (
         rules.is_over(proposal, record, records)
@@ -184,7 +187,9 @@ def proposer_conditions(situation: Situation) -> Sequence[Condition]:
 
 
 def proposer_is_silent(proposal: BootstrapProposal, situation: Situation) -> bool:
-    """Whether the proposer was silent for long enough to withdraw."""
+    """Whether the proposer is gone, or was silent for long enough to withdraw."""
+    if proposal.proposer in situation.observation.instances.gone_nodes:
+        return True
     silence = situation.observation.lasted(ProposerSilent(proposal.proposal_id))
     return silence is not None and silence >= situation.policy.proposer_patience
 

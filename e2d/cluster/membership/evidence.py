@@ -62,6 +62,8 @@ def _reasons(view: MemberView, membership: Membership) -> Sequence[RemovalReason
     # The silence towards the leader is timed separately.
     if _is_unheard(view, membership) and not _peers_not_confirming(view, membership):
         reasons.append(RemovalReason.DEAD)
+    if silent and hears and membership.gone_instance(view):
+        reasons.append(RemovalReason.GONE)
     if view.peer is not None and _unfit(view, membership) and not view.local:
         reasons.append(RemovalReason.UNFIT)
     if view.peer is None and view.replacement is not None and silent:

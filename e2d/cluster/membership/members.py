@@ -193,6 +193,14 @@ class Membership:
         silent = self.observation.silent_since
         return silent is not None and member_id in silent
 
+    def gone_instance(self, view: MemberView) -> str | None:
+        """The instance of a member, if it is gone and no live node may hold it."""
+        if view.may_be_held or view.answer is not None:
+            return None
+        return self.observation.instances.gone_instance(
+            self.cluster_id, view.member_id, added_for(view.member, self.observation)
+        )
+
     def eviction_delay(self, member_id: MemberID) -> float:
         """For how many seconds a member must be gone before it counts as dead."""
         leaving = member_id in self.keys.leaving

@@ -95,7 +95,17 @@ def _strongest_reason(view: MemberView, membership: Membership) -> _Removal | No
     """
     The first reason to remove a member that is due; else the first that is not yet.
     """
-    reasons = (_asked, _replaced, _dead, _unfit, _idle, _stuck, _orphan, _surplus)
+    reasons = (
+        _asked,
+        _gone,
+        _replaced,
+        _dead,
+        _unfit,
+        _idle,
+        _stuck,
+        _orphan,
+        _surplus,
+    )
     cases = [case for why in reasons if (case := why(view, membership)) is not None]
     due = [case for case in cases if case.due]
     return next(iter(due or cases), None)
@@ -283,6 +293,18 @@ def _node_of(view: MemberView, membership: Membership) -> NodeID | None:
         and peer.meta.data.cluster_id == membership.cluster_id
     )
     return next(holders, None)
+
+
+def _gone(view: MemberView, membership: Membership) -> _Removal | None:
+    if _evidence_lasted(RemovalReason.GONE, view, membership.observation) is None:
+        return None
+    return _Removal(
+        view=view,
+        reason=RemovalReason.GONE,
+        evidence=f"discovery says that its instance {membership.gone_instance(view)} is"
+        " gone, and the leader does not hear it",
+        due=True,
+    )
 
 
 def _replaced(view: MemberView, membership: Membership) -> _Removal | None:

@@ -28,6 +28,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
+from e2d.model.instances import read_instance_id
 
 __all__ = [
     "MAX_ITEMS",
@@ -62,6 +63,7 @@ def as_text(message: str) -> str:
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
     """A proposal as a JSON object."""
+    instances = {node: {"instance_id": each} for node, each in proposal.instances}
     return {
         "id": proposal.proposal_id,
         "lineage": proposal.lineage,
@@ -70,6 +72,7 @@ def proposal_to_json(proposal: RestoreProposal) -> _Document:
         "size": proposal.size,
         "nodes": [
             {"node": each.node_id, "name": each.name, "url": each.peer_url}
+            | instances.get(each.node_id, {})
             for each in proposal.nodes
         ],
         "replaces": [format_id(each) for each in proposal.replaces],
@@ -99,6 +102,11 @@ def proposal_from_json(value: object) -> RestoreProposal:
         first_revision=_number(get("first_revision")),
         ordered=_typed(get("ordered"), bool),
         assumed=_typed(get("assumed"), bool),
+        instances=tuple(
+            (_node(each).node_id, instance_id)
+            for each in _list(get("nodes"), _object)
+            if (instance_id := read_instance_id(each.get("instance_id")))
+        ),
     )
     if not (proposal.nodes and proposal.size and proposal.generation):
         raise ValueError("a proposal has no nodes, no size or no generation")

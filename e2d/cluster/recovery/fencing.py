@@ -71,6 +71,7 @@ class Account(Enum):
     PRESENT = "is here with its data"
     REPLACED = "was replaced by an empty node"
     LOST = "is here without its data"
+    GONE = "ran on an instance that is gone"
     SILENT = "has been silent for recovery.after"
     NAMED = "is said to be gone"
 
@@ -242,6 +243,11 @@ def _old_voter(
         in_place = _is_same(node, seat) or node.peer_url in seat.peer_urls
         if in_place and node.data in _IN_PLACE:
             return OldVoter(seat.name, _IN_PLACE[node.data])
+    # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
+    instances = situation.observation.instances
+    ended = instances.gone_instance(cluster_id, seat.member_id, seat.node_id)
+    if ended and not instances.unheard:
+        return OldVoter(seat.name, Account.GONE)
     if _silence_left(situation, seat.name) == 0:
         return OldVoter(seat.name, Account.SILENT)
     named = view.order is not None and seat.name in view.order.gone
@@ -291,7 +297,7 @@ def fencing_conditions(situation: Situation) -> Sequence[Condition]:
     deaf = bool(policy.discovery_keys) and observation.listening_since is None
     if policy.recovery_after is None or deaf or observation.quorum:
         return ()
-    unheard = _names(fences(situation), {None, Account.SILENT, Account.NAMED})
+    unheard = _names(fences(situation), {None, *Account} - PROVED)
     return tuple(map(VoterUnheard, unheard))
 
 

@@ -172,8 +172,8 @@ def _is_quorum_lost_for_good(
     fence = None if cluster_id is None else fence_by_data(situation, cluster_id)
     unclear = any(each.data in UNCLEAR for each in situation.recovery.nodes)
     if fence is None or unclear or unaccounted(fences(situation)):
-        return False  # only a person says that a voter is gone
-    gone = {Account.REPLACED, Account.SILENT}
+        return False  # only a person or discovery says that a voter is gone
+    gone = {Account.REPLACED, Account.GONE, Account.SILENT}
     left = [each for each in fence.voters if each.account not in gone]
     all_moved = fence.size > 1 and all(each.moved for each in left)
     no_majority = 2 * len(left) <= fence.size

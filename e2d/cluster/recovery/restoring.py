@@ -141,6 +141,9 @@ def _not_heard(situation: Situation, found: Sequence[Fence]) -> Wait | None:
 
 def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     why = f"the old cluster may still serve ({describe_fences(found)})"
+    instances = situation.observation.instances
+    if instances.gone and instances.unheard:
+        why += f", and its disks may be on {list_names(instances.unheard)}"
     if situation.recovery.has_work:
         return Halt(
             code=Code.RESTORE_FAILED,
@@ -325,6 +328,7 @@ def _proposal(
         first_revision=data.first_revision,
         ordered=view.has_work,
         assumed=not found or not all(each.holds(PROVED) for each in found),
+        instances=tuple(situation.observation.instances.by_node.items()),
     )
     unwilling = [
         n.name for n in view.others if proposal.names(n.node_id) and not n.state.willing

@@ -50,6 +50,7 @@ from e2d.model import (
     VoterList,
     proposal_problem,
 )
+from e2d.model.instances import read_instance_id
 from e2d.model.trust import TrustReport
 
 __all__ = ["MAX_STORE_BYTES", "peer_state_values", "read_peer_state"]
@@ -148,8 +149,11 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
 def _optional_values(state: PeerState) -> Sequence[object]:
     """The last values, without those at the end that have their default."""
     recovery = None if state.recovery is None else _recovery_value(state.recovery)
-    if state.trust is not None:
-        return recovery, state.follows_restarts, state.trust.values()
+    trust = None if state.trust is None else state.trust.values()
+    if state.instance_id is not None:
+        return recovery, state.follows_restarts, trust, state.instance_id
+    if trust is not None:
+        return recovery, state.follows_restarts, trust
     if state.follows_restarts:
         return recovery, True
     return () if recovery is None else (recovery,)
@@ -200,6 +204,7 @@ def read_peer_state(value: object) -> PeerState:
         recovery=_read_recovery(recovery),
         follows_restarts=follows is True,
         trust=TrustReport.from_values(next(iter(value[15:]), None)),
+        instance_id=read_instance_id(next(iter(value[16:]), None)),
     )
 
 

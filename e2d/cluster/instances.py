@@ -1,0 +1,98 @@
+"""
+Which nodes and members ran on instances that are gone.
+
+See "Gone is said of an instance" in docs/safety.rst.
+
+Note [A disk may outlive its instance]
+
+Its node then comes back with another instance id, perhaps where this node does not hear
+it. A removal is safe all the same, since it also needs the leader to hear nothing. A
+founding or a restore has no leader to ask. So for them nothing is gone while discovery
+lists an instance that no node is known to run on: the disk may be there.
+"""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from e2d.model import Address, ClusterID, MemberID, MemberRef, NodeID
+
+__all__ = ["InstanceView", "Placement"]
+
+
+@frozen(kw_only=True)
+class Placement:
+    """
+    Where a node ran, by its own last report or by a heartbeat or a restore proposal.
+
+    :param instance_id: None if the node did not say.
+    :param member: whose data it held; None if it held none.
+    :param node_id: None in a heartbeat.
+    :param address: where it gossiped; None unless it was heard.
+    :param alive: whether the ring hears it.
+    """
+
+    instance_id: str | None
+    member: MemberRef | None
+    node_id: NodeID | None = None
+    address: Address | None = None
+    alive: bool = False
+
+
+@frozen(kw_only=True)
+class InstanceView:
+    """
+    What discovery says of instances, and which nodes ran on them.
+
+    :param own_id: of this node's instance; None if it is not known.
+    :param placements: the stored ones first, then those that were heard.
+    :param gone: ids of the instances that will never run again.
+    :param unheard: the other instances, if no node is known to run on them.
+    """
+
+    own_id: str | None = None
+    placements: tuple[Placement, ...] = ()
+    gone: frozenset[str] = frozenset()
+    unheard: tuple[str, ...] = ()
+
+    def gone_instance(
+        self,
+        cluster_id: ClusterID | None,
+        member_id: MemberID | None,
+        node_id: NodeID | None = None,
+    ) -> str | None:
+        """The instance of a member or node, if each that it may be on is gone."""
+        found = [
+            each
+            for each in self.placements
+            if (node_id is not None and each.node_id == node_id)
+            or (
+                each.member is not None
+                and each.member.member_id == member_id
+                and each.member.cluster_id == cluster_id
+            )
+        ]
+        ended = found and all(map(self.is_gone, found))
+        return found[-1].instance_id if ended else None
+
+    def is_gone(self, placement: Placement) -> bool:
+        """Whether its instance is gone. A node that is heard proves the opposite."""
+        return placement.instance_id in self.gone and not placement.alive
+
+    @property
+    def gone_nodes(self) -> frozenset[NodeID]:
+        """For a founding: see Note [A disk may outlive its instance]."""
+        left = {each.node_id for each in self.placements if not self.is_gone(each)}
+        return frozenset(() if self.unheard else self.by_node.keys() - left)
+
+    @property
+    def by_node(self) -> dict[NodeID, str]:
+        """The last known instance of each node."""
+        last = {each.node_id: each.instance_id for each in self.placements}
+        return {node: found for node, found in last.items() if node and found}
+
+    @property
+    def by_member(self) -> dict[MemberRef, str]:
+        """The last known instance of each member."""
+        last = {each.member: each.instance_id for each in self.placements}
+        return {member: found for member, found in last.items() if member and found}

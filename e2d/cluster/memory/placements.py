@@ -1,0 +1,118 @@
+"""Remembers on which instances nodes ran, after the ring has forgotten them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from attrs import define, evolve, field
+
+from e2d.cluster.instances import InstanceView, Placement
+from e2d.cluster.observation import Observation
+from e2d.cluster.peers import Peer
+from e2d.cluster.situation import Situation
+from e2d.model import Instance, InstanceState, MemberRef, NodeID
+
+__all__ = ["Placements", "silent_instances"]
+
+_MAX_NODES = 1024
+"""As many as discovery may list."""
+
+_GENERATIONS = 2
+"""Whose stored ids are used: a restore fences the newest, and perhaps one more."""
+
+
+@define(eq=False)
+class Placements:
+    """What nodes last said of their instances. Heartbeats tell it after a restart."""
+
+    _own_id: str | None = field(default=None, init=False)
+    _heard: dict[NodeID, Placement] = field(factory=dict, init=False)
+
+    def update(self, situation: Situation, listed: Sequence[Instance]) -> Observation:
+        """
+        Take in the nodes of this turn.
+
+        :param listed: what discovery says now.
+        :return: the observation with the instances, and without seeds that are gone.
+        """
+        own = (each.instance_id for each in listed if each.is_self)
+        self._own_id = next(own, self._own_id)
+        self._hear(situation.peers)
+        local = situation.recovery.local
+        here = Placement(
+            instance_id=self._own_id,
+            member=local.member if local.holds else None,
+            node_id=situation.observation.node_id,
+            alive=True,
+        )
+        placements = (*_stored(situation), *self._heard.values(), here)
+        known = {each.instance_id for each in placements if each.instance_id}
+        ended = {each for each in listed if each.state is InstanceState.GONE}
+        left = [each for each in listed if each not in ended and not each.is_self]
+        view = InstanceView(
+            own_id=self._own_id,
+            placements=placements,
+            gone=frozenset(each.instance_id for each in ended if each.instance_id),
+            unheard=tuple(
+                each.instance_id or str(each.address)
+                for each in left
+                if each.instance_id not in known
+            ),
+        )
+        vacated = {each.address for each in placements if view.is_gone(each)}
+        vacated -= {each.address for each in placements if not view.is_gone(each)}
+        vacated -= {each.address for each in left}
+        seeds = situation.observation.unreached_seeds
+        return evolve(
+            situation.observation,
+            instances=view,
+            unreached_seeds=tuple(each for each in seeds if each not in vacated),
+        )
+
+    def _hear(self, peers: Sequence[Peer]) -> None:
+        heard = {key: evolve(each, alive=False) for key, each in self._heard.items()}
+        # The live ones last: an earlier name of a node may still be in the ring.
+        for peer in sorted(peers, key=lambda each: each.alive):
+            if peer.alive or peer.state is not None:
+                heard.pop(peer.node_id, None)
+                heard[peer.node_id] = _placement(peer)
+        self._heard = dict(list(heard.items())[-_MAX_NODES:])
+
+
+def _placement(peer: Peer) -> Placement:
+    member = None
+    if peer.cluster_id is not None and peer.member_id is not None:
+        member = MemberRef(cluster_id=peer.cluster_id, member_id=peer.member_id)
+    return Placement(
+        instance_id=None if peer.state is None else peer.state.instance_id,
+        member=member,
+        node_id=peer.node_id,
+        address=peer.address,
+        alive=peer.alive,
+    )
+
+
+def _stored(situation: Situation) -> Iterator[Placement]:
+    for proposal in situation.recovery.proposals[-_GENERATIONS:]:
+        for node_id, instance_id in proposal.instances:
+            yield Placement(instance_id=instance_id, member=None, node_id=node_id)
+    for cluster in situation.recovery.stored[-_GENERATIONS:]:
+        for member_id, instance_id in cluster.instances:
+            member = MemberRef(cluster_id=cluster.cluster_id, member_id=member_id)
+            yield Placement(instance_id=instance_id, member=member)
+
+
+def silent_instances(observation: Observation) -> set[str]:
+    """The instances of nodes that are not heard, and that a decision may wait for."""
+    view, answers = observation.instances, observation.answers
+    silent = {each.instance_id for each in view.placements}
+    silent -= {each.instance_id for each in view.placements if each.alive}
+    if observation.members is not None:
+        joining = observation.keys and observation.keys.joining
+        silent = {
+            each.instance_id
+            for each in view.placements
+            if (each.member and answers.get(each.member.member_id, True) is None)
+            or (joining and joining.node_id == each.node_id and not each.alive)
+        }
+    return {each for each in silent if each and each not in view.gone}

@@ -1,0 +1,95 @@
+"""A provider that knows the instances of simulated hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING, TypeVar
+
+from attrs import define, evolve, field, frozen
+
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.discovery.last_answer import LastAnswerFile
+from e2d.discovery.service import DiscoveryService
+from e2d.interfaces import DiscoveryFailed, IDiscovery
+from e2d.model import Address, Instance, InstanceState
+
+if TYPE_CHECKING:
+    from simulation.cluster.daemon import SimulatedDaemon
+    from simulation.cluster.simulation import Host
+
+__all__ = ["Cloud"]
+
+_T = TypeVar("_T")
+
+
+@define(eq=False)
+class Cloud:
+    """
+    Like a real one, it names an instance that is gone only if it is asked for it.
+
+    :ivar instances: by id.
+    :ivar ids: the instance that each host is now.
+    :ivar cut_off: the hosts that get no answer.
+    """
+
+    instances: dict[str, Instance] = field(factory=dict)
+    ids: dict[Host, str] = field(factory=dict)
+    cut_off: set[Host] = field(factory=set)
+    _launched: int = 0
+
+    def launch(self, host: Host) -> None:
+        """Make a host a new instance, with the disk and address that it has."""
+        self._launched += 1
+        name = self.ids[host] = f"i-{self._launched}"
+        self.instances[name] = Instance(Address(f"10.0.0.{host.address}", 7980), name)
+
+    def say(self, host: Host, state: InstanceState) -> None:
+        """Give the instance of a host a state, true or not."""
+        name = self.ids[host]
+        self.instances[name] = evolve(self.instances[name], state=state)
+
+    def discovery(self, daemon: SimulatedDaemon, log: Logger) -> DiscoveryService:
+        """The real service, for a daemon."""
+        if daemon.host not in self.ids:
+            self.launch(daemon.host)
+        return DiscoveryService(
+            clock=daemon.clock,
+            run_in_pool=_at_once,
+            make_source=lambda: _Provider(self, daemon.host),
+            last_answer=_NoFile(""),
+            interval=30.0,
+            random=daemon.simulation.random,
+            on_change=daemon.wake,
+            log=log,
+        )
+
+
+@implementer(IDiscovery)
+@frozen
+class _Provider:
+    _cloud: Cloud
+    _host: Host
+    label: str = "the cloud"
+
+    async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
+        if self._host in self._cloud.cut_off:
+            raise DiscoveryFailed("no route")
+        return [
+            evolve(each, is_self=name == self._cloud.ids[self._host])
+            for name, each in self._cloud.instances.items()
+            if each.state is not InstanceState.GONE or name in watched
+        ]
+
+
+class _NoFile(LastAnswerFile):
+    def read(self, label: str) -> None:
+        """Nothing was kept."""
+
+    def write(self, label: str, instances: Sequence[Instance]) -> None:
+        """Keep nothing."""
+
+
+async def _at_once(function: Callable[[], _T]) -> _T:
+    return function()

@@ -1,0 +1,261 @@
+"""Simulated clusters in a cloud that says which instances are gone."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.policy import Policy
+from e2d.model import InstanceState, MemberID
+from simulation.cluster.cloud import Cloud
+from simulation.cluster.gossip_ring import gossip_ring
+from simulation.cluster.simulation import PATIENCE, Host
+from simulation.recovery.faults import KILLS
+from simulation.recovery.run import RecoveryRun
+from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation.changed import Edit
+from tests.simulation.recovery_mutants import changed_parts
+from tests.simulation.trying import LONG, failing_seeds
+
+SOON = 30.0
+"""Seconds from a termination until another node votes."""
+
+Story = Callable[[RecoveryRun, Cloud], None]
+
+
+def terminate(run: RecoveryRun, cloud: Cloud, hosts: Sequence[Host]) -> None:
+    """End instances. Their disks stay."""
+    run.switch_off(hosts)
+    for host in hosts:
+        cloud.say(host, InstanceState.GONE)
+
+
+def move_disks(run: RecoveryRun, cloud: Cloud, hosts: Sequence[Host]) -> None:
+    """Start new instances with the disks and addresses of these."""
+    for host in hosts:
+        cloud.launch(host)
+    run.switch_on(hosts)
+
+
+def expect_whole(run: RecoveryRun, seconds: float = SOON) -> None:
+    """There are three voters again in time."""
+    if not run.within(seconds, run.is_whole, 1.0):
+        run.checks.violated("slow", f"not whole after {seconds} s")
+
+
+def expect_no_removal(run: RecoveryRun) -> None:
+    """No member is removed, for less than ``evictAfter``."""
+    removed: list[MemberID] = []
+    run.simulation.removals.append(removed.append)
+    if run.within(45.0, lambda: removed):
+        run.checks.violated("haste", "a member was removed")
+
+
+def terminated(run: RecoveryRun, cloud: Cloud) -> None:
+    """Any member, after a clean stop or without."""
+    host = run.random.choice(run.form())
+    if run.simulation.seed % 2:
+        run.simulation.stop(host, lambda: None)
+        run.until(lambda: host.daemon is None)
+    terminate(run, cloud, [host])
+    run.switch_on(run.add(1))
+    expect_whole(run)
+
+
+def others_restarted(run: RecoveryRun, cloud: Cloud) -> None:
+    """Only the heartbeat still knows the instance."""
+    terminate(run, cloud, run.form()[:1])
+    for host in run.hosts:
+        run.simulation.kill(host)
+    run.simulation.run(2 * SOON)
+    run.switch_on([*run.hosts, *run.add(1)])
+    expect_whole(run)
+
+
+def going(run: RecoveryRun, cloud: Cloud) -> None:
+    """An instance is stopped, and later not listed."""
+    host = run.form()[0]
+    run.switch_off([host])
+    cloud.say(host, InstanceState.GOING)
+    expect_no_removal(run)
+    del cloud.instances[cloud.ids[host]]
+    expect_no_removal(run)
+    run.switch_on([host])
+
+
+def wrongly_gone(run: RecoveryRun, cloud: Cloud) -> None:
+    """Only raft still hears a follower that the provider calls gone."""
+    hosts = run.form()
+    (consensus,) = run.simulation.world.clusters.values()
+    leader = consensus.nodes[consensus.leader or MemberID(0)]
+    host = next(h for h in hosts if (p := h.machine.process) and p.node is not leader)
+    cloud.say(host, InstanceState.GONE)
+    run.simulation.close_port(host)
+    expect_no_removal(run)
+    run.simulation.heal()
+
+
+def disk_moved(run: RecoveryRun, cloud: Cloud) -> None:
+    """Members are back on new instances, whose ids they may not know. One reboots."""
+    hosts = run.form()[:2]
+    terminate(run, cloud, hosts)
+    run.simulation.run(SOON)
+    cloud.cut_off.update(hosts[: run.simulation.seed % 2])
+    move_disks(run, cloud, hosts)
+    run.simulation.run(SOON)
+    run.switch_off(hosts[:1])
+    expect_no_removal(run)
+    run.switch_on(hosts[:1])
+
+
+def founders(run: RecoveryRun, cloud: Cloud) -> None:
+    """One or two founders end when two nodes are bound, and none has started."""
+
+    def bound() -> list[Host]:
+        return [h for h in run.hosts if h.machine.mount.disk.agreement.proposal]
+
+    run.switch_on(run.hosts)
+    run.until(lambda: bound()[1:], None)
+    hosts = sorted(run.hosts, key=lambda each: each.machine.mount.disk.node_id)
+    lost = (hosts[:2], hosts[:1])[run.simulation.seed % 2]
+    terminate(run, cloud, lost)
+    run.switch_on(run.add(len(lost)))
+    expect_whole(run, 55.0)
+
+
+def fleet(run: RecoveryRun, cloud: Cloud) -> None:
+    """All instances end, and new ones come at other addresses."""
+    terminate(run, cloud, run.form())
+    run.switch_on(run.add(3))
+    run.begin_faults()
+
+
+def restorer(run: RecoveryRun, cloud: Cloud) -> None:
+    """Then the restorer ends, to which all have promised."""
+    fleet(run, cloud)
+    run.until(lambda: len(run.checks.promised) >= len(run.hosts), None)
+    terminate(run, cloud, [h for h in run.hosts if h.machine.mount.disk.restoring])
+    run.switch_on(run.add(1))
+
+
+def majority(run: RecoveryRun, cloud: Cloud) -> None:
+    """Two of three end."""
+    terminate(run, cloud, run.form()[:2])
+    run.switch_on(run.add(2))
+
+
+def majority_moved(run: RecoveryRun, cloud: Cloud) -> None:
+    """Two of three serve on new instances, which the third does not hear."""
+    first, *others = run.form()
+    terminate(run, cloud, others)
+    run.split([first], others)
+    move_disks(run, cloud, others)
+    run.expect_no_restore(4 * SOON)
+    run.simulation.heal()
+
+
+def fleet_wrongly_gone(run: RecoveryRun, cloud: Cloud) -> None:
+    """Only the heartbeat shows that the old cluster serves."""
+    old, new = run.form(), run.add(3)
+    for host in old:
+        cloud.say(host, InstanceState.GONE)
+    run.split(old, new)
+    run.switch_on(new)
+    run.expect_no_restore(4 * SOON)
+    run.switch_off(new)
+    run.simulation.heal()
+
+
+def in_cloud(story: Story, policy: Policy = PATIENCE) -> RecoveryScenario:
+    """A scenario in which ``evictAfter`` and ``keepSeat`` never end."""
+
+    def tell(run: RecoveryRun) -> None:
+        cloud = run.simulation.cloud = Cloud()
+        story(run, cloud)
+
+    return RecoveryScenario(tell, evolve(policy, evict_after=9e3, keep_seat=9e3))
+
+
+NO_STORE = evolve(SURVIVOR, store=None)
+
+SCENARIOS = {
+    "terminated": evolve(in_cloud(terminated), make_ring=gossip_ring),
+    "others_restarted": in_cloud(others_restarted, STORED),
+    "going": in_cloud(going),
+    "wrongly_gone": in_cloud(wrongly_gone),
+    "disk_moved": in_cloud(disk_moved, STORED),
+    "founders": in_cloud(founders, STORED),
+    "fleet": evolve(in_cloud(fleet, STORED), faults=KILLS),
+    "restorer": in_cloud(restorer, STORED),
+    "majority": in_cloud(majority, SURVIVOR),
+    "majority_no_store": in_cloud(majority, NO_STORE),
+    "majority_moved": in_cloud(majority_moved, NO_STORE),
+    "fleet_wrongly_gone": in_cloud(fleet_wrongly_gone, STORED),
+}
+
+_MEMORY = "cluster.memory.placements"
+
+
+class GoneTests(SynchronousTestCase):
+    """What is gone is not waited for, and all else is."""
+
+    timeout = 3600.0
+
+    def test_scenarios(self) -> None:
+        """The invariants hold, and the cluster comes back with no operator."""
+        failed = [
+            f"{name}, {story}"
+            for name, scenario in SCENARIOS.items()
+            for story in failing_seeds(scenario, range(12 if LONG else 1))
+        ]
+        self.assertEqual(failed, [])
+
+
+class MutantTests(SynchronousTestCase):
+    """The scenarios notice wrong rules."""
+
+    if not LONG:
+        skip = "each compiles all rules; set E2D_LONG"
+
+    def assert_caught(self, name: str, violated: str, *edits: Edit) -> None:
+        """One of the first seeds of a scenario violates this."""
+        scenario = evolve(SCENARIOS[name], parts=changed_parts(name, edits))
+        with self.assertRaises(PropertyViolated) as caught:
+            list(map(scenario.run, range(12)))
+        self.assertEqual(caught.exception.property, violated)
+
+    def test_by_address(self) -> None:
+        """An instance counts as gone if one at its address is."""
+        old = "for each in ended if each.instance_id"
+        new = "for each in listed if each.address in {e.address for e in ended}"
+        self.assert_caught("disk_moved", "haste", (_MEMORY, old, new))
+
+    def test_going_counts(self) -> None:
+        """So does one that is stopped."""
+        edit = (_MEMORY, "is InstanceState.GONE", "is not InstanceState.RUNNING")
+        self.assert_caught("going", "haste", edit)
+
+    def test_no_raft_silence(self) -> None:
+        """The leader is not asked."""
+        edit = ("cluster.membership.evidence", "if silent and hears", "if hears")
+        self.assert_caught("wrongly_gone", "haste", edit)
+
+    def test_stale_id(self) -> None:
+        """A node that names no instance keeps its last one."""
+        old = "if peer.alive or peer.state is not None:"
+        new = "if peer.state and peer.state.instance_id:"
+        self.assert_caught("disk_moved", "haste", (_MEMORY, old, new))
+
+    def test_disks_end_with_instances(self) -> None:
+        """Instances that are not heard do not matter for a fence."""
+        edit = ("cluster.recovery.fencing", " and not instances.unheard", "")
+        self.assert_caught("majority_moved", "two clusters", edit)
+
+    def test_founders_are_waited_for(self) -> None:
+        """A founding takes no notice."""
+        edit = ("cluster.bootstrap.agreement", "self.gone.union", "frozenset")
+        self.assert_caught("founders", "slow", edit)
