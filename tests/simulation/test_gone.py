@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from attrs import evolve
 
@@ -170,13 +171,14 @@ def fleet_wrongly_gone(run: RecoveryRun, cloud: Cloud) -> None:
     run.simulation.heal()
 
 
+def _tell(story: Story, run: RecoveryRun) -> None:
+    cloud = run.simulation.cloud = Cloud()
+    story(run, cloud)
+
+
 def in_cloud(story: Story, policy: Policy = PATIENCE) -> RecoveryScenario:
     """A scenario in which ``evictAfter`` and ``keepSeat`` never end."""
-
-    def tell(run: RecoveryRun) -> None:
-        cloud = run.simulation.cloud = Cloud()
-        story(run, cloud)
-
+    tell = partial(_tell, story)
     return RecoveryScenario(tell, evolve(policy, evict_after=9e3, keep_seat=9e3))
 
 
@@ -253,7 +255,7 @@ class MutantTests(SynchronousTestCase):
     def test_disks_end_with_instances(self) -> None:
         """Instances that are not heard do not matter for a fence."""
         edit = ("cluster.recovery.fencing", " and not instances.unheard", "")
-        self.assert_caught("majority_moved", "two clusters", edit)
+        self.assert_caught("majority_moved", "unwanted", edit)
 
     def test_founders_are_waited_for(self) -> None:
         """A founding takes no notice."""
