@@ -147,6 +147,16 @@ class DiscoveryService(Service):
         )
 
     @property
+    def without_address(self) -> tuple[str, ...]:
+        """The ids of the other machines that run, and are missing in `addresses`."""
+        return tuple(
+            each.instance_id or "an instance"
+            for each in self.instances or ()
+            if not (each.address or each.is_self)
+            and each.state is InstanceState.RUNNING
+        )
+
+    @property
     def problem(self) -> str | None:
         """What was wrong with the last lookup; None if it succeeded."""
         return None if self._failure is None else f"{self._label}: {self._failure}"

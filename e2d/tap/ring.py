@@ -223,9 +223,11 @@ def _derived_keys(
 
 
 def _failed_discovery(lookups: DiscoveryService | None) -> tuple[str, ...]:
-    """Why the provider has not answered yet, if it has not."""
-    if lookups is None or lookups.has_answered:
+    """Why the provider has not named all addresses yet, if it has not."""
+    if lookups is None:
         return ()
+    if lookups.has_answered:
+        return tuple(f"{each} has no address yet" for each in lookups.without_address)
     return (lookups.problem or "discovery has not answered yet",)
 
 

@@ -83,6 +83,11 @@ class DiscoveryServiceTests(SynchronousTestCase):
         own = Instance(Address("10.0.0.9", 7980), "i-9", is_self=True)
         self.assertEqual(self.start([N1, going, own, GONE]).addresses, (N1,))
 
+    def test_without_address(self) -> None:
+        """Another machine that is being started is known to be missing."""
+        own, new = Instance(None, "i-8", is_self=True), Instance(None, "i-9")
+        self.assertEqual(self.start([N1, own, new, GONE]).without_address, ("i-9",))
+
     def test_jitter(self) -> None:
         """Jitter only makes the interval shorter."""
         self.start([N1], Random(1))
