@@ -28,6 +28,7 @@ from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance
 from e2d.services import Backoff
 from simulation.certificates import TestAuthority
+from tests.discovery.test_aws import PAGE
 from tests.integration.aws import POLICY, REGION, TAGS, Answer, Asked, Cloud, error, now
 from tests.integration.clusters import long
 
@@ -40,7 +41,7 @@ UNKNOWN = "i-0123456789abcdef0"
 class CloudTestCase(TestCase):
     """Runs on the first of two instances of a group."""
 
-    settings = TAGGED
+    settings, uses_ipv6 = TAGGED, False
 
     def setUp(self) -> None:
         """Start the servers, and have no other environment than theirs."""
@@ -68,6 +69,7 @@ class CloudTestCase(TestCase):
                 utc_now=self.utc_now,
                 settings=settings or self.settings,
                 port=7980,
+                uses_ipv6=self.uses_ipv6,
                 environment=os.environ,
                 on_call=self.calls.append,
             )
@@ -227,6 +229,13 @@ class TagTests(Contract, CloudTestCase):
         self.cloud.move(self.other, None)
         self.assertIn(Instance(None, self.other), await self.provider().discover())
 
+    async def test_dual_stack(self) -> None:
+        """The address is of the family that this node gossips with."""
+        self.cloud.interfere = lambda _asked: (200, PAGE)
+        self.assertEqual(await self.found(self.provider()), {Address("10.0.0.1", 7980)})
+        self.uses_ipv6 = True
+        self.assertEqual(await self.found(self.provider()), {Address("fd00::1", 7980)})
+
     async def test_trouble_between_pages(self) -> None:
         """After throttling and expired credentials, only that page is asked again."""
         self.cloud.grow(10)
@@ -385,8 +394,12 @@ class CredentialTests(CloudTestCase):
         self.assertEqual(len(self.cloud.issued), 1)
 
     async def test_renewed(self) -> None:
-        """Those of the instance are renewed shortly before their end, and only then."""
-        provider, self.cloud.lifetime = self.provider(), timedelta(seconds=50)
+        """Credentials are renewed shortly before their end, and only then."""
+        # Not an instance's: botocore 1.37 takes such short ones for an outage of the
+        # metadata service, and keeps them for a random time or until they are rejected.
+        url = self.cloud.serve(lambda _asked: (200, json.dumps(self.cloud.issue())))
+        provider = self.elsewhere(AWS_CONTAINER_CREDENTIALS_FULL_URI=url)
+        self.cloud.lifetime = timedelta(seconds=50)
         await provider.discover()
         before, self.cloud.lifetime = len(self.cloud.issued), timedelta(hours=6)
         await provider.discover()

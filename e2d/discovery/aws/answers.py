@@ -8,6 +8,7 @@ interpreter's lock, and so the reactor, while it is made and while it is freed.
 from __future__ import annotations
 
 import re
+import time
 from http import HTTPStatus
 from ipaddress import ip_address
 from xml.etree.ElementTree import Element, TreeBuilder
@@ -52,16 +53,18 @@ _WANTED = {
 _MAX_ELEMENTS, _MAX_DEPTH = 20_000, 64
 """A page has up to 1000 instances, each with eight elements of interest."""
 
-_CHUNK_BYTES = 256 * 1024
+_CHUNK_BYTES = 16 * 1024
+"""About a millisecond of parsing."""
 
 
 @frozen
 class Described:
-    """An instance as EC2 describes it; the host is its private address."""
+    """An instance as EC2 describes it, with its primary private addresses."""
 
     instance_id: str = field(validator=matches_re(EC2_ID))
     state: str
-    host: str | None
+    ipv4: str | None
+    ipv6: str | None
 
 
 class _PruningBuilder:
@@ -105,6 +108,8 @@ def parse(body: bytes) -> Element:
     try:
         for start in range(0, len(body), _CHUNK_BYTES):
             parser.Parse(body[start : start + _CHUNK_BYTES], False)
+            # Or the reactor waits 5 ms for the lock after each of its system calls.
+            time.sleep(0)
         parser.Parse(b"", True)
     except (expat.ExpatError, LookupError):
         raise ValueError("not XML") from None
@@ -138,7 +143,10 @@ def instances(root: Element) -> list[Described]:
     """Read a page of ``DescribeInstances``."""
     return [
         Described(
-            _text(each, "instanceId"), _text(each, "instanceState/name"), _host(each)
+            _text(each, "instanceId"),
+            _text(each, "instanceState/name"),
+            _host(each.findtext("privateIpAddress")),
+            _host(each.findtext("ipv6Address")),
         )
         for reservation in _child(root, "reservationSet")
         for each in _child(reservation, "instancesSet")
@@ -165,8 +173,7 @@ def group_names(root: Element) -> list[str]:
     return [_text(each, "AutoScalingGroupName") for each in listed]
 
 
-def _host(instance: Element) -> str | None:
-    text = instance.findtext("privateIpAddress") or instance.findtext("ipv6Address")
+def _host(text: str | None) -> str | None:
     return str(ip_address(text.strip())) if text else None
 
 

@@ -106,9 +106,11 @@ class _Provider:
 
     def _address(self, described: Described | None) -> Address | None:
         # That of a terminated instance may already belong to another.
-        if described is None or not described.host or described.state == "terminated":
+        if described is None or described.state == "terminated":
             return None
-        return Address(described.host, self._context.port)
+        ipv4, ipv6 = described.ipv4, described.ipv6
+        host = (ipv6 or ipv4) if self._context.uses_ipv6 else (ipv4 or ipv6)
+        return None if host is None else Address(host, self._context.port)
 
 
 @implementer(IDiscovery)
