@@ -15,6 +15,7 @@ class GoneTests(RestoreTestCase):
     """With the default timings of gossip and discovery, and no eviction."""
 
     def setUp(self) -> None:
+        """Make a group without instances."""
         super().setUp()
         self.group = self.backed_up(gossip={"keys": [KEY]}, healthCheckInterval=None)
         self.answers = Path(self.mktemp()).absolute()

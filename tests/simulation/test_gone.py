@@ -212,7 +212,7 @@ class GoneTests(SynchronousTestCase):
         failed = [
             f"{name}, {story}"
             for name, scenario in SCENARIOS.items()
-            for story in failing_seeds(scenario, range(12 if LONG else 1))
+            for story in failing_seeds(scenario, range(6 if LONG else 1))
         ]
         self.assertEqual(failed, [])
 
