@@ -98,9 +98,17 @@ def heartbeat_content(observation: Observation) -> object:
     return voters, keys.size, keys.snapshot, observation.instances.by_member
 
 
-def member_instances(situation: Situation | None) -> dict[MemberRef, str]:
-    """The instance ids for the heartbeat."""
-    return {} if situation is None else situation.observation.instances.by_member
+def member_instances(situation: Situation | None) -> dict[MemberRef, str] | None:
+    """
+    The instance ids for the heartbeat.
+
+    :return: None until the store has answered or failed: after a restart only the last
+        heartbeat has the id of a member that is down.
+    """
+    if situation is None or not situation.observation.instances.placements:
+        return {}
+    observation = situation.observation
+    return None if observation.store is None else observation.instances.by_member
 
 
 def _has_store(view: MemberView) -> bool:

@@ -51,7 +51,7 @@ class HeartbeatWriter:
     :param keys: loads the key that signs; called in a thread.
     :param nonce: returns random bytes, given their number.
     :param interval: see `heartbeat_interval`.
-    :param instances: returns the instance ids of members.
+    :param instances: returns the instance ids of members; None if it is too early.
     """
 
     _observe: Callable[[], Awaitable[ClusterState]]
@@ -62,17 +62,20 @@ class HeartbeatWriter:
     _nonce: Callable[[int], bytes]
     _cluster_name: str
     interval: float
-    _instances: Callable[[], Mapping[MemberRef, str]] = dict
+    _instances: Callable[[], Mapping[MemberRef, str] | None] = dict
     _has_marked: bool = field(default=False, init=False)
 
     async def write(self) -> None:
         """
         Prove quorum, and write the heartbeat.
 
-        :raises NotReady: etcd does not answer.
+        :raises NotReady: etcd does not answer, or the store has not yet.
         :raises SnapshotFailed: etcd refuses, or the store fails.
         """
         state = await self._observe()
+        instances = self._instances()
+        if instances is None:
+            raise NotReady("the last heartbeat has not been read yet")
         size, last = state.keys.size, state.last_snapshot
         heartbeat = ClusterHeartbeat(
             folder=state.folder,
@@ -86,7 +89,7 @@ class HeartbeatWriter:
             snapshot=None if last is None else last.name,
             instances=tuple(
                 (member.member_id, instance_id)
-                for member, instance_id in self._instances().items()
+                for member, instance_id in instances.items()
                 if member.cluster_id == state.folder.cluster_id
             ),
         )

@@ -145,7 +145,7 @@ class LoopCallbacks:
 
     takes_snapshots: Callable[[], bool]
     heartbeat_content: Callable[[], object]
-    instances: Callable[[], dict[MemberRef, str]]
+    instances: Callable[[], dict[MemberRef, str] | None]
     drill_view: Callable[[], DrillView | None]
     may_prune: Callable[[], bool]
     wake: Callable[[], None]

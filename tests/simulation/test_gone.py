@@ -216,6 +216,10 @@ class GoneTests(SynchronousTestCase):
         ]
         self.assertEqual(failed, [])
 
+    def test_first_heartbeat(self) -> None:
+        """An e2d that has just started does not overwrite ids that it has not read."""
+        self.assertEqual(SCENARIOS["others_restarted"].run(4), 0)
+
 
 class MutantTests(SynchronousTestCase):
     """The scenarios notice wrong rules."""
