@@ -8,7 +8,9 @@ Note [A disk may outlive its instance]
 Its node then comes back with another instance id, perhaps where this node does not hear
 it. A removal is safe all the same, since it also needs the leader to hear nothing. A
 founding or a restore has no leader to ask. So for them nothing is gone while discovery
-lists an instance that no node is known to run on: the disk may be there.
+lists an instance on which no node is heard: the disk may be there. To have heard one
+earlier is not enough, since a spare may have taken a seat meanwhile. Only the instances
+of the old voters themselves are left out, which a fence counts one by one.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ class InstanceView:
     :param own_id: of this node's instance; None if it is not known.
     :param placements: the stored ones first, then those that were heard.
     :param gone: ids of the instances that will never run again.
-    :param unheard: the other instances, if no node is known to run on them.
+    :param unheard: the other instances, if no node is heard on them now.
     """
 
     own_id: str | None = None
@@ -62,7 +64,18 @@ class InstanceView:
         node_id: NodeID | None = None,
     ) -> str | None:
         """The instance of a member or node, if each that it may be on is gone."""
-        found = [
+        found = self.placements_of(cluster_id, member_id, node_id)
+        ended = found and all(map(self.is_gone, found))
+        return found[-1].instance_id if ended else None
+
+    def placements_of(
+        self,
+        cluster_id: ClusterID | None,
+        member_id: MemberID | None,
+        node_id: NodeID | None,
+    ) -> list[Placement]:
+        """Where a member or node may be."""
+        return [
             each
             for each in self.placements
             if (node_id is not None and each.node_id == node_id)
@@ -72,8 +85,6 @@ class InstanceView:
                 and each.member.cluster_id == cluster_id
             )
         ]
-        ended = found and all(map(self.is_gone, found))
-        return found[-1].instance_id if ended else None
 
     def is_gone(self, placement: Placement) -> bool:
         """Whether its instance is gone. A node that is heard proves the opposite."""

@@ -159,6 +159,23 @@ def majority_moved(run: RecoveryRun, cloud: Cloud) -> None:
     run.simulation.heal()
 
 
+def spares_took_over(run: RecoveryRun, cloud: Cloud) -> None:
+    """A member is cut off, and the cluster moves to nodes that it knew as spares."""
+    first, *others = run.form()
+    spares = run.add(2)
+    run.switch_on(spares)
+    run.simulation.run(SOON / 2)
+    run.split([first], [*others, *spares])
+    run.simulation.run(2 * SOON)
+    for host in others:
+        terminate(run, cloud, [host])
+        run.expect_no_restore(2 * SOON)
+    # No old peer is left to tell its etcd of its removal; e2d asks at a start.
+    run.switch_off([first])
+    run.simulation.heal()
+    run.switch_on([first])
+
+
 def fleet_wrongly_gone(run: RecoveryRun, cloud: Cloud) -> None:
     """Only the heartbeat shows that the old cluster serves."""
     old, new = run.form(), run.add(3)
@@ -196,6 +213,9 @@ SCENARIOS = {
     "majority": in_cloud(majority, SURVIVOR),
     "majority_no_store": in_cloud(majority, NO_STORE),
     "majority_moved": in_cloud(majority_moved, NO_STORE),
+    "spares_took_over": RecoveryScenario(
+        partial(_tell, spares_took_over), evolve(NO_STORE, evict_after=SOON)
+    ),
     "fleet_wrongly_gone": in_cloud(fleet_wrongly_gone, STORED),
 }
 
@@ -258,7 +278,7 @@ class MutantTests(SynchronousTestCase):
 
     def test_disks_end_with_instances(self) -> None:
         """Instances that are not heard do not matter for a fence."""
-        edit = ("cluster.recovery.fencing", " and not instances.unheard", "")
+        edit = ("cluster.recovery.fencing", " and gone_counts", "")
         self.assert_caught("majority_moved", "unwanted", edit)
 
     def test_founders_are_waited_for(self) -> None:

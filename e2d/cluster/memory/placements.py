@@ -46,7 +46,7 @@ class Placements:
             alive=True,
         )
         placements = (*_stored(situation), *self._heard.values(), here)
-        known = {each.instance_id for each in placements if each.instance_id}
+        heard = {each.instance_id for each in placements if each.alive} - {None}
         ended = {each for each in listed if each.state is InstanceState.GONE}
         left = [each for each in listed if each not in ended and not each.is_self]
         view = InstanceView(
@@ -56,7 +56,7 @@ class Placements:
             unheard=tuple(
                 each.instance_id or str(each.address)
                 for each in left
-                if each.instance_id not in known
+                if each.instance_id not in heard
             ),
         )
         vacated = {each.address for each in placements if view.is_gone(each)}

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
+from functools import partial
 
 from attrs import frozen
 
@@ -223,16 +224,29 @@ def _fence(
     free = size - len(listed)
     possible = [c for c in candidates if free > 0 and taken.isdisjoint(c.peer_urls)]
     possible += [_Seat(name=f"unknown-{n + 1}") for n in range(free - len(possible))]
+    # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
+    instances = situation.observation.instances
+    of_voters = {
+        each.instance_id
+        for seat in (*listed, *possible)
+        for each in instances.placements_of(cluster_id, seat.member_id, seat.node_id)
+    }
+    gone_counts = of_voters.issuperset(instances.unheard)
+    old_voter = partial(_old_voter, situation, cluster_id, gone_counts=gone_counts)
     return Fence(
         cluster_id=cluster_id,
-        listed=tuple(_old_voter(situation, cluster_id, each) for each in listed),
-        possible=tuple(_old_voter(situation, cluster_id, each) for each in possible),
+        listed=tuple(map(old_voter, listed)),
+        possible=tuple(map(old_voter, possible)),
         size=max(size, len(listed)),
     )
 
 
 def _old_voter(
-    situation: Situation, cluster_id: ClusterID | None, seat: _Seat
+    situation: Situation,
+    cluster_id: ClusterID | None,
+    seat: _Seat,
+    *,
+    gone_counts: bool,
 ) -> OldVoter:
     view = situation.recovery
     for node in view.holders(cluster_id):
@@ -243,10 +257,9 @@ def _old_voter(
         in_place = _is_same(node, seat) or node.peer_url in seat.peer_urls
         if in_place and node.data in _IN_PLACE:
             return OldVoter(seat.name, _IN_PLACE[node.data])
-    # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
     instances = situation.observation.instances
     ended = instances.gone_instance(cluster_id, seat.member_id, seat.node_id)
-    if ended and not instances.unheard:
+    if ended and gone_counts:
         return OldVoter(seat.name, Account.GONE)
     if _silence_left(situation, seat.name) == 0:
         return OldVoter(seat.name, Account.SILENT)
