@@ -6,14 +6,12 @@ import os
 import secrets
 from collections.abc import Callable
 from functools import partial
-from threading import Thread
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from attrs import evolve, frozen
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
-from twisted.python.threadpool import ThreadPool
 
 from e2d import __version__
 from e2d.archive.retention import RetentionPolicy
@@ -46,6 +44,7 @@ from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.status.report import SnapshotReport
 from e2d.tap.drills import drill_directory, drill_schedule, make_drill
 from e2d.tap.etcd import wall_clock
+from e2d.tap.threads import DaemonThreadPool
 
 __all__ = [
     "BackupParts",
@@ -65,17 +64,6 @@ MAX_THREADS = 7
 """Two each for a snapshot, a drill and queries, and one for heartbeats."""
 
 
-class _DaemonThread(Thread):
-    """A thread that doesn't keep the process alive, even while it blocks."""
-
-    def __init__(self, *arguments: Any, **options: Any) -> None:  # noqa: ANN401 - as of any
-        super().__init__(*arguments, **options, daemon=True)
-
-
-class _DaemonThreadPool(ThreadPool):
-    threadFactory = _DaemonThread
-
-
 class SnapshotThreads:
     """
     Threads for the blocking calls of snapshots.
@@ -85,7 +73,7 @@ class SnapshotThreads:
 
     def __init__(self, reactor: IDaemonReactor) -> None:
         self.reactor = reactor
-        self.threads = _DaemonThreadPool(
+        self.threads = DaemonThreadPool(
             minthreads=0, maxthreads=MAX_THREADS, name="snapshots"
         )
 
@@ -95,7 +83,7 @@ class SnapshotThreads:
 
     def stop(self) -> None:
         """Stop the threads without waiting: a store that hangs must not delay etcd."""
-        Thread(target=self.threads.stop, daemon=True).start()
+        self.threads.stop_without_waiting()
 
 
 @frozen

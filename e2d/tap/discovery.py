@@ -9,7 +9,6 @@ from random import SystemRandom
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
-from twisted.python.threadpool import ThreadPool
 
 from e2d.config.configuration import Configuration
 from e2d.discovery.context import ProviderContext
@@ -19,6 +18,7 @@ from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import IDaemonReactor
 from e2d.services import ResourceService
 from e2d.tap.etcd import wall_clock
+from e2d.tap.threads import DaemonThreadPool
 
 __all__ = ["discovery_parts", "provider_context"]
 
@@ -27,9 +27,9 @@ def provider_context(
     reactor: IDaemonReactor, configuration: Configuration
 ) -> tuple[IService, ProviderContext]:
     """The context of the provider, and the service of its threads."""
-    # Its own, so that a provider that hangs does not hold up gossip.
-    pool = ThreadPool(minthreads=0, maxthreads=2, name="discovery")
-    return ResourceService(pool.start, pool.stop), ProviderContext(
+    # Its own, so that a provider that hangs holds up neither gossip nor a stop.
+    pool = DaemonThreadPool(minthreads=0, maxthreads=2, name="discovery")
+    return ResourceService(pool.start, pool.stop_without_waiting), ProviderContext(
         reactor=reactor,
         run_in_pool=partial(deferToThreadPool, reactor, pool),
         utc_now=wall_clock,

@@ -32,6 +32,22 @@ class DiscoverTests(DaemonTestCase):
         self.assertEqual((done.code, json.loads(done.out)["refused"]), (1, True))
         self.assertIn("refused: the token is wrong", done.err)
 
+    def test_thread_hangs(self) -> None:
+        """A call that blocks for ever does not keep the process from ending."""
+        node = self.daemon(
+            newest(), discovery={"type": "example/rack", "matches": {"rack": "4"}}
+        )
+        plugin = blocks("discovery-plugins", "python")[0].replace(
+            "return cls(",
+            "context.reactor.callFromThread(context.run_in_pool, Event().wait);"
+            " return cls(",
+        )
+        plugins = node.root / "site/twisted/plugins"
+        plugins.mkdir(parents=True)
+        (plugins / "rack.py").write_text(f"from threading import Event\n{plugin}")
+        node.variables = {"PYTHONPATH": f"{ROOT}:{node.root}/site"}
+        self.assertEqual(node.e2d("discover").code, 0)
+
     def test_plugin(self) -> None:
         """That of the manual is found, once it is installed."""
         node = self.daemon(
