@@ -137,13 +137,19 @@ class DiscoveryService(Service):
 
     @property
     def addresses(self) -> tuple[Address, ...] | None:
-        """Those of the other machines that run; None while they are not known."""
+        """
+        Those of the other machines that are not gone; None while they are not known.
+
+        One that is going may hold the cluster, so a new one has to wait for it.
+        """
         if self.instances is None:
             return None
         return tuple(
             each.address
             for each in self.instances
-            if each.address and each.state is InstanceState.RUNNING and not each.is_self
+            if each.address
+            and each.state is not InstanceState.GONE
+            and not each.is_self
         )
 
     @property

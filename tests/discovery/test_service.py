@@ -77,11 +77,12 @@ class DiscoveryServiceTests(SynchronousTestCase):
         self.next([])
         self.assertEqual((lookups.addresses, lookups.problem), ((), None))
 
-    def test_only_others_that_run(self) -> None:
-        """Nobody waits for the rest."""
+    def test_others_that_are_not_gone(self) -> None:
+        """One that is stopped or on its way out may hold the cluster."""
+        gone = Instance(Address("10.0.0.3", 7980), "i-3", InstanceState.GONE)
         going = Instance(N2, "i-2", InstanceState.GOING)
         own = Instance(Address("10.0.0.9", 7980), "i-9", is_self=True)
-        self.assertEqual(self.start([N1, going, own, GONE]).addresses, (N1,))
+        self.assertEqual(self.start([N1, going, own, gone]).addresses, (N1, N2))
 
     def test_without_address(self) -> None:
         """Another machine that is being started is known to be missing."""
