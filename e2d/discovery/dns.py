@@ -11,7 +11,7 @@ from __future__ import annotations
 import secrets
 import socket
 import struct
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -36,6 +36,7 @@ QUERY_SECONDS = 3.0
 """Three queries to each of three servers fit into the time of a lookup."""
 
 _MAX_SERVERS = 3  # MAXNS in resolv.conf(5)
+_FAMILIES = {dns.A: socket.AF_INET, dns.AAAA: socket.AF_INET6}
 _ERRORS = {
     dns.OK: "NOERROR",
     dns.ESERVER: "SERVFAIL",
@@ -142,14 +143,15 @@ class DNSRecords:
             raise DiscoveryFailed(
                 f"the name server {server} must be given by its address"
             )
-        if services := await self._records(server, dns.SRV):
-            return list(_targets(services))
+        answer = await self._ask(server, dns.SRV)
+        if services := _records(answer, dns.SRV):
+            return list(_targets(services, self._hosts_in(answer)))
         found = [
             Instance(
                 Address(socket.inet_ntop(family, each.address), self._context.port)
             )
-            for kind, family in ((dns.A, socket.AF_INET), (dns.AAAA, socket.AF_INET6))
-            for each in await self._records(server, kind)
+            for kind, family in _FAMILIES.items()
+            for each in _records(await self._ask(server, kind), kind)
         ]
         if not found:
             raise DiscoveryFailed(
@@ -164,7 +166,24 @@ class DNSRecords:
         ]
         return family or found
 
-    async def _records(self, server: Address, kind: int) -> list[Any]:
+    def _hosts_in(self, answer: dns.Message) -> dict[bytes, str]:
+        """The addresses of targets that the system's resolver may not know."""
+        if not self._context.settings.nameservers:
+            return {}
+        own = dns.AAAA if self._context.uses_ipv6 else dns.A
+        records: list[Any] = [
+            each for each in answer.additional if each.type in _FAMILIES
+        ]
+        # The last of a name counts, whatever the order in the answer.
+        records.sort(key=lambda each: (each.type == own, each.payload.address))
+        return {
+            each.name.name.lower(): socket.inet_ntop(
+                _FAMILIES[each.type], each.payload.address
+            )
+            for each in records
+        }
+
+    async def _ask(self, server: Address, kind: int) -> dns.Message:
         with self._context.call(
             f"{dns.QUERY_TYPES[kind]} {self._name} at {server}"
         ) as call:
@@ -191,7 +210,7 @@ class DNSRecords:
                 DiscoveryRefused if message.rCode == dns.EREFUSED else DiscoveryFailed
             )
             raise failure(f"{server} answers {call.outcome}")
-        return [each.payload for each in message.answers if each.type == kind]
+        return message
 
     async def _ask_by_udp(self, server: Address, query: _Query) -> dns.Message:
         reactor = self._context.reactor
@@ -218,12 +237,20 @@ class DNSRecords:
             connector.disconnect()
 
 
-def _targets(records: Sequence[dns.Record_SRV]) -> Iterator[Instance]:
+def _records(answer: dns.Message, kind: int) -> list[Any]:
+    return [each.payload for each in answer.answers if each.type == kind]
+
+
+def _targets(
+    records: Sequence[dns.Record_SRV], hosts: Mapping[bytes, str]
+) -> Iterator[Instance]:
     for each in records:
         host = each.target.name.decode("ascii", "replace")
         try:
             if host:  # RFC 2782: the target "." says that there is nobody
-                yield Instance(read_peer(f"{host}:{each.port}", each.port))
+                peer = read_peer(f"{host}:{each.port}", each.port)
+                known = hosts.get(each.target.name.lower(), peer.host)
+                yield Instance(Address(known, peer.port))
         except ValueError:
             raise DiscoveryFailed(
                 f"its SRV record for {host!a} is no address"

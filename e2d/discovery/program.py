@@ -98,8 +98,9 @@ class PeersProgram:
 
     @property
     def label(self) -> str:
-        """See `IDiscovery.label`. Arguments may be secret."""
-        return f"the program {self._context.settings.command[0]}"
+        """See `IDiscovery.label`. Arguments may be secret, and in the same word."""
+        name, space, _ = self._context.settings.command[0].partition(" ")
+        return f"the program {name}{' ...' if space else ''}"
 
     async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
         """See `IDiscovery.discover`."""

@@ -176,6 +176,7 @@ class NameServer:
 
     def __init__(self, case, host: str = "127.0.0.1") -> None:
         self.records, self.code, self.mangle = [], dns.OK, lambda data: [data]
+        self.additional = []
         (port,) = free_ports(1)
         self.address = f"{host}:{port}"
         serve(case, socketserver.UDPServer((host, port), self._by_udp))
@@ -191,6 +192,7 @@ class NameServer:
             for each in self.records
             if each.TYPE in {query.type, dns.CNAME}
         ]
+        message.additional = self.additional
         return message.toStr()
 
     def _by_udp(self, request, client, _server) -> None:

@@ -206,6 +206,16 @@ class DNSTests(DiscoveryContract, ProviderTestCase):
             self.server.records.append(record)
             self.assertEqual(await self.found(discovery), {address})
 
+    async def test_targets(self) -> None:
+        """Only this server may know their addresses, and it sends them along."""
+        discovery = self.make()
+        self.server.records = [dns.Record_SRV(port=FIRST.port, target="N1.test")]
+        self.server.additional = [
+            dns.RRHeader("n1.test", each.TYPE, payload=each)
+            for each in (dns.Record_A(FIRST.host), dns.Record_AAAA("2001:db8::1"))
+        ]
+        self.assertEqual(await self.found(discovery), {FIRST})
+
     async def test_three_answers(self) -> None:
         """No record is not nobody."""
         discovery = self.make()
@@ -284,6 +294,11 @@ class ProgramTests(DiscoveryContract, ProviderTestCase):
             """echo '{"id": "a", "self": "false"}'""": "true or false",
         }.items():
             await self.fails(self.running(script).discover(), words)
+
+    def test_command_in_one_word(self) -> None:
+        """That mistake does not put the arguments into the log."""
+        context = context_of({"type": "exec", "command": "peers --token secret"})
+        self.assertEqual(make_provider(context).label, "the program peers ...")
 
     async def test_hangs(self) -> None:
         """It is killed, with what it has started."""
