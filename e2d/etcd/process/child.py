@@ -31,6 +31,7 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IReadDescriptor,
 )
+from twisted.internet.process import reapProcessHandlers
 from twisted.internet.protocol import ProcessProtocol
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -332,9 +333,10 @@ class AdoptedChild:
 
     def _end_group(self) -> None:
         self._release()
-        # After `e2d reexec` the process is still our child, and nobody else reaps it.
-        with contextlib.suppress(ChildProcessError):
-            os.waitpid(self.pid, os.WNOHANG)
+        # After `e2d reexec` the process is still our child, but Twisted knows it no more.
+        if self.pid not in reapProcessHandlers:
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(self.pid, os.WNOHANG)
         self._group.terminate(self._report_exit)
 
     def _report_exit(self) -> None:
