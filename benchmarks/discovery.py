@@ -83,7 +83,7 @@ def ticking(pauses: list[float], clock: Callable[[], float]) -> Iterator[None]:
     """Add the longest time between two ticks of a timer of 1 ms, in ms."""
     ticks: list[float] = []
     timer = LoopingCall(lambda: ticks.append(clock()))
-    timer.start(0.001)
+    timer.start(0.001)  # type: ignore[unused-awaitable]
     yield
     timer.stop()
     pauses.append(round(1000 * max(b - a for a, b in pairwise([*ticks, clock()])), 1))
@@ -124,7 +124,9 @@ async def measure(reactor: IDaemonReactor, pipe: Connection, rounds: int) -> Non
         with turn("boto3"):
             theirs = ask_boto3(*clients)
         assert len(ours) == INSTANCES
-        assert sorted(each.address.host for each in ours) == sorted(theirs)
+        assert sorted(each.address.host for each in ours if each.address) == sorted(
+            theirs
+        )
     # In the first turn the server had to work out its answers.
     medians = {name: median(each[1:]) for name, each in seconds.items()}
     ratio = medians["e2d"] / medians["boto3"]

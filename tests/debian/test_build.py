@@ -48,15 +48,15 @@ class LibraryTests(DebianTestCase):
         """Those of the code that uses libraries pass with them."""
         host = self.installed()
         host.install("python3-hypothesis python3-jsonschema xz-utils")
+        # On a volume of its own, the data of tests would leave breadcrumbs in /.
+        host.sh("mount --bind /var/tmp /tmp")
         failed = []
         for each in ("api", "archive", "cli", "config", "convergence", "discovery",
                      "etcd", "gossip", "pki", "snapshots",
                      "integration.test_etcd_client", "integration.test_drill",
                      "clusters.test_issued_certificates", "clusters.test_snapshots",
         ):  # fmt: skip
-            trial = (
-                "TMPDIR=/var/tmp timeout 290 python3 -m twisted.trial --reporter=text"
-            )
+            trial = "timeout 290 python3 -m twisted.trial --reporter=text"
             done = host.attempt(
                 f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
             )
