@@ -1,5 +1,5 @@
 """
-Reads the XML of EC2 and Auto Scaling. For anything else `ValueError` is raised.
+Reads the XML of EC2 and Auto Scaling. For anything else ``ValueError`` is raised.
 
 Only the elements of interest are built. A whole tree of 500 instances holds the
 interpreter's lock, and so the reactor, while it is made and while it is freed.

@@ -333,7 +333,7 @@ class AdoptedChild:
 
     def _end_group(self) -> None:
         self._release()
-        # After `e2d reexec` the process is still our child, but Twisted knows it no more.
+        # After `e2d reexec` the process is still our child, and unknown to Twisted.
         if self.pid not in reapProcessHandlers:
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(self.pid, os.WNOHANG)
