@@ -85,6 +85,7 @@ class SingleNodeRestartTests(ClusterTestCase):
 class NodeReplacementUsedPeerAddrTests(ClusterTestCase):
     """An empty node starts at the peer address of a lost one."""
 
+    @long
     def test_after_removal(self) -> None:
         """
         The old one was stopped for good, and has been removed. Files of the original's
@@ -138,6 +139,7 @@ class SecurityConfigTests(ClusterTestCase):
         second.options = second.options[:1]
         self.assertNotEqual(second.etcdctl("get", "testkey1").code, 0)
 
+    @long
     def test_replacement(self) -> None:
         """A lost node is replaced with TLS as well."""
         cluster = self.cluster(tls=self.tls())

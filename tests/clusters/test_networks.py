@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.integration.cluster_node import Node, Places
-from tests.integration.clusters import Cluster, ClusterTestCase
+from tests.integration.clusters import Cluster, ClusterTestCase, long
 from tests.integration.machines import (
     Machine,
     Network,
@@ -60,6 +60,7 @@ class MachineTests(NetworkTestCase):
 
     skip = namespaces_missing()
 
+    @long
     def test_cut_off(self) -> None:
         """A node that loses its network notices that, and rejoins afterwards."""
         machines = map(self.network.machine, (1, 2, 3))
@@ -77,6 +78,7 @@ class MachineTests(NetworkTestCase):
                 until("they meet", lambda e=each: not one.misses(e.name))  # type: ignore[misc]
             cluster.check(one)
 
+    @long
     def test_replacement(self) -> None:
         """A new machine replaces a lost one; all have a second address."""
         machines = map(self.network.machine_of_two, (1, 2, 3))

@@ -7,7 +7,7 @@ import textwrap
 from pathlib import Path
 
 from tests.integration.cluster_node import Node
-from tests.integration.clusters import FORMING, POLL, Cluster, ClusterTestCase
+from tests.integration.clusters import FORMING, POLL, Cluster, ClusterTestCase, long
 from tests.integration.daemon import E2D
 from tests.integration.etcds import EtcdLine
 from tests.integration.lines import line_at_hand
@@ -70,6 +70,7 @@ class UpgradeTests(ClusterTestCase):
                 POLL,
             )
 
+    @long
     def test_each_line(self) -> None:
         """A cluster is upgraded from 3.4 to 3.6 without losing data."""
         old, middle, new = map(line_at_hand, ("3.4", "3.5", "3.6"))
