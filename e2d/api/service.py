@@ -50,7 +50,7 @@ from e2d.interfaces import (
 )
 from e2d.model import Address
 
-__all__ = ["ApiService", "ApiSettings", "DaemonCommands", "reexec_pages"]
+__all__ = ["ApiService", "ApiSettings", "DaemonCommands"]
 
 
 @frozen(kw_only=True)
@@ -113,8 +113,8 @@ class ApiService(Service):
     :param cluster: changes the cluster's members; None if this node manages no cluster.
     :param snapshots: takes snapshots; None if no store is configured.
     :param recovery: restores the cluster; None if this node manages no cluster.
-    :param more_pages: further commands, by path.
-    :param restarts: orders rolling restarts; None likewise.
+    :param reexec: as for `reexec_pages`; None if no daemon runs.
+    :param restarts: orders rolling restarts; None if this node manages no cluster.
     :param rotation: rotates the CA; None without TLS.
     """
 
@@ -131,7 +131,7 @@ class ApiService(Service):
         cluster: IClusterControl | None = None,
         snapshots: ISnapshotControl | None = None,
         recovery: IRecoveryControl | None = None,
-        more_pages: Mapping[str, Page] | None = None,
+        reexec: Callable[[], Sequence[str]] | None = None,
         restarts: IRestartControl | None = None,
         rotation: IRotationControl | None = None,
     ) -> None:
@@ -148,7 +148,7 @@ class ApiService(Service):
                 **snapshot_pages(snapshots),
                 **({} if recovery is None else recovery_pages(recovery)),
                 **rotation_pages(rotation),
-                **(more_pages or {}),
+                **({} if reexec is None else reexec_pages(reexec)),
                 **({} if restarts is None else restart_pages(restarts)),
             }
         )

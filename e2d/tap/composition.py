@@ -404,7 +404,7 @@ class Composition:
         gc.enable()  # e2d run disabled it, for a faster start
         # Imported here: these take a tenth of a second to load, and etcd starts first.
         from e2d.api.control_socket import link_directories
-        from e2d.api.service import ApiService, ApiSettings, reexec_pages
+        from e2d.api.service import ApiService, ApiSettings
 
         # A reexec compares configurations, when the files are of the next version.
         import_module("e2d.config.writing")
@@ -425,7 +425,7 @@ class Composition:
             recovery,
             None
             if self._reexec is None
-            else reexec_pages(partial(self._reexec.request, self._jobs.jobs)),
+            else partial(self._reexec.request, self._jobs.jobs),
             restarts,
             self._rotator,
         )
