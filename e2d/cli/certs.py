@@ -15,7 +15,7 @@ from cryptography import x509
 
 from e2d import config
 from e2d.cli.ca_rotation import rotate
-from e2d.cli.config import load
+from e2d.cli.config import load_or_refuse
 from e2d.cli.terminal import WrongUsage, print_json
 from e2d.cli.text import format_days_left, format_time, paragraph, printable
 from e2d.cli.tls_migration import migration
@@ -103,10 +103,7 @@ def _configuration(path: str | None, directory: str | None) -> Configuration:
         return evolve(plain, ca_cert=ca, ca_key=key, certs=plain.certs.next_to(ca))
     if directory is not None:
         raise WrongUsage("give either -c or --cert-dir")
-    try:
-        configuration = load(path).configuration
-    except config.ConfigurationError as error:
-        raise WrongUsage(str(error.problems[0])) from None
+    configuration = load_or_refuse(path).configuration
     if not configuration.tls:
         raise WrongUsage(f"{path} has no caCert; add it, or give --cert-dir")
     return configuration

@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 
 import click
 
+from e2d.cli.terminal import WrongUsage
 from e2d.config import (
     ConfigurationError,
     HostFacts,
@@ -31,6 +32,7 @@ __all__ = [
     "file_option",
     "json_option",
     "load",
+    "load_or_refuse",
     "snapshot_warnings",
     "tls_errors",
     "tls_warnings",
@@ -140,6 +142,18 @@ def load(path: str | None) -> Loaded:
         ),
         original=OriginalFlags(environment=os.environ),
     )
+
+
+def load_or_refuse(path: str | None) -> Loaded:
+    """
+    As `load`, for commands that say one line.
+
+    :raises WrongUsage: with its first error.
+    """
+    try:
+        return load(path)
+    except ConfigurationError as error:
+        raise WrongUsage(str(error.problems[0])) from None
 
 
 def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
