@@ -12,12 +12,12 @@ from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.secret import Secret
-from e2d.etcd.client import methods
-from e2d.etcd.client.channel import GrpcChannel, OnReply
 from e2d.etcd.client.connection import Connection, Timeouts
 from e2d.etcd.client.session import SHARED_TOKEN_SECONDS, ClusterSessions, Login
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address
+from e2d.rpc import methods
+from e2d.rpc.channel import GrpcChannel, OnReply
 from simulation.network.reactor import MemoryDaemonReactor
 
 

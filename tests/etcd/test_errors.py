@@ -1,4 +1,4 @@
-"""Tests of `e2d.etcd.client.errors`."""
+"""Tests of `e2d.rpc.errors`."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.client.errors import (
-    error_of,
+from e2d.etcd.client.errors import error_of
+from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable
+from e2d.rpc.errors import (
     is_token_refusal,
     split_status,
     tls_error_in,
 )
-from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable
 
 _AT = "127.0.0.1:2379"
 

@@ -10,7 +10,6 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.client.errors import StreamError
 from e2d.etcd.client.streams import (
     PullStream,
     SnapshotStream,
@@ -18,6 +17,7 @@ from e2d.etcd.client.streams import (
     read_snapshot_piece,
 )
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
+from e2d.rpc.errors import CallError
 
 
 class ThreadlessReactor(Clock):
@@ -50,7 +50,7 @@ class LaterPool:
 def _do(done: Callable[[bool, object], None], call: Callable[..., object]) -> None:
     try:
         result = call()
-    except StreamError:
+    except CallError:
         done(False, Failure())
     else:
         done(True, result)
@@ -66,7 +66,7 @@ class ListedMessages:
     def next_message(self) -> object:
         """Return the next message, or raise an error."""
         message = self.messages.pop(0) if self.messages else None
-        if isinstance(message, StreamError):
+        if isinstance(message, CallError):
             raise message
         return message
 
@@ -129,7 +129,7 @@ class PullStreamTests(StreamCase):
 
     def test_break(self) -> None:
         """A broken stream raises its error each time."""
-        stream = self.stream(ListedMessages(StreamError("UNAVAILABLE", "gone")))
+        stream = self.stream(ListedMessages(CallError("UNAVAILABLE", "gone")))
         for _ in range(2):
             waiting = Deferred.fromCoroutine(stream.receive())
             self.pool.run()

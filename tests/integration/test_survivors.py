@@ -10,12 +10,12 @@ from pathlib import Path
 
 from attrs import evolve
 
-from e2d.etcd.client import methods
 from e2d.etcd.data.wal import ENTRY_RECORD, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import _append, _message
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
+from e2d.rpc import methods
 from tests.integration.clusters import long
 from tests.integration.etcds import EtcdLine, Node
 from tests.integration.lines import on_newest_line

@@ -53,21 +53,21 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from e2d.etcd.client import methods
-from e2d.etcd.client.errors import (
-    error_of,
-    is_from_etcd,
-    is_token_refusal,
-    tls_error_in,
-)
-from e2d.etcd.client.methods import Fields, Method, Reply
+from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.session import ClusterSessions, Login, Session
 from e2d.etcd.client.streams import PullStream
 from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
+from e2d.rpc import methods
+from e2d.rpc.errors import (
+    is_from_etcd,
+    is_token_refusal,
+    tls_error_in,
+)
+from e2d.rpc.methods import Fields, Method, Reply
 
 if TYPE_CHECKING:
-    from e2d.etcd.client.channel import GrpcChannel, GrpcStream
+    from e2d.rpc.channel import GrpcChannel, GrpcStream
 
 __all__ = ["ClientTLS", "Connection", "Redirect", "Timeouts", "no_redirect"]
 
@@ -333,9 +333,14 @@ class Connection:
 
     def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.
-        from e2d.etcd.client.channel import open_channel  # noqa: PLC0415
+        from e2d.rpc.channel import open_channel  # noqa: PLC0415
 
-        return open_channel(address.host, address.port, tls)
+        host, port = address.host, address.port
+        if tls is None:
+            return open_channel(host, port)
+        cert, key = tls.client_certificate()
+        name = tls.expected_name(host)
+        return open_channel(host, port, ca=tls.ca, cert=cert, key=key, name=name)
 
     async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)

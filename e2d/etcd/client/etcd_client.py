@@ -18,7 +18,6 @@ from functools import partial
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
-from e2d.etcd.client import methods
 from e2d.etcd.client.connection import (
     ClientTLS,
     Connection,
@@ -26,7 +25,6 @@ from e2d.etcd.client.connection import (
     Timeouts,
     no_redirect,
 )
-from e2d.etcd.client.methods import Fields, Method, Reply
 from e2d.etcd.client.metrics import AuthRevision, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.etcd.client.streams import SnapshotStream, Watch, read_snapshot_piece
@@ -60,6 +58,8 @@ from e2d.model import (
     MemberID,
     Revision,
 )
+from e2d.rpc import methods
+from e2d.rpc.methods import Fields, Method, Reply
 
 __all__ = ["ClientTLS", "EtcdClient", "Login", "Timeouts"]
 

@@ -34,8 +34,8 @@ from twisted.python.failure import Failure
 
 from e2d.config.document import encoding_of
 from e2d.config.secret import Secret
-from e2d.etcd.client.errors import is_learner_refusal
 from e2d.interfaces import EtcdError, EtcdRefused
+from e2d.rpc.errors import is_learner_refusal
 
 __all__ = [
     "SHARED_TOKEN_SECONDS",

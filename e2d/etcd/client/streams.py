@@ -14,8 +14,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
-from e2d.etcd.client.errors import StreamError, error_of, split_status
-from e2d.etcd.client.methods import Reply
+from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.translation import event_of
 from e2d.interfaces import (
     EtcdError,
@@ -26,9 +25,11 @@ from e2d.interfaces import (
     IDaemonReactor,
     IWatch,
 )
+from e2d.rpc.errors import CallError, split_status
+from e2d.rpc.methods import Reply
 
 if TYPE_CHECKING:
-    from e2d.etcd.client.channel import GrpcStream
+    from e2d.rpc.channel import GrpcStream
 
 __all__ = ["PullStream", "SnapshotStream", "Watch", "read_snapshot_piece"]
 
@@ -106,9 +107,9 @@ class PullStream:
 
     def _on_error(self, failure: Failure) -> None:
         self._reading = False
-        failure.trap(StreamError)
+        failure.trap(CallError)
         error = failure.value
-        assert isinstance(error, StreamError)
+        assert isinstance(error, CallError)
         self._end(error_of(self._endpoint, error.code, error.details))
 
     def _on_timeout(self, seconds: float) -> None:
@@ -213,7 +214,7 @@ def read_snapshot_piece(stream: GrpcStream) -> bytes:
     Etcd's messages have 32 KiB. Many of them are one piece, because each piece costs a
     change of threads.
 
-    :raises StreamError: the stream ended with an error.
+    :raises CallError: the stream ended with an error.
     """
     blobs: list[bytes] = []
     size = 0

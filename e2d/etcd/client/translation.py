@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from e2d.etcd.client.methods import Fields, Reply
 from e2d.interfaces import (
     Compare,
     CompareResult,
@@ -21,6 +20,7 @@ from e2d.model import (
     MemberID,
     Revision,
 )
+from e2d.rpc.methods import Fields, Reply
 
 __all__ = [
     "ALARMS",

@@ -24,10 +24,9 @@ import etcd3
 import grpc
 from grpc.experimental import ChannelOptions
 
-from e2d.etcd.client.connection import ClientTLS
-from e2d.etcd.client.errors import StreamError
-from e2d.etcd.client.messages import message_class
-from e2d.etcd.client.methods import Fields, Method, Reply
+from e2d.rpc.errors import CallError
+from e2d.rpc.messages import message_class
+from e2d.rpc.methods import Fields, Method, Reply
 
 __all__ = ["GrpcChannel", "GrpcStream", "open_channel"]
 
@@ -74,14 +73,14 @@ class GrpcStream:
 
         Messages are received only when this is called, so the reader sets the pace.
 
-        :raises StreamError: the stream ended with an error, or was cancelled.
+        :raises CallError: the stream ended with an error, or was cancelled.
         """
         try:
             return next(self._call)
         except StopIteration:
             return None
         except grpc.RpcError as error:
-            raise StreamError(_status_name(error), error.details() or "") from None
+            raise CallError(_status_name(error), error.details() or "") from None
 
     def cancel(self) -> None:
         """End the stream and a pending `next_message`. Thread-safe."""
@@ -90,7 +89,7 @@ class GrpcStream:
 
 @define(eq=False)
 class GrpcChannel:
-    """A channel to one member: its calls don't block, but reading its streams does."""
+    """A channel to one member."""
 
     _client: Reply
     _channel: Reply
@@ -111,15 +110,30 @@ class GrpcChannel:
         :return: a function that cancels the call.
         :raises ValueError: the channel is closed.
         """
-        procedure = self._channel.unary_unary(
-            method.path,
-            request_serializer=message_class(method.request).SerializeToString,
-            response_deserializer=message_class(method.response).FromString,
-        )
+        procedure = self._procedure(method)
         request = message_class(method.request)(**fields)
         future = procedure.future(request, timeout=seconds, metadata=metadata)
         future.add_done_callback(lambda done: _report_reply(done, on_reply))
         return lambda: _cancel(future)
+
+    def call_blocking(
+        self,
+        method: Method,
+        fields: Fields,
+        seconds: float,
+        metadata: tuple[tuple[str, str], ...],
+    ) -> Reply:
+        """
+        Make a call, and block until its reply.
+
+        :raises CallError: the call failed.
+        :raises ValueError: the channel is closed.
+        """
+        request = message_class(method.request)(**fields)
+        try:
+            return self._procedure(method)(request, timeout=seconds, metadata=metadata)
+        except grpc.RpcError as error:
+            raise CallError(_status_name(error), error.details() or "") from None
 
     def stream(
         self, method: Method, fields: Fields, metadata: tuple[tuple[str, str], ...]
@@ -144,29 +158,43 @@ class GrpcChannel:
         """End all calls and close the connection. May block for a moment."""
         self._client.close()
 
+    def _procedure(self, method: Method) -> Reply:
+        return self._channel.unary_unary(
+            method.path,
+            request_serializer=message_class(method.request).SerializeToString,
+            response_deserializer=message_class(method.response).FromString,
+        )
 
-def open_channel(host: str, port: int, tls: ClientTLS | None) -> GrpcChannel:
+
+def open_channel(
+    host: str,
+    port: int,
+    *,
+    ca: str | None = None,
+    cert: str | None = None,
+    key: str | None = None,
+    name: str | None = None,
+) -> GrpcChannel:
     """
     Read the credentials and make a channel, which connects at its first call.
 
+    :param ca: the path of the CA certificates; None for no TLS.
+    :param cert: the path of the client's certificate.
+    :param key: the path of its key.
+    :param name: what etcd's certificate must name, if that is not the host.
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
-    cert, key = (None, None) if tls is None else tls.client_certificate()
+    override = [] if name in (None, host) else [("grpc.ssl_target_name_override", name)]
     client = etcd3.client(
         host=f"[{host}]" if ":" in host else host,
         port=port,
-        ca_cert=None if tls is None else tls.ca,
+        ca_cert=ca,
         cert_cert=cert,
         cert_key=key,
-        grpc_options=[*_OPTIONS, *_expected_name(host, tls)],
+        grpc_options=[*_OPTIONS, *override],
     )
     return GrpcChannel(client, client.channel)
-
-
-def _expected_name(host: str, tls: ClientTLS | None) -> list[tuple[str, str]]:
-    name = host if tls is None else tls.expected_name(host)
-    return [] if name == host else [("grpc.ssl_target_name_override", name)]
 
 
 def _cancel(future: Reply) -> None:

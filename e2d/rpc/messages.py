@@ -1,7 +1,7 @@
 """
 The classes of etcd's protobuf messages: those of ``etcd3``, or newer ones.
 
-Importing this module loads gRPC and protobuf. Only `e2d.etcd.client.channel` imports
+Importing this module loads gRPC and protobuf. Only `e2d.rpc.channel` imports
 it, and late.
 
 Note [Newer messages]
@@ -20,7 +20,7 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
 
-from e2d.etcd.client.methods import Reply
+from e2d.rpc.methods import Reply
 
 __all__ = ["message_class"]
 

@@ -1,0 +1,150 @@
+"""
+What the gRPC status of a failed call means.
+
+Note [Refused or unknown]
+-------------------------
+Either etcd refused a call and changed nothing, or the outcome is not known. gRPC's
+status codes do not make that difference:
+
+- ``UNAVAILABLE`` is a broken connection, but also two refusals: a member change while
+  the cluster is unhealthy, and a call that a learner does not answer.
+- ``UNKNOWN`` and ``INTERNAL`` are errors that etcd does not classify, whose texts begin
+  with the name of a package of etcd, but also any failure of the connection.
+
+In doubt the outcome is not known. Then e2d reads the state again, which is cheap; a
+false refusal could lead to a wrong decision.
+"""
+
+from __future__ import annotations
+
+import re
+
+__all__ = [
+    "CallError",
+    "is_denial",
+    "is_from_etcd",
+    "is_learner_refusal",
+    "is_refusal",
+    "is_token_refusal",
+    "one_line",
+    "split_status",
+    "tls_error_in",
+]
+
+_UNKNOWN_OUTCOME = frozenset(
+    {"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "ABORTED"}
+)
+_UNCLASSIFIED = frozenset({"UNKNOWN", "INTERNAL"})
+_NOT_FOR_LEARNERS = "etcdserver: rpc not supported for learner"
+_DEFINITE_REFUSALS = ("etcdserver: unhealthy cluster", _NOT_FOR_LEARNERS)
+_OVERLOADED = "etcdserver: too many requests"
+_ETCD_PREFIXES = ("etcdserver: ", "auth: ", "mvcc: ", "lease ", "membership: ")
+_TIMED_OUT = "request timed out"
+_TOKEN_REFUSALS = (
+    "invalid auth token",
+    "user name is empty",
+    "revision of auth store is old",
+    "revision in header is old",
+)
+_DENIED = (
+    "permission denied",
+    "user name is empty",
+    "invalid auth token",
+    "authentication failed",
+)
+_TLS_ERROR = re.compile(
+    "((?:ssl|tls) handshake failed|verification check failed|unwrap failed).*",
+    re.IGNORECASE,
+)
+"""
+The texts of gRPC 1.86; older versions say less.
+
+The last one means that etcd refused e2d's certificate, which TLS 1.3 reports only after
+the handshake.
+"""
+
+_MAX_TEXT = 500
+
+
+class CallError(Exception):
+    """
+    A call or a stream ended with an error.
+
+    :param code: gRPC's name of the status.
+    :param details: the text that came with it.
+    """
+
+    def __init__(self, code: str, details: str) -> None:
+        super().__init__(f"{code}: {details}")
+        self.code = code
+        self.details = details
+
+
+def one_line(details: str) -> str:
+    """The text of a status, fit for a message."""
+    return " ".join(details.split())[:_MAX_TEXT]
+
+
+def is_refusal(code: str, details: str) -> bool:
+    """
+    Whether a call that failed has changed nothing; see Note [Refused or unknown].
+
+    :param code: gRPC's name of the status.
+    :param details: the text that came with it.
+    """
+    if details.startswith(_DEFINITE_REFUSALS):
+        return True
+    if code in _UNKNOWN_OUTCOME or details.startswith(_OVERLOADED):
+        return False
+    return code not in _UNCLASSIFIED or _is_definite(details)
+
+
+def is_denial(details: str) -> bool:
+    """Whether a call was refused for want of a login or of a right."""
+    return any(words in details for words in _DENIED)
+
+
+def is_from_etcd(details: str) -> bool:
+    """Whether etcd itself wrote this text, so the connection works."""
+    return details.startswith(_ETCD_PREFIXES)
+
+
+def tls_error_in(details: str) -> str:
+    """The part of a gRPC error that says why TLS failed; empty if it did not."""
+    found = _TLS_ERROR.search(one_line(details))
+    return "" if found is None else found[0]
+
+
+def is_learner_refusal(details: str) -> bool:
+    """Whether a call failed because the member is a learner."""
+    return details.startswith(_NOT_FOR_LEARNERS)
+
+
+def is_token_refusal(details: str) -> bool:
+    """Whether a call failed because its token is not valid, and not for its rights."""
+    return any(words in details for words in _TOKEN_REFUSALS)
+
+
+def split_status(reason: str) -> tuple[str, str]:
+    """
+    Split a gRPC error that is one text into its code and its message.
+
+    Etcd cancels a watch with such a text:
+    ``rpc error: code = PermissionDenied desc = etcdserver: permission denied``
+    """
+    head, separator, message = reason.partition(" desc = ")
+    _, has_code, camel = head.partition("code = ")
+    if not separator or not has_code:
+        return ("CANCELLED", reason)
+    return ("".join(_snake_case(camel)).upper(), message)
+
+
+def _snake_case(camel: str) -> list[str]:
+    return [
+        f"_{letter}" if letter.isupper() and place else letter
+        for place, letter in enumerate(camel)
+    ]
+
+
+def _is_definite(message: str) -> bool:
+    return is_from_etcd(message) and _TIMED_OUT not in message
