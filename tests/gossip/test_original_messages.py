@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.gob import FieldType, Structure, encode
 from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.original.gob import FieldType, Structure, encode
 from e2d.gossip.original.messages import (
     OriginalMember,
     OriginalStatus,

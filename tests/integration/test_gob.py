@@ -18,9 +18,9 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.original.gob import FieldType, Structure, decode, encode
+from e2d.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import (
+    GOB_LIMITS,
     OriginalMember,
     OriginalStatus,
     StatusMessage,
@@ -106,7 +106,7 @@ class GobTests(SynchronousTestCase):
         answers = ask({"do": "random", "seed": seed} for seed in range(_RANDOM))
         self.assertEqual(_RANDOM, len(answers))
         for seed, answer in enumerate(answers):
-            read = decode(bytes.fromhex(str(answer["hex"])))
+            read = decode(bytes.fromhex(str(answer["hex"])), GOB_LIMITS)
             self.assertTrue(same(answer["value"], read), f"seed {seed}: {answer}")
 
     def test_random_structures_of_ours(self) -> None:
@@ -119,21 +119,23 @@ class GobTests(SynchronousTestCase):
             fields = [[name, kind.name] for name, kind in structure.fields]
             requests.append({"do": "decode as", "fields": fields, "hex": written.hex()})
             expected.append(values)
-            self.assertEqual(_without_zeros(values), decode(written))
+            self.assertEqual(_without_zeros(values), decode(written, GOB_LIMITS))
         for values, answer in zip(expected, ask(requests), strict=True):
             self.assertTrue(same(answer.get("value"), values), f"{answer} {values}")
 
     def test_what_types_write_by_themselves(self) -> None:
         """A value whose type has its own format is bytes, and the rest is read."""
         (answer,) = ask([{"do": "time", "seed": 1_600_000_000}])
-        read = decode(bytes.fromhex(str(answer["hex"])))
+        read = decode(bytes.fromhex(str(answer["hex"])), GOB_LIMITS)
         self.assertTrue(same(answer["value"], read), answer)
         self.assertEqual("after", read["After"])
 
     def test_interfaces(self) -> None:
         """A value of an interface is refused."""
         (answer,) = ask([{"do": "interface", "seed": 5}])
-        self.assertRaises(PayloadError, decode, bytes.fromhex(str(answer["hex"])))
+        self.assertRaises(
+            GobError, decode, bytes.fromhex(str(answer["hex"])), GOB_LIMITS
+        )
 
 
 def _random_structure(random: Random) -> tuple[Structure, dict[str, object]]:

@@ -14,12 +14,12 @@ from enum import IntEnum
 
 from attrs import define, evolve, field, frozen
 
+from e2d.gob import FieldType, GobError, Limits, Structure, decode, encode
 from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.original import gob
-from e2d.gossip.original.gob import FieldType, Structure, encode
 from e2d.model import NodeName, NodeStatus
 
 __all__ = [
+    "GOB_LIMITS",
     "OriginalMember",
     "OriginalStatus",
     "OriginalStatusTracker",
@@ -30,6 +30,12 @@ __all__ = [
     "encode_status",
     "original_status",
 ]
+
+GOB_LIMITS = Limits(size_bytes=32 * 1024, types=64, fields=64, depth=16)
+"""
+What the original sends has some 300 bytes, 2 types, 9 fields and a depth of 2. Our
+additional field also carries a report.
+"""
 
 _EXTRA_FIELD = ("E2D", FieldType.BYTES)
 
@@ -162,7 +168,7 @@ def decode_member(data: bytes) -> OriginalMember:
 
     :raises PayloadError: it is invalid.
     """
-    fields = gob.decode(data)
+    fields = _decode(data)
     return OriginalMember(
         id=_number(fields, "ID"),
         name=_text(fields, "Name"),
@@ -183,13 +189,20 @@ def decode_status(data: bytes) -> StatusMessage:
 
     :raises PayloadError: it is invalid.
     """
-    fields = gob.decode(data)
+    fields = _decode(data)
     return StatusMessage(
         name=_text(fields, "Name"), status=_status(fields), extra=_extra(fields)
     )
 
 
 _Fields = Mapping[str, object]
+
+
+def _decode(data: bytes) -> _Fields:
+    try:
+        return decode(data, GOB_LIMITS)
+    except GobError as error:
+        raise PayloadError(str(error)) from error
 
 
 def _text(fields: _Fields, name: str) -> str:

@@ -1,4 +1,4 @@
-"""Tests of `e2d.gossip.original.gob`. Integration tests compare it with Go itself."""
+"""Tests of `e2d.gob`. Integration tests compare it with Go itself."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.original.gob import MAX_GOB_BYTES, FieldType, Structure, decode, encode
+import tests.properties  # noqa: F401 - sets up Hypothesis
+from e2d.gob import FieldType, GobError, Structure, decode, encode
+from e2d.gossip.original.messages import GOB_LIMITS
 from tests.gossip.samples import seen
 
 # Written by Go: struct {A int}{1}, and one with a field of every kind.
@@ -41,7 +42,7 @@ def _deep(levels: int) -> str:
 
 
 def _read(text: str) -> Mapping[str, object]:
-    return decode(bytes.fromhex(text))
+    return decode(bytes.fromhex(text), GOB_LIMITS)
 
 
 class DecodeTests(SynchronousTestCase):
@@ -92,8 +93,8 @@ class RefusalTests(SynchronousTestCase):
 
     def refused(self, text: str, why: str) -> None:
         """Check the reason why a stream is refused."""
-        error = self.assertRaises(PayloadError, decode, bytes.fromhex(text))
-        self.assertEqual(why, error.reason)
+        error = self.assertRaises(GobError, decode, bytes.fromhex(text), GOB_LIMITS)
+        self.assertEqual(why, str(error))
 
     def test_cut_off(self) -> None:
         """Every beginning of a stream is refused as that, and nothing is made of it."""
@@ -190,14 +191,18 @@ class RefusalTests(SynchronousTestCase):
 
     def test_size(self) -> None:
         """A stream of more than 32 KiB is not looked at."""
-        self.refused("00" * (MAX_GOB_BYTES + 1), "a gob of more than 32768 bytes")
+        self.refused(
+            "00" * (GOB_LIMITS.size_bytes + 1), "a gob of more than 32768 bytes"
+        )
 
     def test_what_the_largest_costs(self) -> None:
         """A stream as large as is allowed, all of it lists of nothing, costs little."""
         head = bytes.fromhex(_DEEP_TYPE)
         value = bytes.fromhex("ff8c01fd0077f0") + bytes(30_704)
         message = b"\xfe" + len(value).to_bytes(2, "big") + value
-        self.assertLess(_calls(lambda: decode(head + message)), 8 * len(value))
+        self.assertLess(
+            _calls(lambda: decode(head + message, GOB_LIMITS)), 8 * len(value)
+        )
 
 
 def _calls(refused: Callable[[], object]) -> int:
@@ -211,7 +216,7 @@ def _calls(refused: Callable[[], object]) -> int:
     sys.setprofile(count)
     try:
         refused()
-    except PayloadError:
+    except GobError:
         return calls
     finally:
         sys.setprofile(None)
@@ -234,7 +239,7 @@ class AnyBytesTests(SynchronousTestCase):
     @settings(max_examples=500)
     @given(st.data())
     def test_damaged(self, data: st.DataObject) -> None:
-        """Damaged payloads are decoded, or refused with a `PayloadError`."""
+        """Damaged payloads are decoded, or refused with a `GobError`."""
         samples = [_EVERY_KIND, _deep(4), str(seen("member")[3]["hex"])]
         whole = bytearray.fromhex(data.draw(st.sampled_from(samples)))
         for _ in range(data.draw(st.integers(1, 4))):
@@ -246,8 +251,8 @@ class AnyBytesTests(SynchronousTestCase):
 
 def _decode_or_refuse(data: bytes) -> None:
     try:
-        assert isinstance(decode(data), Mapping)
-    except PayloadError:
+        assert isinstance(decode(data, GOB_LIMITS), Mapping)
+    except GobError:
         return
 
 
@@ -307,4 +312,4 @@ class EncodeTests(SynchronousTestCase):
             ),
         )
         filled = {name: value for name, value in values.items() if value}
-        self.assertEqual(filled, decode(encode(structure, values)))
+        self.assertEqual(filled, decode(encode(structure, values), GOB_LIMITS))

@@ -22,25 +22,46 @@ from enum import Enum, IntEnum
 
 from attrs import define, field, frozen
 
-from e2d.gossip.codec.errors import PayloadError
-
-__all__ = ["MAX_GOB_BYTES", "FieldType", "Kind", "Structure", "decode", "encode"]
-
-MAX_GOB_BYTES = 32 * 1024
-"""
-What the original sends has some 300 bytes; our additional field also carries a report.
-"""
-
-_MAXIMUM_TYPES = 64
-_MAXIMUM_FIELDS = 64
-_MAXIMUM_DEPTH = 16
-"""
-The limits for types, for the fields of one, and for nesting. The original has 2, 9 and
-2.
-"""
+__all__ = [
+    "FieldType",
+    "GobError",
+    "Kind",
+    "Limits",
+    "ListType",
+    "MapType",
+    "OpaqueType",
+    "Stream",
+    "StructType",
+    "Structure",
+    "Type",
+    "decode",
+    "decode_stream",
+    "encode",
+]
 
 _NUMBER_BYTES = 8
 _MULTIBYTE_FLAG = 0x80
+
+
+class GobError(ValueError):
+    """Bytes are not a valid stream. The message is a phrase without any of them."""
+
+
+@frozen(kw_only=True)
+class Limits:
+    """
+    The most that a stream may have.
+
+    :ivar size_bytes: its length.
+    :ivar types: the types that it defines.
+    :ivar fields: the fields of one type.
+    :ivar depth: the lists, maps and structures in each other, below the outermost.
+    """
+
+    size_bytes: int
+    types: int
+    fields: int
+    depth: int
 
 
 class Kind(IntEnum):
@@ -57,7 +78,7 @@ class Kind(IntEnum):
 
 
 @frozen
-class _List:
+class ListType:
     """A slice; or an array, if its type has a length."""
 
     item: int
@@ -65,30 +86,40 @@ class _List:
 
 
 @frozen
-class _Map:
+class MapType:
+    """A map, with the numbers of its two types."""
+
     key: int
     value: int
 
 
 @frozen
-class _Struct:
+class StructType:
+    """A structure, with the name and the number of the type of each field."""
+
     fields: tuple[tuple[str, int], ...]
 
 
 @frozen
-class _Opaque:
-    """A type that encodes itself in Go, such as a time. Its values are bytes here."""
+class OpaqueType:
+    """
+    A type that encodes itself in Go, such as a time. Its values are bytes here.
+
+    :ivar gob_encoder: whether it does so with ``GobEncode``, not as a marshaler.
+    """
+
+    gob_encoder: bool
 
 
-_Type = Kind | _List | _Map | _Struct | _Opaque
+Type = Kind | ListType | MapType | StructType | OpaqueType
 
 # Definitions are values themselves; their types are predefined.
 _WIRE_TYPE, _ARRAY, _COMMON, _SLICE, _STRUCT, _FIELD, _FIELDS, _MAP, _OPAQUE = range(
     16, 25
 )
-_BASIC: dict[int, _Type] = {
+_BASIC: dict[int, Type] = {
     **{kind.value: kind for kind in Kind},
-    _WIRE_TYPE: _Struct(
+    _WIRE_TYPE: StructType(
         (
             ("ArrayT", _ARRAY),
             ("SliceT", _SLICE),
@@ -99,20 +130,35 @@ _BASIC: dict[int, _Type] = {
             ("TextMarshalerT", _OPAQUE),
         )
     ),
-    _ARRAY: _Struct(
+    _ARRAY: StructType(
         (("CommonType", _COMMON), ("Elem", Kind.INT), ("Len", Kind.INT)),
     ),
-    _COMMON: _Struct((("Name", Kind.STRING), ("Id", Kind.INT))),
-    _SLICE: _Struct((("CommonType", _COMMON), ("Elem", Kind.INT))),
-    _STRUCT: _Struct((("CommonType", _COMMON), ("Field", _FIELDS))),
-    _FIELD: _Struct((("Name", Kind.STRING), ("Id", Kind.INT))),
-    _FIELDS: _List(_FIELD),
-    _MAP: _Struct((("CommonType", _COMMON), ("Key", Kind.INT), ("Elem", Kind.INT))),
-    _OPAQUE: _Struct((("CommonType", _COMMON),)),
+    _COMMON: StructType((("Name", Kind.STRING), ("Id", Kind.INT))),
+    _SLICE: StructType((("CommonType", _COMMON), ("Elem", Kind.INT))),
+    _STRUCT: StructType((("CommonType", _COMMON), ("Field", _FIELDS))),
+    _FIELD: StructType((("Name", Kind.STRING), ("Id", Kind.INT))),
+    _FIELDS: ListType(_FIELD),
+    _MAP: StructType((("CommonType", _COMMON), ("Key", Kind.INT), ("Elem", Kind.INT))),
+    _OPAQUE: StructType((("CommonType", _COMMON),)),
 }
 
 
-def decode(data: bytes) -> Mapping[str, object]:
+@frozen(kw_only=True)
+class Stream:
+    """
+    A structure and its types.
+
+    :ivar fields: what `decode` returns.
+    :ivar identifier: the number of the structure's type.
+    :ivar types: the types by number. That of a field without a value may be missing.
+    """
+
+    fields: Mapping[str, object]
+    identifier: int
+    types: Mapping[int, Type]
+
+
+def decode(data: bytes, limits: Limits) -> Mapping[str, object]:
     """
     Decode the structure in a stream.
 
@@ -120,12 +166,17 @@ def decode(data: bytes) -> Mapping[str, object]:
         bytes are themselves. Strings are text, with surrogates for bytes that are not
         UTF-8. Lists are lists, maps are lists of pairs, and structures are mappings
         like this one.
-    :raises PayloadError: there is no structure in it, or more than one value.
+    :raises GobError: there is no structure in it, or more than one value.
     """
-    if len(data) > MAX_GOB_BYTES:
-        raise PayloadError(f"a gob of more than {MAX_GOB_BYTES} bytes")
+    return decode_stream(data, limits).fields
+
+
+def decode_stream(data: bytes, limits: Limits) -> Stream:
+    """Decode as `decode` does, and keep the types."""
+    if len(data) > limits.size_bytes:
+        raise GobError(f"a gob of more than {limits.size_bytes} bytes")
     stream = _Cursor(data)
-    values = _ValueReader()
+    values = _ValueReader(limits)
     while True:
         message = _Cursor(stream.octets())
         identifier = message.signed()
@@ -134,8 +185,8 @@ def decode(data: bytes) -> Mapping[str, object]:
         values.define(-identifier, message)
     structure = values.read_structure(identifier, message)
     if message.remaining or stream.remaining:
-        raise PayloadError("a gob with more than a value")
-    return structure
+        raise GobError("a gob with more than a value")
+    return Stream(fields=structure, identifier=identifier, types=values.types)
 
 
 @define(eq=False)
@@ -151,7 +202,7 @@ class _Cursor:
 
     def take(self, count: int) -> bytes:
         if count > self.remaining:
-            raise PayloadError("a gob that is cut off")
+            raise GobError("a gob that is cut off")
         start = self._position
         self._position += count
         return self._data[start : self._position]
@@ -166,7 +217,7 @@ class _Cursor:
             return first
         count = 0x100 - first
         if count > _NUMBER_BYTES:
-            raise PayloadError("a gob with a number of more than 64 bits")
+            raise GobError("a gob with a number of more than 64 bits")
         return int.from_bytes(self.take(count), "big")
 
     def signed(self) -> int:
@@ -192,67 +243,73 @@ class _Cursor:
 class _ValueReader:
     """Reads values of the types that were defined so far."""
 
-    _types: dict[int, _Type] = field(factory=lambda: dict(_BASIC), init=False)
+    _limits: Limits
+    types: dict[int, Type] = field(factory=lambda: dict(_BASIC), init=False)
     _depth: int = field(default=0, init=False)
 
     def define(self, identifier: int, message: _Cursor) -> None:
         """Read the definition of a type."""
-        if identifier in self._types:
-            raise PayloadError("a gob that defines a type twice")
-        if len(self._types) >= len(_BASIC) + _MAXIMUM_TYPES:
-            raise PayloadError("a gob with too many types")
+        if identifier in self.types:
+            raise GobError("a gob that defines a type twice")
+        if len(self.types) >= len(_BASIC) + self._limits.types:
+            raise GobError("a gob with too many types")
         definition = self.read_structure(_WIRE_TYPE, message)
         if message.remaining:
-            raise PayloadError("a gob with more than a definition in one")
-        self._types[identifier] = _type_of(definition)
+            raise GobError("a gob with more than a definition in one")
+        kind = _type_of(definition)
+        if isinstance(kind, StructType) and len(kind.fields) > self._limits.fields:
+            raise GobError("a gob with too many fields")
+        self.types[identifier] = kind
 
     def read_structure(self, identifier: int, cursor: _Cursor) -> Mapping[str, object]:
         """Read a value, which must be a structure."""
-        kind = self._types.get(identifier)
-        if not isinstance(kind, _Struct):
-            raise PayloadError("a gob, but not of a structure")
+        kind = self.types.get(identifier)
+        if not isinstance(kind, StructType):
+            raise GobError("a gob, but not of a structure")
         return self._structure(kind, cursor)
 
     def _value(self, identifier: int, cursor: _Cursor) -> object:
-        kind = self._types.get(identifier)
+        kind = self.types.get(identifier)
         if kind is None:
-            raise PayloadError("a gob of a type that it does not define")
+            raise GobError("a gob of a type that it does not define")
         if isinstance(kind, Kind):
             reader = _READERS.get(kind)
             if reader is None:
-                raise PayloadError("a gob with a value of an interface")
+                raise GobError("a gob with a value of an interface")
             return reader(cursor)
-        if isinstance(kind, _Opaque):
+        if isinstance(kind, OpaqueType):
             return cursor.octets()
-        if self._depth >= _MAXIMUM_DEPTH:
-            raise PayloadError("a gob that nests too deeply")
+        if self._depth >= self._limits.depth:
+            raise GobError("a gob that nests too deeply")
         self._depth += 1
         value = self._composite(kind, cursor)
         self._depth -= 1
         return value
 
-    def _composite(self, kind: _List | _Map | _Struct, cursor: _Cursor) -> object:
+    def _composite(
+        self, kind: ListType | MapType | StructType, cursor: _Cursor
+    ) -> object:
         match kind:
-            case _List(item, length):
+            case ListType(item, length):
                 count = cursor.unsigned()
                 if length is not None and count != length:
-                    raise PayloadError("a gob with an array of another length")
+                    raise GobError("a gob with an array of another length")
                 return [self._value(item, cursor) for _ in range(count)]
-            case _Map(key, value):
+            case MapType(key, value):
                 return [
                     (self._value(key, cursor), self._value(value, cursor))
                     for _ in range(cursor.unsigned())
                 ]
-            case _Struct():
+            case StructType():
                 return self._structure(kind, cursor)
 
-    def _structure(self, kind: _Struct, cursor: _Cursor) -> Mapping[str, object]:
+    def _structure(self, kind: StructType, cursor: _Cursor) -> Mapping[str, object]:
         values: dict[str, object] = {}
         index = -1
         while distance := cursor.unsigned():
             index += distance
             if index >= len(kind.fields):
-                raise PayloadError("a gob with a field that its type has not")
+                raise GobError("a gob with a field that its type has not")
             name, identifier = kind.fields[index]
             values[name] = self._value(identifier, cursor)
         return values
@@ -269,34 +326,32 @@ _READERS: dict[Kind, Callable[[_Cursor], object]] = {
 }
 
 
-def _type_of(definition: Mapping[str, object]) -> _Type:
+def _type_of(definition: Mapping[str, object]) -> Type:
     """The type in a definition; missing numbers are 0."""
     for name, kind in definition.items():
         assert isinstance(kind, Mapping)
         match name:
             case "ArrayT":
-                return _List(kind.get("Elem", 0), kind.get("Len", 0))
+                return ListType(kind.get("Elem", 0), kind.get("Len", 0))
             case "SliceT":
-                return _List(kind.get("Elem", 0))
+                return ListType(kind.get("Elem", 0))
             case "MapT":
-                return _Map(kind.get("Key", 0), kind.get("Elem", 0))
+                return MapType(kind.get("Key", 0), kind.get("Elem", 0))
             case "StructT":
                 return _structure_type(kind.get("Field", []))
             case _:
-                return _Opaque()
-    raise PayloadError("a gob with a definition of nothing")
+                return OpaqueType(gob_encoder=name == "GobEncoderT")
+    raise GobError("a gob with a definition of nothing")
 
 
-def _structure_type(fields: Sequence[Mapping[str, object]]) -> _Struct:
-    if len(fields) > _MAXIMUM_FIELDS:
-        raise PayloadError("a gob with too many fields")
+def _structure_type(fields: Sequence[Mapping[str, object]]) -> StructType:
     pairs = []
     for each in fields:
         name, identifier = each.get("Name", ""), each.get("Id", 0)
         assert isinstance(name, str)
         assert isinstance(identifier, int)
         pairs.append((name, identifier))
-    return _Struct(tuple(pairs))
+    return StructType(tuple(pairs))
 
 
 class FieldType(Enum):
