@@ -21,6 +21,7 @@ import re
 
 __all__ = [
     "CallError",
+    "is_auth_disabled",
     "is_denial",
     "is_from_etcd",
     "is_learner_refusal",
@@ -97,6 +98,11 @@ def is_refusal(code: str, details: str) -> bool:
     if code in _UNKNOWN_OUTCOME or details.startswith(_OVERLOADED):
         return False
     return code not in _UNCLASSIFIED or _is_definite(details)
+
+
+def is_auth_disabled(details: str) -> bool:
+    """Whether a login failed because etcd has no use for one."""
+    return "authentication is not enabled" in details
 
 
 def is_denial(details: str) -> bool:

@@ -1,4 +1,4 @@
-"""Tests of `e2d.e2db.original`, on what the original itself wrote."""
+"""Tests of `e2d.e2db.original.format`, on what the original itself wrote."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 import tests.properties  # noqa: F401 - sets up Hypothesis
-from e2d.e2db.original import OriginalTable
+from e2d.e2db.original.format import OriginalTable
 from e2d.gob import FieldType, Structure, encode
 from tests.e2db.original_fixture import FIELD_SECRET, TABLE_SECRETS, original_keys
 

@@ -35,7 +35,7 @@ from twisted.python.failure import Failure
 from e2d.config.document import encoding_of
 from e2d.config.secret import Secret
 from e2d.interfaces import EtcdError, EtcdRefused
-from e2d.rpc.errors import is_learner_refusal
+from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 
 __all__ = [
     "SHARED_TOKEN_SECONDS",
@@ -58,7 +58,6 @@ A call may wait for this twice, and the status of another member may take 2 s in
 """
 
 _MAX_PASSWORD = 4096
-_AUTH_DISABLED = "authentication is not enabled"
 
 _T = TypeVar("_T")
 
@@ -158,7 +157,7 @@ class Session:
         try:
             token = await self._log_in()
         except EtcdRefused as refusal:
-            if _AUTH_DISABLED not in refusal.message:
+            if not is_auth_disabled(refusal.message):
                 raise
             token = None
         self.token, self._auth_disabled = token, token is None

@@ -23,7 +23,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from e2d.e2db.go_values import decode_structure
+from e2d.e2db.errors import UsageError
+from e2d.e2db.original.go_values import decode_structure
 
 __all__ = ["OriginalTable"]
 
@@ -57,10 +58,10 @@ class OriginalTable:
         :param name: the name of the structure in Go, without its package.
         :param table_secret: what was given to ``WithEncryption``.
         :param field_secret: the original's ``Config.SecretKey``.
-        :raises ValueError: no table can have this name.
+        :raises UsageError: no table can have this name.
         """
         if not name or "/" in name:
-            raise ValueError(
+            raise UsageError(
                 f"{name!r} is not a table of the original: give the name of the Go type"
             )
         namespace = namespace.strip("/")

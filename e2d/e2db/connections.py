@@ -1,0 +1,102 @@
+"""Connects to etcd: with calls that block, for Twisted, or for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from random import Random
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack
+
+from attrs import fields_dict
+
+from e2d.e2db.database import Database
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.client import Client, Connection
+from e2d.e2db.kv.runtime import Async, Blocking, Runtime
+from e2d.e2db.kv.settings import Path, Settings, parse_endpoints
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorFromThreads
+
+
+class Options(TypedDict, total=False):
+    """
+    The keyword arguments of `connect`.
+
+    :ivar namespace: keeps tables, locks and counters apart from those of other
+        programs.
+    :ivar timeout: seconds for which a call is tried again, while etcd is away or after
+        conflicts.
+    :ivar ca_cert: the file of the CA that etcd's certificate is verified with.
+    :ivar cert_cert: the file of the client's certificate.
+    :ivar cert_key: the file of its key.
+    :ivar user: a user of etcd.
+    :ivar password: the user's password.
+    :ivar keys: for encrypted fields and tables. New tables get the first.
+    :ivar max_txn_ops: as etcd's flag of that name.
+    :ivar max_request_bytes: as etcd's flag of that name.
+    :ivar max_sort_bytes: the memory for sorting by fields that have no index.
+    """
+
+    namespace: str
+    timeout: float
+    ca_cert: Path | None
+    cert_cert: Path | None
+    cert_key: Path | None
+    user: str | None
+    password: str | None
+    keys: Sequence[str | bytes]
+    max_txn_ops: int
+    max_request_bytes: int
+    max_sort_bytes: int
+
+
+def connect(
+    endpoints: str | Sequence[str], **options: Unpack[Options]
+) -> Database[Blocking]:
+    """
+    A database whose operations block. It reaches etcd at the first of them.
+
+    :param endpoints: members of one cluster, as ``host:port`` or URLs.
+    """
+    return open_database(endpoints, options, Blocking(), Random())
+
+
+def connect_twisted(
+    reactor: IReactorFromThreads,
+    endpoints: str | Sequence[str],
+    **options: Unpack[Options],
+) -> Database[Async]:
+    """As `connect`, but operations return Deferreds."""
+    from txaio import tx  # noqa: PLC0415 - other programs need not load Twisted
+
+    runtime = Async(tx.with_config(reactor), reactor.callFromThread)
+    return open_database(endpoints, options, runtime, Random())
+
+
+def connect_asyncio(
+    endpoints: str | Sequence[str], **options: Unpack[Options]
+) -> Database[Async]:
+    """As `connect`, but operations return futures of the event loop that is running."""
+    from txaio import aio  # noqa: PLC0415 - likewise
+
+    try:
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        raise UsageError(
+            "no event loop is running: call connect_asyncio() in a coroutine"
+        ) from None
+    runtime = Async(aio.with_config(loop), loop.call_soon_threadsafe)
+    return open_database(endpoints, options, runtime, Random())
+
+
+def open_database(
+    endpoints: str | Sequence[str], options: Options, runtime: Runtime, random: Random
+) -> Database[Any]:
+    """A database on any runtime."""
+    known = fields_dict(Settings)
+    if unknown := options.keys() - known.keys():
+        raise UsageError(f"there is no option {min(unknown)!r}: use {', '.join(known)}")
+    settings = Settings(**options)
+    connection = Connection(parse_endpoints(endpoints, settings), settings)
+    return Database(Client(connection, runtime, random))

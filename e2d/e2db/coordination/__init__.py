@@ -1,0 +1,1 @@
+"""Leases, locks, elections and counters."""

@@ -1,0 +1,65 @@
+"""Numbers that many processes add to."""
+
+from __future__ import annotations
+
+from e2d.e2db.errors import CorruptData, InvalidValue
+from e2d.e2db.kv.scopes import Scope
+from e2d.e2db.kv.settings import key_segment
+from e2d.e2db.kv.stm import STM, Entry
+from e2d.e2db.operations import Connected, Mode, operation
+
+
+class Counter(Connected[Mode]):
+    """A whole number, which is 0 at first."""
+
+    def __init__(self, scope: Scope, name: str) -> None:
+        super().__init__(scope.client)
+        self._scope = scope
+        self._key = b"%scounters/%s" % (
+            scope.client.prefix,
+            key_segment("counter", name),
+        )
+
+    @operation
+    async def get(self) -> int:
+        """Its value."""
+        return await self._scope.run(self._read)
+
+    @operation
+    async def add(self, amount: int = 1) -> int:
+        """Add a number, which may be negative, exactly once. Return the new value."""
+        if type(amount) is not int:
+            raise InvalidValue(
+                f"a counter's amount must be int, not {type(amount).__name__}"
+            )
+
+        async def add(stm: STM) -> int:
+            value = await self._read(stm) + amount
+            stm.put(self._key, b"%d" % value)
+            return value
+
+        return await self._scope.run(add, self._key)
+
+    @operation
+    async def reset(self) -> None:
+        """Remove it from etcd, so that it is 0 again."""
+
+        async def delete(stm: STM) -> None:
+            stm.writes[self._key] = None
+
+        await self._scope.run(delete)
+
+    async def _read(self, stm: STM) -> int:
+        return parse_counter(await stm.get(self._key))
+
+
+def parse_counter(entry: Entry | None) -> int:
+    """The decimal number in a key; 0 if there is no key."""
+    if entry is None:
+        return 0
+    try:
+        return int(entry.value)
+    except ValueError:
+        raise CorruptData(
+            f"{entry.key.decode()} is no number: write one, or delete the key"
+        ) from None

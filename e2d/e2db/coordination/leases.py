@@ -1,0 +1,143 @@
+"""Leases that last as long as the program keeps them alive."""
+
+from __future__ import annotations
+
+import math
+import threading
+from contextlib import suppress
+
+from attrs import define, field
+
+from e2d.e2db.errors import Error, UsageError
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.runtime import Event
+from e2d.e2db.kv.settings import check_seconds, check_timeout
+from e2d.e2db.operations import Block, Mode, operation
+from e2d.rpc import methods
+
+DEFAULT_TTL_SECONDS = 15
+
+_MAX_TTL_SECONDS = 9_000_000_000
+"""``MaxLeaseTTL`` in etcd's ``server/lease/lessor.go``."""
+
+_RENEWALS_IN_TTL = 3
+
+
+def check_ttl(ttl: float) -> int:
+    """The time to live for etcd, which counts whole seconds."""
+    return math.ceil(check_seconds("ttl", ttl, 1, _MAX_TTL_SECONDS))
+
+
+@define(eq=False)
+class Session:
+    """
+    A lease that a thread renews, so that a busy event loop does not lose it.
+
+    :param expiry: counted from before the request, so it is never later than etcd's.
+    :ivar ended: set when the lease is given up or lost.
+    """
+
+    _client: Client
+    id: int
+    ttl: int
+    _expiry: float
+    ended: Event = field(factory=Event, init=False)
+
+    @classmethod
+    async def start(cls, client: Client, ttl: int) -> Session:
+        """Make a lease, and keep it until `end`, or until the connection is closed."""
+        began = client.runtime.now()
+        session = cls(client, await client.grant(ttl), ttl, began + ttl)
+        client.connection.leases.add(session.id)
+        blocking = client.blocking()
+        threading.Thread(
+            target=blocking.runtime.run,
+            args=(session._keep_alive(blocking),),
+            name="e2db-lease",
+            daemon=True,
+        ).start()
+        return session
+
+    @property
+    def alive(self) -> bool:
+        """Whether etcd has promised the lease until now."""
+        return not self.ended.is_set and self._client.runtime.now() < self._expiry
+
+    async def end(self) -> None:
+        """Revoke the lease. If etcd is away, it expires."""
+        try:
+            await self._client.revoke(self.id)
+        finally:
+            self.ended.set()
+
+    async def _keep_alive(self, client: Client) -> None:
+        with client.connection.closed.calling(self.ended.set), suppress(Error):
+            while await self._renew(client):
+                pass
+        self.ended.set()
+        await client.revoke(self.id)
+
+    async def _renew(self, client: Client) -> bool:
+        now = self._client.runtime.now
+        pause = self.ttl / _RENEWALS_IN_TTL
+        await client.runtime.wait(self.ended, self._expiry - self.ttl + pause - now())
+        if self.ended.is_set:
+            return False
+        began = now()
+        reply = await client.call(
+            methods.LEASE_KEEP_ALIVE, {"ID": self.id}, max(self._expiry - began, pause)
+        )
+        self._expiry = began + min(reply.TTL, self.ttl)
+        return bool(reply.TTL > 0)
+
+
+class Lease(Block[Mode]):
+    """Rows that are attached to it vanish when its block ends, or its process dies."""
+
+    def __init__(self, client: Client, ttl: float) -> None:
+        super().__init__(client)
+        self._ttl = check_ttl(ttl)
+        self._session: Session | None = None
+
+    @property
+    def id(self) -> int:
+        """Etcd's number for it."""
+        return self._started().id
+
+    @property
+    def alive(self) -> bool:
+        """Whether it was granted, and has been renewed in time."""
+        return self._session is not None and self._session.alive
+
+    @operation
+    async def grant(self) -> None:
+        """Begin it, without a ``with`` block."""
+        await self._enter()
+
+    @operation
+    async def revoke(self) -> None:
+        """End it, and delete its rows."""
+        await self._started().end()
+
+    @operation
+    async def wait_until_lost(self, timeout: float | None = None) -> bool:
+        """Wait for its end, and say whether that has come."""
+        await self._client.runtime.wait(self._started().ended, check_timeout(timeout))
+        return not self.alive
+
+    async def _enter(self) -> None:
+        if self.alive:
+            raise UsageError(
+                "this lease is granted already: take another from db.lease()"
+            )
+        self._session = await Session.start(self._client, self._ttl)
+
+    async def _exit(self, _error: BaseException | None) -> None:
+        await self._started().end()
+
+    def _started(self) -> Session:
+        if self._session is None:
+            raise UsageError(
+                "this lease is not granted: use it in a with block, or call grant()"
+            )
+        return self._session

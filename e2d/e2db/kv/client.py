@@ -1,0 +1,294 @@
+"""Calls to a cluster: it logs in, and tries the next member when one fails."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from random import Random
+
+from attrs import define, field
+
+from e2d.e2db.errors import (
+    Compacted,
+    Denied,
+    Error,
+    LeaseExpired,
+    Refused,
+    TooLarge,
+    Unavailable,
+    UsageError,
+)
+from e2d.e2db.kv.mutexes import Mutexes
+from e2d.e2db.kv.runtime import Blocking, Event, Metadata, Runtime
+from e2d.e2db.kv.settings import Endpoint, Settings, key_segment
+from e2d.rpc import methods
+from e2d.rpc.channel import GrpcChannel, open_channel
+from e2d.rpc.errors import (
+    CallError,
+    is_auth_disabled,
+    is_denial,
+    is_learner_refusal,
+    is_refusal,
+    is_token_refusal,
+    one_line,
+)
+from e2d.rpc.methods import Fields, Method, Reply
+
+_ATTEMPTS_IN_TIMEOUT = 3
+"""One attempt gets this part of the time, so that a member that hangs is passed by."""
+
+_FIRST_BACKOFF_SECONDS = 0.002
+_MAX_BACKOFF_DOUBLINGS = 6
+
+_LIMITS = "give connect() the max_txn_ops and max_request_bytes that etcd has"
+# The texts are those of etcd's api/v3rpc/rpctypes/error.go, and one of gRPC.
+_REFUSALS: Sequence[tuple[str, type[Error], str]] = (
+    ("has been compacted", Compacted, "begin again, or read with page()"),
+    ("is a future revision", Compacted, "etcd was restored, so begin again"),
+    ("lease not found", LeaseExpired, "take a new lease"),
+    ("too many operations", TooLarge, _LIMITS),
+    ("request is too large", TooLarge, _LIMITS),
+    ("larger than max", TooLarge, _LIMITS),
+    ("database space exceeded", Refused, "free space in etcd and disarm its alarm"),
+)
+
+
+@define(eq=False)
+class Connection:
+    """
+    The channel to the member that is in use. Thread-safe.
+
+    :ivar metadata: has the token of the login; None before the login.
+    :ivar leases: those to revoke when it is closed.
+    """
+
+    _endpoints: Sequence[Endpoint]
+    settings: Settings
+    metadata: Metadata | None = field(default=None, init=False, repr=False)
+    leases: set[int] = field(factory=set, init=False)
+    closed: Event = field(factory=Event, init=False)
+    _failures: int = field(default=0, init=False)
+    _channel: GrpcChannel | None = field(default=None, init=False)
+    _guard: threading.Lock = field(factory=threading.Lock, init=False)
+    _pid: int = field(factory=os.getpid, init=False)
+
+    def __str__(self) -> str:
+        return ",".join(map(str, self._endpoints))
+
+    def check_open(self) -> None:
+        """Refuse the use of a connection that is closed, or another process's."""
+        if self.closed.is_set:
+            raise UsageError("this connection is closed: connect again")
+        if self._pid != os.getpid():
+            raise UsageError("a connection does not survive a fork: connect after it")
+
+    def channel(self) -> GrpcChannel:
+        """The channel for the next call."""
+        self.check_open()
+        with self._guard:
+            if self._channel is None:
+                self._channel = self._open(
+                    self._endpoints[self._failures % len(self._endpoints)]
+                )
+            return self._channel
+
+    def fail_over(self, failed: GrpcChannel) -> None:
+        """
+        Go on to the next member. Other calls on the old channel may still succeed.
+        """
+        with self._guard:
+            if self._channel is failed:
+                self._channel = None
+                self._failures += 1
+
+    def close(self) -> None:
+        """End all calls. Idempotent."""
+        self.closed.set()
+        with self._guard:
+            channel, self._channel = self._channel, None
+        if channel is not None:
+            channel.close()
+
+    def _open(self, endpoint: Endpoint) -> GrpcChannel:
+        paths = (self.settings.cert_cert, self.settings.cert_key)
+        cert, key = (None if path is None else os.fspath(path) for path in paths)
+        try:
+            return open_channel(
+                endpoint.host, endpoint.port, ca=endpoint.ca, cert=cert, key=key
+            )
+        except OSError as error:
+            raise Unavailable(f"can't read the certificates: {error}") from None
+
+
+class Client:
+    """
+    A connection, used with one runtime.
+
+    :ivar prefix: the start of all keys of the namespace.
+    """
+
+    def __init__(
+        self, connection: Connection, runtime: Runtime, random: Random
+    ) -> None:
+        self.connection = connection
+        self.runtime = runtime
+        self.random = random
+        self.settings = connection.settings
+        self.prefix = b"/e2db/%s/" % key_segment("namespace", self.settings.namespace)
+        self.mutexes = Mutexes(runtime, self.settings.timeout)
+
+    def blocking(self) -> Client:
+        """The same connection, for another thread."""
+        return Client(self.connection, Blocking(), Random())
+
+    async def call(
+        self, method: Method, fields: Fields, timeout: float | None = None
+    ) -> Reply:
+        """
+        Make an idempotent call, and repeat it until a member answers.
+
+        :param timeout: seconds for all attempts, if not those of the connection.
+        :raises Unavailable: none did in time.
+        """
+        timeout = self.settings.timeout if timeout is None else timeout
+        deadline = self.runtime.now() + timeout
+        failures = 0
+        while True:
+            try:
+                return await self.call_once(method, fields, timeout)
+            except Unavailable:
+                if self.runtime.now() >= deadline:
+                    raise
+            failures += 1
+            await self.back_off(failures)
+
+    async def call_once(self, method: Method, fields: Fields, timeout: float) -> Reply:
+        """
+        Make a call that etcd carries out at most once.
+
+        :param timeout: seconds for this attempt and for those that may follow.
+        :raises Unavailable: the outcome is not known.
+        """
+        channel = self.connection.channel()
+        seconds = timeout / _ATTEMPTS_IN_TIMEOUT
+        try:
+            if self.settings.user is None:
+                return await self.runtime.call(channel, method, fields, seconds, ())
+            return await self._call_as_user(channel, method, fields, seconds)
+        except CallError as error:
+            raise self.failed(channel, error) from None
+        except ValueError:  # what gRPC raises if another thread has closed the channel
+            self.connection.check_open()
+            raise
+
+    def failed(self, channel: GrpcChannel, error: CallError) -> Error:
+        """The error for a failed call. A member that did not answer is left."""
+        text = one_line(error.details)
+        if not is_refusal(error.code, text) or is_learner_refusal(text):
+            self.connection.fail_over(channel)
+            return Unavailable(
+                f"etcd at {self.connection} did not answer ({text}):"
+                " check the address, TLS, and that the cluster has a quorum"
+            )
+        if is_denial(text) or is_token_refusal(text):
+            return Denied(
+                f"{text}: check user and password, and the user's rights"
+                f" for the prefix {self.prefix.decode()}"
+            )
+        for words, kind, remedy in _REFUSALS:
+            if words in text:
+                return kind(f"{text}: {remedy}")
+        return Refused(f"etcd at {self.connection} refused: {text}")
+
+    async def back_off(self, failures: int) -> None:
+        """
+        Wait before another attempt: not after the first failure, then ever longer.
+        """
+        if failures > 1:
+            most = _FIRST_BACKOFF_SECONDS * 2 ** min(
+                failures - 2, _MAX_BACKOFF_DOUBLINGS
+            )
+            await self.runtime.wait(
+                self.connection.closed, self.random.uniform(0, most)
+            )
+
+    async def revision(self, timeout: float | None = None) -> int:
+        """The present revision, by a read that needs a quorum."""
+        reply = await self.call(methods.RANGE, {"key": self.prefix}, timeout)
+        return int(reply.header.revision)
+
+    async def grant(self, ttl: int) -> int:
+        """Make a lease of some seconds. One whose reply was lost expires unused."""
+        return int((await self.call(methods.LEASE_GRANT, {"TTL": ttl})).ID)
+
+    async def revoke(self, lease: int) -> None:
+        """End one of the connection's leases, if etcd answers. Otherwise it expires."""
+        if lease in self.connection.leases:
+            with suppress(Error):
+                await self.call(methods.LEASE_REVOKE, {"ID": lease})
+            self.connection.leases.discard(lease)
+
+    async def create(self, key: bytes, value: bytes, lease: int = 0) -> Reply:
+        """Write a key unless it exists, and return it as it is then."""
+        get = {"request_range": {"key": key}}
+        request = {
+            "compare": [{"key": key, "target": "MOD", "mod_revision": 0}],
+            "success": [
+                {"request_put": {"key": key, "value": value, "lease": lease}},
+                get,
+            ],
+            "failure": [get],
+        }
+        return (
+            (await self.call(methods.TXN, request)).responses[-1].response_range.kvs[0]
+        )
+
+    async def close(self) -> None:
+        """
+        Revoke the connection's leases, without waiting for etcd's return, and close.
+        """
+        try:
+            with suppress(Error):
+                for lease in self.connection.leases.copy():
+                    with suppress(LeaseExpired):
+                        await self.call_once(
+                            methods.LEASE_REVOKE, {"ID": lease}, self.settings.timeout
+                        )
+        finally:
+            self.connection.close()
+
+    async def _call_as_user(
+        self, channel: GrpcChannel, method: Method, fields: Fields, seconds: float
+    ) -> Reply:
+        used = self.connection.metadata
+        if used is not None:
+            try:
+                return await self.runtime.call(channel, method, fields, seconds, used)
+            except CallError as error:
+                # Without a token, etcd takes the name in the certificate for the user.
+                needs_login = not used and is_denial(error.details)
+                if not (needs_login or is_token_refusal(error.details)):
+                    raise
+        new = await self.mutexes.run(
+            "login", lambda: self._log_in(channel, used, seconds)
+        )
+        return await self.runtime.call(channel, method, fields, seconds, new)
+
+    async def _log_in(
+        self, channel: GrpcChannel, refused: Metadata | None, seconds: float
+    ) -> Metadata:
+        connection = self.connection
+        if connection.metadata is None or connection.metadata == refused:
+            login = {"name": self.settings.user, "password": self.settings.password}
+            try:
+                reply = await self.runtime.call(
+                    channel, methods.AUTHENTICATE, login, seconds, ()
+                )
+                connection.metadata = (("token", reply.token),)
+            except CallError as error:
+                if not is_auth_disabled(error.details):
+                    raise
+                connection.metadata = ()
+        return connection.metadata

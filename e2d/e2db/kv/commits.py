@@ -1,0 +1,190 @@
+"""
+Sends a transaction so that it is applied exactly once, even if its reply is lost.
+
+Note [Commit markers]
+---------------------
+A write without a reply may have been applied, may be lost, or may still be on its way.
+To repeat it could count twice, and the rows can't tell what happened, since others
+change them too. So each transaction also writes a marker: a key that no other
+transaction uses at the time. It does so only if the marker has not changed.
+
+Without a reply, a second transaction writes "cancelled" to the marker, on the same
+condition. Only one of the two can succeed, and the marker's value says which. After a
+cancellation the first can never be applied, so it is safe to send it again.
+
+Markers have a lease, so those of a killed process disappear. A late transaction then
+fails for the lack of that lease.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from itertools import count
+
+from attrs import define, field, frozen
+
+from e2d.e2db.errors import (
+    Error,
+    LeaseExpired,
+    OutcomeUnknown,
+    Refused,
+    Unavailable,
+)
+from e2d.e2db.kv.client import Client
+from e2d.rpc import methods
+from e2d.rpc.methods import Fields, Method, Reply
+
+_LEASE_USE_SECONDS = 300
+"""Markers get a new lease this often, which needs no thread to keep one alive."""
+
+_SPARE_TIMEOUTS = 4
+"""A lease outlasts its use by this many timeouts, for the last cancellation."""
+
+_CANCELLED = b"cancelled"
+
+
+def unchanged_since(revision: int, key: bytes, end: bytes = b"") -> Fields:
+    """The comparison that no key of a range was written after a revision."""
+    return {
+        "key": key,
+        "range_end": end,
+        "target": "MOD",
+        "result": "LESS",
+        "mod_revision": revision + 1,
+    }
+
+
+@frozen
+class _Marker:
+    key: bytes
+    lease: int
+    revision: int = 0
+
+    def put(self, value: bytes) -> Fields:
+        return {"request_put": {"key": self.key, "value": value, "lease": self.lease}}
+
+
+@define(eq=False)
+class _Markers:
+    """The markers of one lease."""
+
+    lease: int
+    usable_until: float
+    idle: list[_Marker] = field(factory=list)
+    _numbers: Iterator[int] = field(factory=count)
+
+    def take(self, prefix: bytes) -> _Marker:
+        try:
+            return self.idle.pop()
+        except IndexError:
+            key = b"%scommits/%x-%d" % (prefix, self.lease, next(self._numbers))
+            return _Marker(key, self.lease)
+
+
+@define(eq=False)
+class Committer:
+    """Sends the writes of one connection; see Note [Commit markers]."""
+
+    client: Client
+    _markers: _Markers | None = field(default=None, init=False)
+
+    async def commit(
+        self, compare: Sequence[Fields], success: Sequence[Fields]
+    ) -> bool:
+        """
+        Apply operations if all comparisons hold, and say whether they did.
+
+        :raises OutcomeUnknown: etcd did not come back in time.
+        """
+        client = self.client
+        deadline = client.runtime.now() + client.settings.timeout
+        failures = 0
+        while True:
+            markers = self._usable()
+            if markers is None:
+                markers = await client.mutexes.run(self, self._renew)
+            try:
+                return await self._send(markers, compare, success)
+            except Unavailable:
+                if client.runtime.now() >= deadline:
+                    raise
+            except LeaseExpired:
+                alive = await client.call(
+                    methods.LEASE_TIME_TO_LIVE, {"ID": markers.lease}
+                )
+                if alive.TTL > 0:
+                    raise  # it was the lease of a row
+                markers.usable_until = -math.inf
+            failures += 1
+            await client.back_off(failures)
+
+    def _usable(self) -> _Markers | None:
+        markers = self._markers
+        if markers is None or self.client.runtime.now() > markers.usable_until:
+            return None
+        return markers
+
+    async def _renew(self) -> _Markers:
+        markers = self._usable()
+        if markers is None:
+            spare = math.ceil(_SPARE_TIMEOUTS * self.client.settings.timeout)
+            lease = await self.client.grant(_LEASE_USE_SECONDS + spare)
+            until = self.client.runtime.now() + _LEASE_USE_SECONDS
+            leases = self.client.connection.leases
+            if self._markers is not None:
+                leases.discard(self._markers.lease)
+            leases.add(lease)
+            self._markers = markers = _Markers(lease, until)
+        return markers
+
+    async def _send(
+        self, markers: _Markers, compare: Sequence[Fields], success: Sequence[Fields]
+    ) -> bool:
+        """Make one attempt. After an error its marker is never used again."""
+        marker = markers.take(self.client.prefix)
+        request = {
+            "compare": [*compare, unchanged_since(marker.revision, marker.key)],
+            "success": [*success, marker.put(b"")],
+        }
+        try:
+            reply = await self.client.call_once(
+                methods.TXN, request, self.client.settings.timeout
+            )
+        except Unavailable:
+            if await self._cancel(marker):
+                raise
+            return True
+        except Refused as error:
+            # The write that exceeds the quota is applied, and yet reported as refused
+            # (quotaApplierV3 in etcd's server).
+            if type(error) is Refused and await self._was_applied(marker):
+                return True
+            raise
+        markers.idle.append(_Marker(marker.key, marker.lease, reply.header.revision))
+        return bool(reply.succeeded)
+
+    async def _cancel(self, marker: _Marker) -> bool:
+        """Prevent the transaction of a marker; False if it was applied already."""
+        request = {
+            "compare": [unchanged_since(marker.revision, marker.key)],
+            "success": [marker.put(_CANCELLED)],
+            "failure": [{"request_range": {"key": marker.key}}],
+        }
+        reply = await self._ask_for_outcome(methods.TXN, request)
+        return bool(
+            reply.succeeded
+            or reply.responses[0].response_range.kvs[0].value == _CANCELLED
+        )
+
+    async def _was_applied(self, marker: _Marker) -> bool:
+        reply = await self._ask_for_outcome(methods.RANGE, {"key": marker.key})
+        return any(each.mod_revision > marker.revision for each in reply.kvs)
+
+    async def _ask_for_outcome(self, method: Method, request: Fields) -> Reply:
+        try:
+            return await self.client.call(method, request)
+        except Error as error:
+            raise OutcomeUnknown(
+                f"the write may have happened, so read before you repeat it; {error}"
+            ) from None

@@ -1,0 +1,163 @@
+"""A watch on a range of keys that outlasts broken connections."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+
+from attrs import define, field
+
+from e2d.e2db.errors import Compacted, TooLarge, Unavailable
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.ranges import Range
+from e2d.e2db.kv.runtime import Event
+from e2d.rpc import methods
+from e2d.rpc.channel import GrpcChannel, GrpcStream
+from e2d.rpc.errors import CallError, is_token_refusal, split_status
+from e2d.rpc.methods import Reply
+
+_REQUIRE_LEADER = ("hasleader", "true")
+"""With this a member that is cut off ends the stream, instead of staying silent."""
+
+_LEAST_OPEN_SECONDS = 3.0
+
+
+@define(eq=False)
+class _Read:
+    """The next message of a stream, which a thread waits for."""
+
+    done: Event = field(factory=Event)
+    outcome: Reply | CallError = None
+
+    def run(self, stream: GrpcStream, closed: Event) -> None:
+        try:
+            with closed.calling(stream.cancel):
+                self.outcome = stream.next_message()
+        except CallError as error:
+            self.outcome = error
+        finally:
+            self.done.set()
+
+    def message(self) -> Reply:
+        if isinstance(self.outcome, CallError):
+            raise self.outcome
+        if self.outcome is None:
+            raise CallError("UNAVAILABLE", "the watch has ended")
+        if self.outcome.compact_revision:
+            raise Compacted("the events were compacted")
+        if self.outcome.canceled:
+            raise CallError(*split_status(self.outcome.cancel_reason))
+        return self.outcome
+
+
+@define(eq=False)
+class EventStream:
+    """
+    The events after a revision, each once. They are received only as they are asked
+    for.
+    """
+
+    _client: Client
+    _keys: Range
+    _revision: int
+    _open: tuple[GrpcChannel, GrpcStream] | None = field(default=None, init=False)
+    _read: _Read | None = field(default=None, init=False)
+    _closed: bool = field(default=False, init=False)
+
+    async def next(self, deadline: float) -> Sequence[Reply]:
+        """
+        Wait for the events of one or more whole revisions, also while etcd is away.
+
+        :return: none at the deadline, and after `close`.
+        :raises Compacted: some events can't be had any more.
+        """
+        failures = 0
+        while not self._closed:
+            try:
+                events = await self._receive(deadline)
+            except Unavailable:
+                failures += 1
+                await self._client.back_off(failures)
+                events = []
+            except TooLarge as error:
+                raise Compacted(str(error)) from None
+            if events or self._client.runtime.now() >= deadline:
+                return events
+        return []
+
+    def close(self) -> None:
+        """End the watch and a wait for it. Thread-safe."""
+        self._closed = True
+        self._disconnect()
+
+    def _disconnect(self) -> None:
+        opened, self._open, self._read = self._open, None, None
+        if opened is not None:
+            opened[1].cancel()
+
+    async def _receive(self, deadline: float) -> Sequence[Reply]:
+        client = self._client
+        channel, stream = self._open or await self._connect(deadline)
+        read = self._read or self._start_read(stream)
+        await client.runtime.wait(read.done, deadline - client.runtime.now())
+        if self._closed or not read.done.is_set:
+            return []
+        self._read = None
+        try:
+            message = read.message()
+        except CallError as error:
+            self._disconnect()
+            if is_token_refusal(error.details):
+                raise Unavailable(error.details) from None  # connecting logs in anew
+            raise client.failed(channel, error) from None
+        events = [
+            each for each in message.events if each.kv.mod_revision > self._revision
+        ]
+        if events:
+            self._revision = events[-1].kv.mod_revision
+        return events
+
+    def _start_read(self, stream: GrpcStream) -> _Read:
+        self._read = read = _Read()
+        arguments = (stream, self._client.connection.closed)
+        threading.Thread(
+            target=read.run, args=arguments, name="e2db-watch", daemon=True
+        ).start()
+        return read
+
+    async def _connect(self, deadline: float) -> tuple[GrpcChannel, GrpcStream]:
+        client = self._client
+        seconds = max(deadline - client.runtime.now(), _LEAST_OPEN_SECONDS)
+        if (
+            await client.revision(min(seconds, client.settings.timeout))
+            < self._revision
+        ):
+            raise Compacted("etcd was restored to an earlier revision")
+        request = {
+            "key": self._keys[0],
+            "range_end": self._keys[1],
+            # One revision early: a watch that starts at the revision of a compaction
+            # can miss its deletions (etcd-io/etcd#18089).
+            "start_revision": self._revision,
+            "prev_kv": True,
+        }
+        channel = client.connection.channel()
+        metadata = (*(client.connection.metadata or ()), _REQUIRE_LEADER)
+        stream = channel.stream(methods.WATCH, {"create_request": request}, metadata)
+        self._open = (channel, stream)
+        if self._closed:
+            self._disconnect()
+        return channel, stream
+
+
+async def wait_for_change(
+    client: Client, keys: Range, revision: int, deadline: float
+) -> None:
+    """Wait until a range may have changed after a revision, or until a deadline."""
+    stream = EventStream(client, keys, revision)
+    try:
+        await stream.next(deadline)
+    except Compacted:
+        return
+    finally:
+        stream.close()

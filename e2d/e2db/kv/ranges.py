@@ -1,0 +1,54 @@
+"""Ranges of keys, and sets of them."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from typing import TypeAlias
+
+Range: TypeAlias = tuple[bytes, bytes]
+"""The first key, and the first key that is not part of it."""
+
+Ranges: TypeAlias = Sequence[Range]
+"""Sorted, none empty, and without overlaps."""
+
+END = b"\xff"
+"""Greater than every key, since keys are UTF-8."""
+
+
+def single(key: bytes) -> Range:
+    """One key, as etcd writes it. Not for `Ranges`."""
+    return (key, b"")
+
+
+def prefixed(prefix: bytes) -> Range:
+    """The keys that begin with a prefix, which is not empty."""
+    return (prefix, prefix[:-1] + bytes((prefix[-1] + 1,)))
+
+
+def contains(ranges: Ranges, key: bytes) -> bool:
+    """Whether a key is in one of the ranges."""
+    place = bisect_right(ranges, (key, END))
+    return place > 0 and key < ranges[place - 1][1]
+
+
+def union(ranges: Iterable[Range]) -> Ranges:
+    """The keys that are in any of the ranges, which may be empty or overlap."""
+    merged: list[Range] = []
+    for start, end in sorted(ranges):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+        elif start < end:
+            merged.append((start, end))
+    return merged
+
+
+def complement(ranges: Ranges) -> Ranges:
+    """The keys that are in none of the ranges."""
+    edges = [b"", *(edge for each in ranges for edge in each), END]
+    return union(zip(edges[::2], edges[1::2], strict=True))
+
+
+def intersection(first: Ranges, second: Ranges) -> Ranges:
+    """The keys that are in both."""
+    return complement(union([*complement(first), *complement(second)]))

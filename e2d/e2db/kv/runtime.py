@@ -1,0 +1,180 @@
+"""
+How e2db waits: by blocking the thread, or on the event loop of Twisted or asyncio.
+
+Note [One core]
+---------------
+All of e2db is coroutines, and in the end they await only the methods of a `Runtime`.
+Those of `Blocking` block and never suspend, so a single step runs a coroutine to its
+end, without an event loop. Those of `Async` await the futures of txaio.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, TypeAlias, TypeVar
+
+from attrs import define, field, frozen
+
+from e2d.e2db.errors import UsageError
+from e2d.rpc.channel import GrpcChannel
+from e2d.rpc.errors import CallError
+from e2d.rpc.methods import Fields, Method, Reply
+
+_R = TypeVar("_R")
+
+Metadata: TypeAlias = tuple[tuple[str, str], ...]
+
+
+@define(eq=False)
+class Event:
+    """Something that happens once, in any thread, and that any runtime can wait for."""
+
+    is_set: bool = field(default=False, init=False)
+    _callbacks: set[Callable[[], object]] = field(factory=set, init=False)
+
+    def set(self) -> None:
+        """Wake all that wait."""
+        self.is_set = True
+        for callback in self._callbacks.copy():
+            callback()
+
+    @contextmanager
+    def calling(self, callback: Callable[[], object]) -> Iterator[None]:
+        """Call a function, at least once, if the event is set before a block ends."""
+        self._callbacks.add(callback)
+        try:
+            if self.is_set:
+                callback()
+            yield
+        finally:
+            self._callbacks.discard(callback)
+
+
+class Runtime(ABC):
+    """The clock, and all ways to wait; see Note [One core]."""
+
+    def now(self) -> float:
+        """Seconds on a clock that never jumps."""
+        return time.monotonic()  # noqa: TID251 - this is the clock that is injected
+
+    @abstractmethod
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        """Start a coroutine, and return its result or a future of it."""
+
+    @abstractmethod
+    async def wait(self, event: Event, seconds: float) -> None:
+        """Wait until an event is set, or some seconds have passed; may be infinite."""
+
+    @abstractmethod
+    async def call(
+        self,
+        channel: GrpcChannel,
+        method: Method,
+        fields: Fields,
+        seconds: float,
+        metadata: Metadata,
+    ) -> Reply:
+        """
+        Make one call to etcd.
+
+        :raises CallError: it failed.
+        """
+
+
+class Blocking(Runtime):
+    """Operations block the calling thread, and return their results."""
+
+    def run(self, coroutine: Coroutine[Any, Any, _R]) -> _R:
+        """Run a coroutine to its end."""
+        try:
+            coroutine.send(None)
+        except StopIteration as stop:
+            result: _R = stop.value
+            return result
+        coroutine.close()
+        raise UsageError("a blocking connection can't await: use connect_asyncio()")
+
+    async def wait(self, event: Event, seconds: float) -> None:
+        """Block."""
+        woken = threading.Event()
+        with event.calling(woken.set):
+            woken.wait(None if seconds > threading.TIMEOUT_MAX else seconds)
+
+    async def call(
+        self,
+        channel: GrpcChannel,
+        method: Method,
+        fields: Fields,
+        seconds: float,
+        metadata: Metadata,
+    ) -> Reply:
+        """Block."""
+        return channel.call_blocking(method, fields, seconds, metadata)
+
+
+@frozen
+class Async(Runtime):
+    """
+    Operations start at once, and return a Deferred or a future of asyncio.
+
+    :param txaio: its API for one event loop. Its global choice is the program's.
+    :param call_from_thread: calls a function in the thread of the event loop.
+    """
+
+    _txaio: Any
+    _call_from_thread: Callable[..., object]
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        """Run a coroutine on the event loop."""
+        return self._txaio.as_future(lambda: coroutine)
+
+    async def wait(self, event: Event, seconds: float) -> None:
+        """Await a future."""
+        future = self._txaio.create_future()
+        timer = None
+        if seconds <= threading.TIMEOUT_MAX:
+            timer = self._txaio.call_later(max(seconds, 0), self._resolve, future, None)
+        try:
+            with event.calling(lambda: self._resolve_from_thread(future, None)):
+                await future
+        finally:
+            if timer is not None:
+                with suppress(ValueError):  # Twisted's AlreadyCalled
+                    timer.cancel()
+
+    async def call(
+        self,
+        channel: GrpcChannel,
+        method: Method,
+        fields: Fields,
+        seconds: float,
+        metadata: Metadata,
+    ) -> Reply:
+        """Await gRPC's future, which uses no thread of its own."""
+        future = self._txaio.create_future()
+        cancel = channel.call(
+            method,
+            fields,
+            seconds,
+            metadata,
+            lambda *outcome: self._resolve_from_thread(future, outcome),
+        )
+        try:
+            code, details, reply = await future
+        finally:
+            cancel()
+        if code is not None:
+            raise CallError(code, details)
+        return reply
+
+    def _resolve_from_thread(self, future: object, result: object) -> None:
+        with suppress(RuntimeError):  # asyncio's loop is closed: nobody waits
+            self._call_from_thread(self._resolve, future, result)
+
+    def _resolve(self, future: object, result: object) -> None:
+        if not self._txaio.is_called(future):
+            self._txaio.resolve(future, result)

@@ -1,0 +1,160 @@
+"""
+Reads ranges of keys page by page, upwards or downwards, at a transaction's revision.
+
+Note [Descending scans]
+-----------------------
+To sort a range, etcd loads all its values, whatever the limit (``rangeLimit`` in its
+``server/etcdserver/txn/range.go``). To count a range it only walks its index. So a scan
+downwards splits a large range by counting, until the top part is small enough to sort.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from itertools import islice
+
+from e2d.e2db.errors import TooLarge
+from e2d.e2db.kv.ranges import Range, Ranges, complement, contains, intersection
+from e2d.e2db.kv.stm import STM, Entry
+from e2d.rpc.methods import Reply
+
+FIRST_PAGE_KEYS = 128
+
+_PAGE_BYTES = 2 * 1024 * 1024
+_MAX_PAGE_KEYS = 10_000
+_GROWTH = 8
+"""Pages grow to these limits, as etcd counts the rest of the range for each of them."""
+
+_MAX_SORTED_KEYS = 1000
+
+
+class Scan:
+    """
+    The entries in some ranges, with what the transaction had written at the start.
+
+    :param first_page: how many keys to ask for at first.
+    """
+
+    def __init__(
+        self, stm: STM, ranges: Ranges, first_page: int = FIRST_PAGE_KEYS
+    ) -> None:
+        self._stm = stm
+        self._ranges = ranges
+        self._left = deque(ranges)
+        self._size = min(first_page, FIRST_PAGE_KEYS)
+        self._width = stm.client.settings.max_txn_ops
+        self._writes = stm.writes.copy()
+        stm.scans.append(self._scanned)
+
+    @property
+    def done(self) -> bool:
+        """Whether all pages were read."""
+        return not self._left
+
+    async def next_page(self) -> Sequence[Entry]:
+        """Read the next entries; there may be none."""
+        before = self._unread()
+        page = await self._read_what_fits()
+        if self._left and page:
+            mean = sum(len(each.key) + len(each.value) for each in page) // len(page)
+            self._size = max(
+                1, min(self._size * _GROWTH, _PAGE_BYTES // mean, _MAX_PAGE_KEYS)
+            )
+        if not self._writes:
+            return page
+        scanned = intersection(self._scanned(), before)
+        own = [
+            each
+            for key, each in self._writes.items()
+            if each is not None and contains(scanned, key)
+        ]
+        return self._in_order(
+            own + [each for each in page if each.key not in self._writes]
+        )
+
+    def _unread(self) -> Ranges:
+        return [(self._left[0][0], self._left[-1][1])] if self._left else []
+
+    def _scanned(self) -> Ranges:
+        return intersection(self._ranges, complement(self._unread()))
+
+    def _in_order(self, entries: list[Entry]) -> list[Entry]:
+        return sorted(entries, key=lambda each: each.key)
+
+    async def _read_what_fits(self) -> Sequence[Entry]:
+        while True:
+            try:
+                return await self._read()
+            except TooLarge:
+                if self._size == 1:
+                    raise
+                self._size = max(1, self._size // _GROWTH)
+
+    async def _read(self) -> Sequence[Entry]:
+        """Read several ranges in one call, and use the results up to the first gap."""
+        ranges = list(islice(self._left, min(self._width, self._size)))
+        limit = self._size // len(ranges)
+        results = await self._stm.read(
+            [{"key": start, "range_end": end, "limit": limit} for start, end in ranges]
+        )
+        self._width = min(2 * self._width, self._stm.client.settings.max_txn_ops)
+        page: list[Entry] = []
+        for result in results:
+            page += result.kvs
+            _, end = self._left.popleft()
+            if result.more:
+                self._left.appendleft((page[-1].key + b"\0", end))
+                self._width = 1
+                break
+        return page
+
+
+class DescendingScan(Scan):
+    """A scan from the greatest key down; see Note [Descending scans]."""
+
+    def _in_order(self, entries: list[Entry]) -> list[Entry]:
+        return super()._in_order(entries)[::-1]
+
+    async def _read(self) -> Sequence[Entry]:
+        await self._split_top()
+        start, end = self._left[-1]
+        (result,) = await self._stm.read(
+            [
+                {
+                    "key": start,
+                    "range_end": end,
+                    "limit": self._size,
+                    "sort_order": "DESCEND",
+                }
+            ]
+        )
+        self._left.pop()
+        if result.more:
+            self._left.append((start, result.kvs[-1].key))
+        return list(result.kvs)
+
+    async def _split_top(self) -> None:
+        top = await self._count(self._left[-1])
+        parts = 2
+        while top.count > max(_MAX_SORTED_KEYS, self._size):
+            start, end = self._left[-1]
+            middle = _between(top.kvs[0].key, end, parts)
+            upper = await self._count((middle, end))
+            self._left[-1] = (start, middle)
+            if upper.count:
+                self._left.append((middle, end))
+                top, parts = upper, 2
+            else:
+                parts = 16  # keys have long beginnings in common
+
+    async def _count(self, keys: Range) -> Reply:
+        request = {"key": keys[0], "range_end": keys[1], "limit": 1, "keys_only": True}
+        return (await self._stm.read([request]))[0]
+
+
+def _between(low: bytes, high: bytes, parts: int) -> bytes:
+    """The key at the end of the first of some equal parts between two keys."""
+    length = max(len(low), len(high)) + 1
+    first, last = (int.from_bytes(key.ljust(length, b"\0")) for key in (low, high))
+    return (first + (last - first) // parts).to_bytes(length).rstrip(b"\0")

@@ -1,0 +1,93 @@
+"""Where an operation runs: in a transaction of its own, or in the program's."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Hashable
+from typing import TypeAlias, TypeVar
+
+from attrs import define, frozen
+
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.commits import Committer
+from e2d.e2db.kv.fences import active_fences
+from e2d.e2db.kv.stm import STM, transact
+
+_R = TypeVar("_R")
+
+
+@frozen
+class Autocommit:
+    """Each operation is a transaction, which is repeated after a conflict."""
+
+    committer: Committer
+
+    @property
+    def client(self) -> Client:
+        """The client of the connection."""
+        return self.committer.client
+
+    async def run(
+        self, work: Callable[[STM], Awaitable[_R]], contended: Hashable = None
+    ) -> _R:
+        """
+        Run an operation.
+
+        :param contended: names a key that it writes. Operations on one connection with
+            the same name would only conflict, so they take turns.
+        """
+        fences = active_fences(self.client)
+        if contended is None:
+            return await transact(self.committer, fences, work)
+        return await self.client.mutexes.run(
+            contended, lambda: transact(self.committer, fences, work)
+        )
+
+
+@define(eq=False)
+class Explicit:
+    """
+    Operations are parts of one transaction, and run one at a time.
+
+    :param stm: None before its start and after its end.
+    """
+
+    client: Client
+    stm: STM | None = None
+
+    async def run(
+        self, work: Callable[[STM], Awaitable[_R]], _contended: Hashable = None
+    ) -> _R:
+        """Run an operation."""
+        fences = active_fences(self.client)
+
+        async def in_turn() -> _R:
+            if self.stm is None:
+                raise UsageError(
+                    "this transaction is not open: use it inside its with block"
+                )
+            self.stm.expect(*fences)
+            return await work(self.stm)
+
+        return await self.client.mutexes.run(self, in_turn)
+
+    async def end(self) -> STM:
+        """Wait for the operations that have begun, and allow no more."""
+
+        async def take(stm: STM) -> STM:
+            self.stm = None
+            return stm
+
+        return await self.run(take)
+
+
+Scope: TypeAlias = Autocommit | Explicit
+
+
+def outside_transaction(scope: Scope, what: str) -> Autocommit:
+    """Refuse an operation that can't be part of a transaction."""
+    if isinstance(scope, Explicit):
+        raise UsageError(
+            f"{what} can't be part of a transaction: call it on db.table()"
+        )
+    return scope

@@ -1,0 +1,159 @@
+"""The options of a connection, and the checks of arguments."""
+
+from __future__ import annotations
+
+import math
+import os
+import ssl
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TypeAlias
+from urllib.parse import quote, urlsplit
+
+from attrs import field, frozen
+
+from e2d.e2db.errors import UsageError
+
+Path: TypeAlias = str | os.PathLike[str]
+
+_CLIENT_PORT = 2379
+_MAX_NAME_LENGTH = 255
+_MAX_TIMEOUT_SECONDS = 86400
+
+
+@frozen(kw_only=True)
+class Settings:
+    """
+    The options of a connection; `e2d.e2db.connections.Options` explains them.
+
+    Two limits are the defaults of etcd's ``--max-txn-ops`` and ``--max-request-bytes``.
+    """
+
+    namespace: str = "default"
+    timeout: float = 15.0
+    ca_cert: Path | None = None
+    cert_cert: Path | None = None
+    cert_key: Path | None = None
+    user: str | None = None
+    password: str | None = field(default=None, repr=False)
+    keys: Sequence[str | bytes] = field(default=(), repr=False)
+    max_txn_ops: int = 128
+    max_request_bytes: int = 1536 * 1024
+    max_sort_bytes: int = 64 * 1024 * 1024
+
+    def __attrs_post_init__(self) -> None:
+        key_segment("namespace", self.namespace)
+        check_seconds("timeout", self.timeout, 0.001, _MAX_TIMEOUT_SECONDS)
+        check_count("max_txn_ops", self.max_txn_ops, 8)
+        check_count("max_request_bytes", self.max_request_bytes, 1)
+        check_count("max_sort_bytes", self.max_sort_bytes, 1)
+        if (self.cert_cert is None) != (self.cert_key is None):
+            raise UsageError("give both cert_cert and cert_key, or neither")
+        if {type(self.user), type(self.password)} not in ({str}, {type(None)}):
+            raise UsageError("give both user and password as text, or neither")
+
+
+@frozen
+class Endpoint:
+    """
+    Where a member serves clients.
+
+    :param ca: the path of the CA certificates; None for no TLS.
+    """
+
+    host: str
+    port: int
+    ca: str | None
+
+    def __str__(self) -> str:
+        return (
+            f"[{self.host}]:{self.port}"
+            if ":" in self.host
+            else f"{self.host}:{self.port}"
+        )
+
+
+def parse_endpoints(given: str | Sequence[str], settings: Settings) -> list[Endpoint]:
+    """Read a list of addresses, or a text with commas between them."""
+    texts = given.split(",") if isinstance(given, str) else given
+    if not isinstance(texts, list | tuple) or not texts:
+        raise UsageError('give at least one endpoint, such as "127.0.0.1:2379"')
+    return [_parse_endpoint(str(text).strip(), settings) for text in texts]
+
+
+def _parse_endpoint(text: str, settings: Settings) -> Endpoint:
+    scheme, host, port = _split(text)
+    has_files = settings.ca_cert is not None or settings.cert_cert is not None
+    if scheme == "http" and has_files:
+        raise UsageError(f"{text} has no TLS: write https://, or give no certificates")
+    return Endpoint(
+        host, port, _checked_ca(settings) if has_files or scheme == "https" else None
+    )
+
+
+def _split(text: str) -> tuple[str, str, int]:
+    if "@" in text:
+        raise UsageError("an endpoint has a login in it: use user= and password=")
+    with suppress(ValueError):
+        url = urlsplit(text if "://" in text else f"//{text}")
+        rest = url.path.strip("/") or url.query or " " in text
+        if url.hostname and url.scheme in ("", "http", "https") and not rest:
+            return (
+                url.scheme,
+                url.hostname,
+                _CLIENT_PORT if url.port is None else url.port,
+            )
+    raise UsageError(f"{text!r} is no endpoint: write host:port, or https://host:port")
+
+
+def _checked_ca(settings: Settings) -> str:
+    """
+    The path of the CA, after a look at all files: gRPC does not say what is wrong.
+    """
+    ca = settings.ca_cert or ssl.get_default_verify_paths().cafile
+    if ca is None:
+        raise UsageError("this system has no CA certificates: give ca_cert")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    files = f"ca_cert {ca}"
+    try:
+        context.load_verify_locations(ca)
+        if settings.cert_cert is not None:
+            files = f"cert_cert {settings.cert_cert} with cert_key {settings.cert_key}"
+            context.load_cert_chain(settings.cert_cert, settings.cert_key, password="")
+    except OSError as error:
+        raise UsageError(
+            f"can't use {files} ({error.strerror}): give PEM files without a password"
+        ) from None
+    return os.path.abspath(ca)
+
+
+def key_segment(what: str, name: object) -> bytes:
+    """A name as part of a key. Slashes are escaped, so no name is inside another."""
+    if not isinstance(name, str) or not 0 < len(name) <= _MAX_NAME_LENGTH:
+        raise UsageError(
+            f"the name of the {what} must be text of 1 to {_MAX_NAME_LENGTH} characters"
+        )
+    return quote(name, safe="", errors="surrogatepass").encode()
+
+
+def check_seconds(name: str, value: object, least: float, most: float) -> float:
+    """Refuse an argument that is not a number of seconds between two limits."""
+    if not isinstance(value, int | float) or not least <= value <= most:
+        raise UsageError(
+            f"{name} must be seconds from {least:g} to {most:g}, not {value!r}"
+        )
+    return value
+
+
+def check_timeout(timeout: float | None) -> float:
+    """How long a caller wants to wait; None is for ever."""
+    return (
+        math.inf if timeout is None else check_seconds("timeout", timeout, 0, math.inf)
+    )
+
+
+def check_count(name: str, value: object, least: int) -> int:
+    """Refuse an argument that is not a whole number, or too small."""
+    if not isinstance(value, int) or value < least:
+        raise UsageError(f"{name} must be a whole number from {least}, not {value!r}")
+    return value

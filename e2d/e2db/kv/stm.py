@@ -1,0 +1,267 @@
+"""
+Serializable transactions on keys, in the manner of etcd's software transactional
+memory.
+
+All reads are at one revision, and writes are kept in memory. The commit is one etcd
+transaction, which compares everything that was read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import NamedTuple, TypeVar
+
+from attrs import define, field
+
+from e2d.e2db.errors import Conflict, Error, LockLost, TooLarge
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.commits import Committer, unchanged_since
+from e2d.e2db.kv.ranges import Range, Ranges, single, union
+from e2d.rpc import methods
+from e2d.rpc.methods import Fields, Reply
+
+_R = TypeVar("_R")
+
+_REQUEST_OVERHEAD_BYTES = 1024
+_OPERATION_OVERHEAD_BYTES = 32
+"""
+What a request has beside keys and values, at most: etcd's header, marker, framing.
+"""
+
+
+class Entry(NamedTuple):
+    """
+    A key with its value. Etcd's ``KeyValue`` has the same fields, and is used as it is.
+
+    The revision is 0 for a write that is not committed.
+    """
+
+    key: bytes
+    value: bytes
+    lease: int = 0
+    mod_revision: int = 0
+
+
+def conflict() -> Error:
+    """The error for a read that is out of date."""
+    return Conflict(
+        "another writer changed what this transaction had read:"
+        " run it again, as transact() does"
+    )
+
+
+class Expectation(NamedTuple):
+    """
+    That a key has a revision at the commit; with revision 0, that a range is empty.
+
+    Its ``error`` is called if that is not so.
+    """
+
+    keys: Range
+    revision: int
+    error: Callable[[], Error] = conflict
+
+
+@define(eq=False)
+class STM:
+    """
+    One attempt at a transaction.
+
+    :param conflicts: how many earlier attempts have failed.
+    :ivar revision: of all reads; 0 before the first.
+    :ivar writes: by key; None deletes.
+    :ivar scans: each returns the ranges that a scan has read so far.
+    :ivar comparisons: more conditions of the commit.
+    :ivar cleared: ranges to delete. Reads don't see that, and no write may be in them.
+    :ivar on_commit: called after the commit has succeeded.
+    """
+
+    _committer: Committer
+    conflicts: int = 0
+    revision: int = field(default=0, init=False)
+    writes: dict[bytes, Entry | None] = field(factory=dict, init=False)
+    scans: list[Callable[[], Ranges]] = field(factory=list, init=False)
+    comparisons: list[Fields] = field(factory=list, init=False)
+    cleared: list[Range] = field(factory=list, init=False)
+    on_commit: list[Callable[[], None]] = field(factory=list, init=False)
+    _expected: dict[tuple[Range, int], Expectation] = field(factory=dict, init=False)
+    _excess: int = field(default=0, init=False)
+
+    @property
+    def client(self) -> Client:
+        """The client that it reads with."""
+        return self._committer.client
+
+    async def read(self, requests: Sequence[Fields]) -> Sequence[Reply]:
+        """Make range requests in one call. The commit does not compare the results."""
+        for request in requests:
+            request["revision"] = self.revision
+        if len(requests) == 1:
+            reply = await self.client.call(methods.RANGE, requests[0])
+            results = [reply]
+        else:
+            success = [{"request_range": request} for request in requests]
+            reply = await self.client.call(methods.TXN, {"success": success})
+            results = [each.response_range for each in reply.responses]
+        self.revision = self.revision or reply.header.revision
+        return results
+
+    async def peek(self, keys: Sequence[bytes]) -> list[Entry | None]:
+        """Read keys, or this transaction's writes to them, without comparing them."""
+        results = await self.read([{"key": key} for key in keys])
+        return [
+            self.writes.get(key, result.kvs[0] if result.kvs else None)
+            for key, result in zip(keys, results, strict=True)
+        ]
+
+    async def get(self, key: bytes) -> Entry | None:
+        """Read a key, which must be the same at the commit."""
+        if key in self.writes:
+            return self.writes[key]
+        (entry,) = await self.peek([key])
+        self.expect(
+            Expectation(single(key), 0 if entry is None else entry.mod_revision)
+        )
+        return entry
+
+    def put(self, key: bytes, value: bytes, lease: int = 0) -> None:
+        """Write a key at the commit."""
+        self.writes[key] = Entry(key, value, lease)
+
+    def expect(self, *expectations: Expectation) -> None:
+        """Add conditions of the commit. Those beyond etcd's limit are only counted."""
+        for each in expectations:
+            if len(self._expected) < self.client.settings.max_txn_ops:
+                self._expected.setdefault(each[:2], each)
+            elif each[:2] not in self._expected:
+                self._excess += 1
+
+    async def verify(self, expectations: Sequence[Expectation]) -> None:
+        """Raise the error of an expectation now. A later change is a conflict."""
+        found = await self._first_entries(expectations) if expectations else []
+        for each, entry in zip(expectations, found, strict=True):
+            keys = each.keys if entry.mod_revision == 0 else single(entry.key)
+            self.expect(Expectation(keys, entry.mod_revision))
+            if entry.mod_revision != each.revision:
+                raise each.error()
+
+    async def commit(self) -> None:
+        """
+        Apply the writes, or raise the error of an expectation.
+
+        :raises Conflict: something that was read has changed.
+        """
+        if not self.writes and not self.cleared:
+            return
+        compare, success = self._all_comparisons(), self._operations()
+        self._check_limits(compare, len(success))
+        if not await self._committer.commit(compare, success):
+            raise await self._cause_of_failure()
+        for callback in self.on_commit:
+            callback()
+
+    def _all_comparisons(self) -> list[Fields]:
+        compare: list[Fields] = [
+            {"key": key, "range_end": end, "target": "MOD", "mod_revision": revision}
+            for (key, end), revision in self._expected
+        ]
+        if self.scans:
+            # This finds new and changed keys. Deleted ones need an expectation each.
+            scanned = union(each for scan in self.scans for each in scan())
+            compare += [unchanged_since(self.revision, *each) for each in scanned]
+        return compare + self.comparisons
+
+    def _operations(self) -> list[Fields]:
+        operations: list[Fields] = [
+            {"request_delete_range": {"key": key}}
+            if entry is None
+            else {
+                "request_put": {"key": key, "value": entry.value, "lease": entry.lease}
+            }
+            for key, entry in self.writes.items()
+        ]
+        for key, end in self.cleared:
+            operations.append({"request_delete_range": {"key": key, "range_end": end}})
+        return operations
+
+    def _check_limits(self, compare: Sequence[Fields], operations: int) -> None:
+        settings = self.client.settings
+        comparisons, writes = len(compare) + self._excess + 1, operations + 1  # marker
+        if max(comparisons, writes) > settings.max_txn_ops:
+            raise TooLarge(
+                f"this transaction has {writes} writes and {comparisons} comparisons,"
+                f" and etcd allows {settings.max_txn_ops} of each:"
+                " split it, or raise etcd's --max-txn-ops and max_txn_ops"
+            )
+        size = _REQUEST_OVERHEAD_BYTES + _OPERATION_OVERHEAD_BYTES * (
+            comparisons + writes
+        )
+        for each in compare:
+            size += 2 * len(each["key"])
+        for key, entry in self.writes.items():
+            size += len(key) + (0 if entry is None else len(entry.value))
+        if size > settings.max_request_bytes:
+            raise TooLarge(
+                f"this transaction has {size} bytes, and etcd allows"
+                f" {settings.max_request_bytes}: store less at once,"
+                " or raise etcd's --max-request-bytes and max_request_bytes"
+            )
+
+    async def _cause_of_failure(self) -> Error:
+        expectations = list(self._expected.values())
+        self.revision = 0
+        found = await self._first_entries(expectations)
+        errors = [
+            each.error()
+            for each, entry in zip(expectations, found, strict=True)
+            if entry.mod_revision != each.revision
+        ]
+        # Any other error may only be the result of a read that is out of date.
+        errors.sort(
+            key=lambda each: (
+                not isinstance(each, LockLost),
+                not isinstance(each, Conflict),
+            )
+        )
+        return errors[0] if errors else conflict()
+
+    async def _first_entries(self, expectations: Iterable[Expectation]) -> list[Entry]:
+        requests = [
+            {"key": key, "range_end": end, "limit": 1, "keys_only": True}
+            for (key, end), _, _ in expectations
+        ]
+        return [
+            each.kvs[0] if each.kvs else Entry(b"", b"")
+            for each in await self.read(requests)
+        ]
+
+
+async def transact(
+    committer: Committer,
+    fences: Sequence[Expectation],
+    work: Callable[[STM], Awaitable[_R]],
+) -> _R:
+    """
+    Do some work in a transaction, and again after each conflict, until the timeout.
+
+    :param fences: the locks that must be held at the commit.
+    """
+    client = committer.client
+    deadline = None
+    conflicts = 0
+    while True:
+        stm = STM(committer, conflicts)
+        stm.expect(*fences)
+        try:
+            result = await work(stm)
+            await stm.commit()
+        except Conflict as error:
+            conflicts += 1
+            deadline = deadline or client.runtime.now() + client.settings.timeout
+            if client.runtime.now() >= deadline:
+                raise type(error)(
+                    f"gave up after {conflicts} attempts: {error}"
+                ) from None
+        else:
+            return result
+        await client.back_off(conflicts)

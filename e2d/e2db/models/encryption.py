@@ -1,0 +1,90 @@
+"""
+AES-256-GCM for values, and HMAC-SHA-256 for the keys that they are found by.
+
+Both keys are derived with HKDF-SHA-256 from the program's key and the random generation
+of the table. So equal values in two tables can't be recognized, and the limit of 2**32
+random nonces (NIST SP 800-38D, 8.3) holds for each table anew after each rotation.
+"""
+
+from __future__ import annotations
+
+import hmac
+import os
+from base64 import b64decode, b64encode
+from collections.abc import Sequence
+from contextlib import suppress
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from e2d.e2db.errors import UsageError
+
+_KEY_BYTES = 32
+_NONCE_BYTES = 12
+_HASH_BYTES = 16
+
+
+def generate_key() -> str:
+    """Make a new key for encrypted fields and tables: 32 random bytes in base64."""
+    return b64encode(os.urandom(_KEY_BYTES)).decode()
+
+
+def parse_keys(given: Sequence[str | bytes]) -> list[bytes]:
+    """Read keys that are 32 bytes, or those in base64. Passwords are refused."""
+    if not isinstance(given, list | tuple):
+        raise UsageError("keys must be a list: write keys=[key]")
+    return [_parse_key(each, place) for place, each in enumerate(given)]
+
+
+def _parse_key(given: str | bytes, place: int) -> bytes:
+    if isinstance(given, bytes) and len(given) == _KEY_BYTES:
+        return given
+    with suppress(ValueError, AttributeError):
+        key = b64decode(given.strip(), altchars=b"-_", validate=True)
+        if len(key) == _KEY_BYTES:
+            return key
+    raise UsageError(
+        f"keys[{place}] is not {_KEY_BYTES} bytes, as such or in base64:"
+        " make one with e2db.generate_key()"
+    )
+
+
+class Cipher:
+    """
+    The keys of one generation of a table.
+
+    :ivar key_check: tells which key of a program this is, and nothing else about it.
+    """
+
+    def __init__(self, key: bytes, generation: str) -> None:
+        def derive(purpose: bytes) -> bytes:
+            return HKDF(SHA256(), _KEY_BYTES, generation.encode(), purpose).derive(key)
+
+        self._aes = AESGCM(derive(b"e2db values"))
+        self._hash_key = derive(b"e2db indexes")
+        self.key_check = derive(b"e2db check")[:_HASH_BYTES].hex()
+
+    def encrypt(self, plain: bytes, place: bytes) -> bytes:
+        """Nonce, ciphertext and tag, which can be decrypted only for the same place."""
+        nonce = os.urandom(_NONCE_BYTES)
+        return nonce + self._aes.encrypt(nonce, plain, place)
+
+    def decrypt(self, encrypted: bytes, place: bytes) -> bytes:
+        """
+        The inverse of `encrypt`.
+
+        :raises ValueError: the value was changed or moved.
+        """
+        try:
+            return self._aes.decrypt(
+                encrypted[:_NONCE_BYTES], encrypted[_NONCE_BYTES:], place
+            )
+        except InvalidTag:
+            raise ValueError("the ciphertext was changed or moved") from None
+
+    def hash(self, field: str, value: bytes) -> bytes:
+        """What stands for the value of a field in a key."""
+        digest = hmac.digest(self._hash_key, field.encode() + b"\0" + value, "sha256")
+        return digest[:_HASH_BYTES].hex().encode()

@@ -1,0 +1,151 @@
+"""The keys and values of a table; docs/e2db/storage.rst describes them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from e2d.e2db.errors import CorruptData, InvalidValue
+from e2d.e2db.kv.settings import key_segment
+from e2d.e2db.kv.stm import Entry
+from e2d.e2db.models.model import Field, Model
+from e2d.e2db.models.ordering import TERMINATOR
+from e2d.e2db.models.schema import RowFormat, Schema
+from e2d.e2db.models.values import Json, Value
+
+MAX_COPIED_BYTES = 512
+"""The entries of an index have a copy of a row up to this size, which saves a call."""
+
+_MAX_KEY_PART_BYTES = 4096
+"""Etcd keeps all keys in memory."""
+
+_DECODING_ERRORS = (
+    ValueError,
+    TypeError,
+    LookupError,
+    ArithmeticError,
+    AttributeError,
+    RecursionError,
+)
+
+
+class TableKeys:
+    """The keys and prefixes of a table that are the same in all its generations."""
+
+    def __init__(self, namespace: bytes, name: str) -> None:
+        self.name = name
+        self.prefix = b"%stables/%s/" % (namespace, key_segment("table", name))
+        self.indexes = self.prefix + b"index/"
+        self.last_id = self.prefix + b"last-id"
+        self.migration = self.prefix + b"migration/"
+        self.rows = self.prefix + b"rows/"
+        self.schema = self.prefix + b"schema"  # next to the rows: one watch sees both
+
+
+class EncodedRow(NamedTuple):
+    """A row, the end of all its keys, and its value."""
+
+    row: Value
+    id: bytes
+    value: bytes
+
+
+class Layout:
+    """
+    One generation of a table.
+
+    :param revision: of the schema's key.
+    :ivar prefixes: of the keys of each indexed field; the primary key's are the rows.
+    """
+
+    def __init__(
+        self,
+        keys: TableKeys,
+        model: Model,
+        schema: Schema,
+        revision: int,
+        row_format: RowFormat,
+    ) -> None:
+        self.keys = keys
+        self.model = model
+        self.schema = schema
+        self.revision = revision
+        self.cipher = row_format.cipher
+        self._format = row_format
+        self.rows = keys.rows + schema.generation.encode() + b"/"
+        self.indexes = keys.indexes + schema.generation.encode() + b"/"
+        self.prefixes = {model.primary: self.rows} | {
+            each: self.indexes + each.name.encode() + b"/" for each in model.indexes
+        }
+
+    def key_part(self, field: Field, encoded: bytes) -> bytes:
+        """What keys have for an encoded value: that itself, or its hash."""
+        if not field.encrypted:
+            return encoded
+        assert self.cipher is not None
+        return self.cipher.hash(field.name, encoded) + TERMINATOR
+
+    def row_key(self, key: Value) -> bytes:
+        """The key in etcd for a primary key."""
+        primary = self.model.primary
+        return self.rows + self.key_part(primary, primary.encode(key))
+
+    def row_id(self, key: bytes) -> bytes:
+        """The encoded primary key at the end of the key of a row or an index entry."""
+        return (
+            key[len(self.rows) :]
+            if key.startswith(self.rows)
+            else key.partition(TERMINATOR)[2]
+        )
+
+    def index_prefixes(self, row: Value) -> dict[Field, bytes]:
+        """The keys of a row's index entries, without its id at their end."""
+        return {
+            each: self.prefixes[each] + self._part_in(each, row)
+            for each in self.model.indexes
+        }
+
+    def encode(self, data: Mapping[str, Json]) -> EncodedRow:
+        """Make a row of checked JSON. So a row that is stored can be read again."""
+        primary = self.model.primary
+        if data[primary.name] in (None, ""):
+            raise InvalidValue(f"{primary.label} is the primary key: give it a value")
+        row = self.model.record.load(data)
+        row_id = self._part_in(primary, row)
+        return EncodedRow(row, row_id, self._format.pack(row_id, data))
+
+    def decode(self, entry: Entry) -> Value:
+        """The row in an entry, or in its copy in an index."""
+        try:
+            return self.model.record.load(
+                self._format.unpack(self.row_id(entry.key), entry.value)
+            )
+        except _DECODING_ERRORS as error:
+            raise CorruptData(
+                f"the value of {entry.key.decode(errors='replace')} is no"
+                f" {self.model.name} ({error!s:.200}): mend or drop it in a migration"
+            ) from error
+
+    def decode_all(self, entries: Sequence[Entry]) -> list[Value]:
+        """
+        Decode many rows. One call of the parser takes a third of the time of many.
+        """
+        if self.cipher is None:
+            with suppress(*_DECODING_ERRORS):
+                parsed = json.loads(
+                    b"[%s]" % b",".join([each.value for each in entries])
+                )
+                if len(parsed) == len(entries):
+                    return list(map(self.model.record.load, parsed))
+        return [self.decode(each) for each in entries]
+
+    def _part_in(self, field: Field, row: Value) -> bytes:
+        part = self.key_part(field, field.encode(field.value_in(row)))
+        if len(part) > _MAX_KEY_PART_BYTES:
+            raise InvalidValue(
+                f"{field.label} takes {len(part)} bytes in a key, and the limit is"
+                f" {_MAX_KEY_PART_BYTES}: shorten it, or index a hash of it"
+            )
+        return part

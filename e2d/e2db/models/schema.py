@@ -1,0 +1,167 @@
+"""What etcd holds about a table, and the format of the rows that follows from it."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Mapping, Sequence
+
+from attrs import asdict, field, frozen
+from attrs.validators import deep_mapping, instance_of, matches_re
+
+from e2d.e2db.errors import CorruptData, EncryptionError, SchemaError
+from e2d.e2db.models.encryption import Cipher
+from e2d.e2db.models.model import Model
+from e2d.e2db.models.values import Json
+
+FORMAT = 1
+"""The version of e2db's keys and values; docs/e2db/storage.rst describes it."""
+
+_ENCODER = json.JSONEncoder(
+    ensure_ascii=False, separators=(",", ":"), check_circular=False
+)
+
+
+def _encode(data: Json) -> bytes:
+    return _ENCODER.encode(data).encode("utf-8", "surrogatepass")
+
+
+@frozen(kw_only=True)
+class Schema:
+    """
+    The metadata of a table.
+
+    :param version: as the program declares it.
+    :param generation: part of the keys of rows and indexes; new at each migration.
+    :param fields: the description of each.
+    :param encrypted: whether rows are encrypted as a whole.
+    :param key_check: of the table's key; None if nothing is encrypted.
+    """
+
+    version: int = field(validator=instance_of(int))
+    generation: str = field(validator=matches_re("[0-9a-f]+"))
+    fields: Mapping[str, str] = field(
+        validator=deep_mapping(instance_of(str), instance_of(str), instance_of(dict))
+    )
+    encrypted: bool
+    key_check: str | None
+
+    @classmethod
+    def of(
+        cls, model: Model, version: int, generation: str, keys: Sequence[bytes]
+    ) -> Schema:
+        """The schema for a new generation, which has the first of the keys."""
+        needs_key = model.encrypted or any(
+            each.encrypted for each in model.fields.values()
+        )
+        if needs_key and not keys:
+            raise EncryptionError(f"{model.name} is encrypted: connect with keys=[key]")
+        return cls(
+            version=version,
+            generation=generation,
+            fields=_describe(model),
+            encrypted=model.encrypted,
+            key_check=Cipher(keys[0], generation).key_check if needs_key else None,
+        )
+
+    @classmethod
+    def decode(cls, table: str, stored: bytes) -> Schema:
+        """Read what `encode` wrote."""
+        try:
+            data = {**json.loads(stored)}
+            if (found := data.pop("format")) != FORMAT:
+                raise SchemaError(
+                    f"table {table} has format {found!r:.20}, and this e2db knows"
+                    f" format {FORMAT}: upgrade e2d"
+                )
+            return cls(**data)
+        except (ValueError, TypeError, KeyError, RecursionError):
+            raise CorruptData(
+                f"the schema of table {table} is damaged: restore it from a backup"
+            ) from None
+
+    def encode(self) -> bytes:
+        """JSON."""
+        return _encode({"format": FORMAT, **asdict(self)})
+
+    def check(self, table: str, model: Model, version: int) -> None:
+        """Refuse a program that declares something else."""
+        if self.version != version:
+            remedy = (
+                "upgrade this program"
+                if self.version > version
+                else "open the table again"
+            )
+            raise SchemaError(
+                f"table {table} has schema version {self.version},"
+                f" and this program has version {version}: {remedy}"
+            )
+        remedy = f"declare it as it is, or give version={version + 1} to migrate it"
+        if self.encrypted != model.encrypted:
+            raise SchemaError(f"table {table} has encrypted={self.encrypted}: {remedy}")
+        declared = _describe(model)
+        for name in {**declared, **self.fields}:
+            there, here = (
+                each.get(name, "missing") for each in (self.fields, declared)
+            )
+            if there != here:
+                raise SchemaError(
+                    f'{table}.{name} is "{there}" in etcd'
+                    f' and "{here}" in this program: {remedy}'
+                )
+
+
+def _describe(model: Model) -> dict[str, str]:
+    return {name: each.describe() for name, each in model.fields.items()}
+
+
+class RowFormat:
+    """
+    Turns the JSON of a row into bytes and back. It needs no model, as old ones are
+    gone.
+
+    :ivar cipher: None if nothing is encrypted.
+    :raises EncryptionError: the table's key is not among the keys.
+    """
+
+    def __init__(self, table: str, schema: Schema, keys: Sequence[bytes]) -> None:
+        ciphers = (Cipher(key, schema.generation) for key in keys)
+        self.cipher = next(
+            (each for each in ciphers if each.key_check == schema.key_check), None
+        )
+        if self.cipher is None and schema.key_check is not None:
+            raise EncryptionError(
+                f"table {table} is encrypted with a key that was not given: add it to"
+                " keys"
+            )
+        self._whole = schema.encrypted
+        self._secrets = [
+            name
+            for name, text in schema.fields.items()
+            if text.endswith(" encrypted") and "." not in name
+        ]
+
+    def pack(self, row_id: bytes, data: Mapping[str, Json]) -> bytes:
+        """The value of the row with an encoded primary key."""
+        if self.cipher is None:
+            return _encode(data)
+        if self._whole:
+            return self.cipher.encrypt(_encode(data), row_id)
+        data = {**data}
+        for name in self._secrets:
+            encrypted = self.cipher.encrypt(_encode(data[name]), row_id + name.encode())
+            data[name] = b64encode(encrypted).decode()
+        return _encode(data)
+
+    def unpack(self, row_id: bytes, value: bytes) -> Json:
+        """The inverse of `pack`."""
+        if self.cipher is None:
+            return json.loads(value)
+        if self._whole:
+            return json.loads(self.cipher.decrypt(value, row_id))
+        data = json.loads(value)
+        for name in self._secrets:
+            data[name] = json.loads(
+                self.cipher.decrypt(b64decode(data[name]), row_id + name.encode())
+            )
+        return data

@@ -1,0 +1,245 @@
+"""The types of values: how each is checked, written as JSON, read, and put in a key."""
+
+from __future__ import annotations
+
+import math
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping, Sequence
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any, TypeAlias
+from uuid import UUID
+
+from attrs import evolve, frozen
+
+from e2d.e2db.models import ordering
+
+Value: TypeAlias = Any
+"""What a program has in a field."""
+
+Json: TypeAlias = Any
+"""What the module ``json`` reads and writes."""
+
+_INTEGER_LIMIT = 10**ordering.MAX_DIGITS
+
+
+class Mismatch(ValueError):
+    """
+    A value does not fit its type. The text never has the value, which may be secret.
+
+    :ivar path: the fields that lead to it, each after a dot.
+    """
+
+    path = ""
+
+
+class Empty(Mismatch):
+    """A value that is required is None or empty."""
+
+
+def unchanged(value: Value) -> Value:
+    """For values that JSON has as they are."""
+    return value
+
+
+@frozen
+class ValueType:
+    """
+    A type that a field can have.
+
+    :param name: describes it in the stored schema.
+    :param dump: checks a value and makes JSON of it; raises `Mismatch`.
+    :param load: the inverse.
+    :param key: encodes a checked value for a key; None if values have no order.
+    """
+
+    name: str
+    dump: Callable[[Value], Json]
+    load: Callable[[Json], Value] = unchanged
+    key: Callable[[Value], bytes] | None = None
+
+
+def checked(value: Value, *kinds: type) -> Value:
+    """
+    The value, if it is of one of some classes. A bool is no int, a datetime no date.
+    """
+    kind = type(value)
+    if kind in kinds or (
+        isinstance(value, kinds)
+        and kind is not bool
+        and not (date in kinds and isinstance(value, datetime))
+    ):
+        return value
+    found = "None" if value is None else kind.__name__
+    raise Mismatch(f"must be {kinds[0].__name__}, not {found}")
+
+
+def _dump_integer(value: Value) -> int:
+    if abs(checked(value, int)) >= _INTEGER_LIMIT:
+        raise Mismatch(f"has more than {ordering.MAX_DIGITS} digits: use Decimal")
+    return int(value)
+
+
+def _dump_float(value: Value) -> float | str:
+    checked(value, float, int)
+    number = float(_dump_integer(value) if isinstance(value, int) else value)
+    return number if math.isfinite(number) else repr(number)
+
+
+def _dump_decimal(value: Value) -> str:
+    number = Decimal(checked(value, Decimal, int))
+    if not number.is_finite():
+        raise Mismatch("must be a finite number")
+    return str(number)
+
+
+def _dump_moment(value: datetime) -> str:
+    if checked(value, datetime).utcoffset() is None:
+        raise Mismatch("has no time zone: give it one, as in datetime.now(UTC)")
+    return value.isoformat()
+
+
+def _dump_json(value: Value) -> Json:
+    if isinstance(value, list):
+        return [_dump_json(each) for each in value]
+    if isinstance(value, dict) and all(type(key) is str for key in value):
+        return {key: _dump_json(each) for key, each in value.items()}
+    if type(value) is int:
+        return _dump_integer(value)
+    if (
+        value is None
+        or type(value) in (str, bool)
+        or (type(value) is float and math.isfinite(value))
+    ):
+        return value
+    raise Mismatch(f"has a {type(value).__name__} that is not JSON: declare its type")
+
+
+ANY = ValueType("json", _dump_json)
+
+SCALARS: Mapping[type, ValueType] = {
+    str: ValueType(
+        "str", lambda value: str.__str__(checked(value, str)), key=ordering.of_text
+    ),
+    bool: ValueType(
+        "bool", lambda value: checked(value, bool), key=ordering.of_integer
+    ),
+    int: ValueType("int", _dump_integer, key=ordering.of_integer),
+    float: ValueType("float", _dump_float, float, ordering.of_float),
+    Decimal: ValueType(
+        "decimal", _dump_decimal, lambda data: Decimal(str(data)), ordering.of_decimal
+    ),
+    bytes: ValueType(
+        "bytes",
+        lambda value: b64encode(checked(value, bytes, bytearray)).decode(),
+        lambda data: b64decode(data, validate=True),
+        ordering.of_bytes,
+    ),
+    datetime: ValueType(
+        "datetime", _dump_moment, datetime.fromisoformat, ordering.of_moment
+    ),
+    date: ValueType(
+        "date",
+        lambda value: checked(value, date).isoformat(),
+        date.fromisoformat,
+        lambda value: value.isoformat().encode(),
+    ),
+    timedelta: ValueType(
+        "timedelta",
+        lambda value: checked(value, timedelta) // timedelta.resolution,
+        lambda data: timedelta(microseconds=data),
+        ordering.of_duration,
+    ),
+    UUID: ValueType(
+        "uuid",
+        lambda value: str(checked(value, UUID)),
+        UUID,
+        lambda value: str(value).encode(),
+    ),
+}
+
+
+def optional(inner: ValueType) -> ValueType:
+    """A value or None."""
+
+    def or_none(convert: Callable[[Value], Value]) -> Callable[[Value], Value]:
+        return lambda value: None if value is None else convert(value)
+
+    return ValueType(
+        f"{inner.name}?", or_none(inner.dump), or_none(inner.load), inner.key
+    )
+
+
+def literal(choices: Sequence[Value]) -> ValueType:
+    """One of some values, all of one scalar type."""
+    kinds = {type(each) for each in choices}
+    if len(kinds) != 1 or not kinds <= SCALARS.keys():
+        raise Mismatch("must have values of one type, such as str or int")
+    inner = SCALARS[kinds.pop()]
+    listed = ", ".join(sorted({ascii(inner.dump(each)) for each in choices}))
+
+    def dump(value: Value) -> Json:
+        if value not in choices:
+            raise Mismatch(f"must be one of {listed}")
+        return inner.dump(value)
+
+    return evolve(inner, name=f"{inner.name}({listed})", dump=dump)
+
+
+def enumeration(kind: type[Enum]) -> ValueType:
+    """A member of an enum, which is stored and ordered as its value."""
+    choices = [each.value for each in kind.__members__.values()]
+    name = literal(choices).name
+    inner = SCALARS[type(choices[0])]
+    key = inner.key
+    assert key is not None
+    return ValueType(
+        name,
+        lambda value: inner.dump(checked(value, kind).value),
+        lambda data: kind(inner.load(data)),
+        lambda value: key(value.value),
+    )
+
+
+def collection(kind: type, item: ValueType) -> ValueType:
+    """A list, set, frozenset or tuple of any length."""
+    return ValueType(
+        f"{kind.__name__}[{item.name}]",
+        lambda value: [item.dump(each) for each in checked(value, kind)],
+        lambda data: kind(map(item.load, checked(data, list))),
+    )
+
+
+def fixed_tuple(items: Sequence[ValueType]) -> ValueType:
+    """A tuple with a type for each place."""
+
+    def pairs(values: Sequence[Value]) -> list[tuple[ValueType, Value]]:
+        if len(values) != len(items):
+            raise Mismatch(f"must have {len(items)} items, not {len(values)}")
+        return list(zip(items, values, strict=True))
+
+    return ValueType(
+        f"({', '.join(each.name for each in items)})",
+        lambda value: [item.dump(each) for item, each in pairs(checked(value, tuple))],
+        lambda data: tuple(
+            item.load(each) for item, each in pairs(checked(data, list))
+        ),
+    )
+
+
+def mapping(key: ValueType, item: ValueType) -> ValueType:
+    """A dict: an object of JSON if its keys are text, otherwise a list of pairs."""
+
+    def dump(value: Value) -> Json:
+        pairs = [
+            [key.dump(name), item.dump(each)]
+            for name, each in checked(value, dict).items()
+        ]
+        return dict(pairs) if key is SCALARS[str] else pairs
+
+    def load(data: Json) -> Value:
+        pairs = data.items() if isinstance(data, dict) else checked(data, list)
+        return {key.load(name): item.load(each) for name, each in pairs}
+
+    return ValueType(f"dict[{key.name}, {item.name}]", dump, load)

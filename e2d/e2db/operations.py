@@ -1,0 +1,119 @@
+"""
+Gives coroutines the form that a connection's runtime has; see Note [One core].
+
+Each public class has the runtime as its last type parameter, so type checkers know
+whether an operation returns its result or something to await.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterator,
+    Sequence,
+)
+from functools import wraps
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, cast, overload
+
+from typing_extensions import TypeVar
+
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.runtime import Async, Blocking, Runtime
+
+Row = TypeVar("Row")
+Mode = TypeVar("Mode", bound=Runtime, default=Blocking)
+
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+_R_co = TypeVar("_R_co", covariant=True)
+
+
+class Connected(Generic[Mode]):
+    """Something that has operations."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def _blocking(self, statement: str) -> Blocking:
+        runtime = self._client.runtime
+        if not isinstance(runtime, Blocking):
+            raise UsageError(
+                f'this connection does not block: write "async {statement}"'
+            )
+        return runtime
+
+    def _iterate(self, batches: AsyncIterator[Sequence[_R]]) -> Iterator[_R]:
+        runtime = self._blocking("for")
+        while (batch := runtime.run(next_batch(batches))) is not None:
+            yield from batch
+
+
+async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | None:
+    """The next of some batches; None after the last."""
+    return await anext(batches, None)
+
+
+async def flatten(batches: AsyncIterator[Sequence[_R]]) -> AsyncIterator[_R]:
+    """The items of all batches."""
+    async for batch in batches:
+        for item in batch:
+            yield item
+
+
+class _Operation(Protocol[_P, _R_co]):
+    @overload
+    def __get__(
+        self, instance: Connected[Blocking], owner: type
+    ) -> Callable[_P, _R_co]: ...
+
+    @overload
+    def __get__(
+        self, instance: Connected[Async], owner: type
+    ) -> Callable[_P, Awaitable[_R_co]]: ...
+
+
+def operation(
+    method: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _R]],
+) -> _Operation[_P, _R]:
+    """Make a method block, or return a Deferred or a future, as its runtime does."""
+
+    @wraps(method)
+    def run(self: Connected[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> object:
+        return self._client.runtime.run(method(self, *args, **kwargs))
+
+    return cast("_Operation[_P, _R]", run)
+
+
+class Block(Connected[Mode], ABC):
+    """
+    Something for ``with``, or for ``async with`` if the connection does not block.
+    """
+
+    @abstractmethod
+    async def _enter(self) -> None: ...
+
+    @abstractmethod
+    async def _exit(self, error: BaseException | None) -> None: ...
+
+    def __enter__(self) -> Self:
+        self._blocking("with").run(self._enter())
+        return self
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        self._blocking("with").run(self._exit(error))
+
+    async def __aenter__(self) -> Self:
+        await self._enter()
+        return self
+
+    async def __aexit__(
+        self, kind: object, error: BaseException | None, trace: object
+    ) -> None:
+        await self._exit(error)

@@ -1,0 +1,1 @@
+"""Reads the tables that the e2db of the Go original wrote."""

@@ -1,0 +1,61 @@
+"""A table of the original, for reading."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from e2d.e2db.coordination.counters import parse_counter
+from e2d.e2db.errors import CorruptData, SchemaError
+from e2d.e2db.kv.commits import Committer
+from e2d.e2db.kv.scan import Scan
+from e2d.e2db.kv.stm import STM
+from e2d.e2db.operations import Connected, Mode, flatten, operation
+from e2d.e2db.original.format import OriginalTable
+
+
+class OriginalRows(Connected[Mode]):
+    """A loop over it gives each row at one revision, as a dict with Go's names."""
+
+    def __init__(self, committer: Committer, table: OriginalTable) -> None:
+        super().__init__(committer.client)
+        self._committer = committer
+        self._table = table
+
+    @operation
+    async def last_id(self, field: str = "ID") -> int:
+        """The last number that a field with the tag ``increment`` got, or 0."""
+        key = self._table.definition_key + f"/{field}/last".encode()
+        return parse_counter(await STM(self._committer).get(key))
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        return self._iterate(self._batches())
+
+    def __aiter__(self) -> AsyncIterator[dict[str, Any]]:
+        return flatten(self._batches())
+
+    async def _batches(self) -> AsyncIterator[Sequence[dict[str, Any]]]:
+        stm, key = STM(self._committer), self._table.definition_key
+        definition = await stm.get(key)
+        if definition is None:
+            raise SchemaError(
+                f"the original has no table at {key.decode()}: check the namespace and"
+                " the name"
+            )
+        with _decoding():
+            decode = self._table.decoder(definition.value)
+        scan = Scan(stm, self._table.row_ranges)
+        while not scan.done:
+            for entry in await scan.next_page():
+                with _decoding():
+                    row = decode(entry.key, entry.value)
+                yield [row]
+
+
+@contextmanager
+def _decoding() -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise CorruptData(str(error)) from None

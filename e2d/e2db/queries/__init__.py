@@ -1,0 +1,1 @@
+"""Conditions, the choice of an index for them, and the reading of the rows."""

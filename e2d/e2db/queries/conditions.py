@@ -1,0 +1,246 @@
+"""
+Conditions on rows, and the columns that they are made of.
+
+A comparison is a set of ranges of encoded values. The same ranges select the keys of an
+index and test a row, so a query has the same result with and without an index.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple, NoReturn, Self
+
+from attrs import field as attribute
+from attrs import frozen
+
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.ranges import END, Ranges, complement, contains, prefixed, union
+from e2d.e2db.models.model import Field, Model
+from e2d.e2db.models.ordering import TERMINATOR
+from e2d.e2db.models.values import Value
+
+
+class Condition(ABC):
+    """True or false for each row. Combine them with ``&``, ``|`` and ``~``."""
+
+    @abstractmethod
+    def matches(self, row: Value) -> bool:
+        """Whether it holds for a row."""
+
+    @abstractmethod
+    def fields(self) -> Sequence[Field]:
+        """The fields that it looks at."""
+
+    @abstractmethod
+    def __invert__(self) -> Condition: ...
+
+    def __and__(self, other: Condition) -> Condition:
+        return All.of(self, other)
+
+    def __or__(self, other: Condition) -> Condition:
+        return AnyOf.of(self, other)
+
+    def __bool__(self) -> NoReturn:
+        raise UsageError(
+            "a condition has no truth value: use &, |, ~ and between() for and, or,"
+            " not and a < x < b"
+        )
+
+
+@frozen
+class InRanges(Condition):
+    """The encoded value of a field is in one of some ranges."""
+
+    field: Field
+    ranges: Ranges = attribute(repr=False)
+
+    def matches(self, row: Value) -> bool:
+        """Encode the row's value."""
+        return contains(self.ranges, self.field.encode(self.field.value_in(row)))
+
+    def fields(self) -> Sequence[Field]:
+        """Its one field."""
+        return (self.field,)
+
+    def __invert__(self) -> Condition:
+        return InRanges(self.field, complement(self.ranges))
+
+
+@frozen
+class InValues(Condition):
+    """
+    A field whose values have no order has one of some values, or has none of them.
+    """
+
+    field: Field
+    values: Sequence[Value] = attribute(repr=False)
+    wanted: bool = True
+
+    def matches(self, row: Value) -> bool:
+        """Compare as Python does."""
+        return (self.field.value_in(row) in self.values) is self.wanted
+
+    def fields(self) -> Sequence[Field]:
+        """Its one field."""
+        return (self.field,)
+
+    def __invert__(self) -> Condition:
+        return InValues(self.field, self.values, not self.wanted)
+
+
+@frozen
+class _Combination(Condition):
+    parts: Sequence[Condition]
+
+    @classmethod
+    def of(cls, *given: object) -> Self:
+        """Combine conditions. A long chain stays flat."""
+        parts: list[Condition] = []
+        for each in given:
+            if not isinstance(each, Condition):
+                raise UsageError(
+                    f"a {type(each).__name__} is no condition: compare a column of the"
+                    " table,"
+                    ' as in (users.age > 17), or users["count"]'
+                    " if a method has its name"
+                )
+            parts += each.parts if isinstance(each, cls) else [each]
+        return cls(parts)
+
+    def fields(self) -> Sequence[Field]:
+        """Those of its parts."""
+        return [field for each in self.parts for field in each.fields()]
+
+
+class All(_Combination):
+    """Each of some conditions holds."""
+
+    def matches(self, row: Value) -> bool:
+        """Ask the parts."""
+        return all(each.matches(row) for each in self.parts)
+
+    def __invert__(self) -> Condition:
+        return AnyOf([~each for each in self.parts])
+
+
+class AnyOf(_Combination):
+    """One of some conditions holds, or more."""
+
+    def matches(self, row: Value) -> bool:
+        """Ask the parts."""
+        return any(each.matches(row) for each in self.parts)
+
+    def __invert__(self) -> Condition:
+        return All([~each for each in self.parts])
+
+
+class Order(NamedTuple):
+    """A field to sort by. None is less than all values."""
+
+    field: Field
+    descending: bool
+
+
+def column_attribute(model: Model, name: str) -> Column:
+    """A column, or the error that ``getattr`` must raise."""
+    try:
+        return Column(model, name)
+    except UsageError as error:
+        raise AttributeError(str(error)) from None
+
+
+class Column:  # noqa: PLW1641 - its == makes a condition
+    """
+    A field in a query. Those of a nested object are its attributes.
+
+    None is equal to None, and neither less nor greater than anything.
+    """
+
+    def __init__(self, model: Model, name: str) -> None:
+        self._model = model
+        self._field = model.field(name)
+
+    def __repr__(self) -> str:
+        return f"<Column {self._field.label}>"
+
+    def __getattr__(self, name: str) -> Column:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return column_attribute(self._model, f"{self._field.name}.{name}")
+
+    def __eq__(self, value: object) -> Condition:  # type: ignore[override]
+        if self._field.type.key is None:
+            return self.in_([value])
+        return InRanges(
+            self._field, [prefixed(self._field.encode(self._field.check(value)))]
+        )
+
+    def __ne__(self, value: object) -> Condition:  # type: ignore[override]
+        return ~(self == value)
+
+    def __lt__(self, value: object) -> Condition:
+        return self._within(TERMINATOR, self._bounds(value)[0])
+
+    def __le__(self, value: object) -> Condition:
+        return self._within(TERMINATOR, self._bounds(value)[1])
+
+    def __gt__(self, value: object) -> Condition:
+        return self._within(self._bounds(value)[1], END)
+
+    def __ge__(self, value: object) -> Condition:
+        return self._within(self._bounds(value)[0], END)
+
+    def __rand__(self, other: object) -> NoReturn:
+        raise UsageError("& and | bind before comparisons: write (a == 1) & (b == 2)")
+
+    __ror__ = __rand__
+
+    def between(self, low: object, high: object) -> Condition:
+        """From one value to another, both included."""
+        return self._within(self._bounds(low)[0], self._bounds(high)[1])
+
+    def startswith(self, prefix: str | bytes) -> Condition:
+        """Text or bytes with a beginning."""
+        if self._field.type.name.rstrip("?") not in ("str", "bytes"):
+            raise UsageError(
+                f"{self._field.label} is neither str nor bytes: use between() or in_()"
+            )
+        start = self._bounds(prefix)[0]
+        return self._within(start, start.removesuffix(TERMINATOR) + END)
+
+    def in_(self, values: Iterable[object]) -> Condition:
+        """Equal to one of some values."""
+        if isinstance(values, str | bytes) or not isinstance(values, Iterable):
+            raise UsageError(f"in_() of {self._field.label} needs a list of values")
+        checked = [self._field.check(each) for each in values]
+        if self._field.type.key is None:
+            return InValues(self._field, checked)
+        return InRanges(
+            self._field, union(prefixed(self._field.encode(each)) for each in checked)
+        )
+
+    def asc(self) -> Order:
+        """For sorting, with the least value first."""
+        return Order(self._ordered(), descending=False)
+
+    def desc(self) -> Order:
+        """For sorting, with the greatest value first."""
+        return Order(self._ordered(), descending=True)
+
+    def _ordered(self) -> Field:
+        if self._field.type.key is None:
+            raise UsageError(
+                f"the values of {self._field.label} have no order: use == or in_()"
+            )
+        return self._field
+
+    def _bounds(self, value: object) -> tuple[bytes, bytes]:
+        if value is None:
+            raise UsageError(
+                f"{self._field.label} can be compared with None only by == and !="
+            )
+        return prefixed(self._ordered().encode(self._field.check(value)))
+
+    def _within(self, start: bytes, end: bytes) -> Condition:
+        return InRanges(self._field, union([(start, end)]))

@@ -1,0 +1,188 @@
+"""Chooses the keys that a query reads. There are no statistics, only fixed ranks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+from attrs import frozen
+
+from e2d.e2db.kv.ranges import Range, Ranges, intersection, prefixed, union
+from e2d.e2db.models.layout import Layout
+from e2d.e2db.models.model import Field
+from e2d.e2db.models.ordering import NONE, TERMINATOR
+from e2d.e2db.queries.conditions import All, AnyOf, Condition, InRanges, Order
+
+
+class Rank(IntEnum):
+    """How many rows a read may find; the least is the best."""
+
+    UNIQUE_VALUES = 1
+    VALUES = 2
+    RANGES = 3
+    EVERYTHING = 4
+
+
+class Access(NamedTuple):
+    """
+    Ranges in the indexes of some fields that hold all rows which match.
+
+    It is ``exact`` if they hold no other rows.
+    """
+
+    fields: tuple[Field, ...]
+    ranges: Ranges
+    rank: Rank
+    exact: bool
+
+    def has_order(self, order: Sequence[Order], primary: Field) -> bool:
+        """Whether its keys, read in one direction, are in an order."""
+        if not order:
+            return True
+        wanted = [each.field for each in order]
+        if (
+            len(self.fields) > 1
+            or len({each.descending for each in order}) > 1
+            or any(each.encrypted for each in wanted)
+        ):
+            return False
+        if wanted == [primary] and self.rank <= Rank.VALUES and len(self.ranges) == 1:
+            return True
+        return wanted in ([*self.fields], [*self.fields, primary])
+
+
+@frozen(kw_only=True)
+class Plan:
+    """
+    How a query runs. Its ``str`` is a line for people.
+
+    :param indexes: the fields whose indexes are used, the primary key included.
+    :param filters: whether rows are read that may not match.
+    :param sorts: whether all matching rows are read, and sorted by the program.
+    """
+
+    table: str
+    indexes: tuple[str, ...]
+    filters: bool
+    sorts: bool
+
+    def __str__(self) -> str:
+        used = " and ".join(f"index {self.table}.{name}" for name in self.indexes)
+        steps = [
+            used or f"full scan of {self.table}",
+            *["filter"] * self.filters,
+            *["sort"] * self.sorts,
+        ]
+        return ", then ".join(steps)
+
+
+def choose_access(layout: Layout, condition: All, order: Sequence[Order]) -> Access:
+    """The best way to the rows of a query."""
+    found = _access(layout, condition, order)
+    if found is not None:
+        return found
+    primary = layout.model.primary
+
+    def everything(field: Field) -> Access:
+        return Access(
+            (field,),
+            [prefixed(layout.prefixes[field])],
+            Rank.EVERYTHING,
+            not condition.parts,
+        )
+
+    if (
+        order
+        and order[0].field.indexed
+        and everything(order[0].field).has_order(order, primary)
+    ):
+        return everything(order[0].field)
+    return everything(primary)
+
+
+def explain(layout: Layout, condition: All, order: Sequence[Order]) -> Plan:
+    """Describe what `choose_access` does."""
+    access = choose_access(layout, condition, order)
+    sorts = not access.has_order(order, layout.model.primary)
+    is_full_scan = access.rank is Rank.EVERYTHING and (sorts or not order)
+    indexes = () if is_full_scan else tuple(each.name for each in access.fields)
+    return Plan(
+        table=layout.keys.name, indexes=indexes, filters=not access.exact, sorts=sorts
+    )
+
+
+def _access(
+    layout: Layout, condition: Condition, order: Sequence[Order]
+) -> Access | None:
+    if isinstance(condition, InRanges):
+        return _by_index(layout, condition)
+    if not isinstance(condition, All | AnyOf):
+        return None
+    parts = [_access(layout, each, order) for each in condition.parts]
+    if len(parts) == 1:
+        return parts[0]
+    found = [each for each in parts if each is not None]
+    if not found:
+        return None
+    if isinstance(condition, AnyOf):
+        return _union(found) if len(found) == len(parts) else None
+    candidates = _intersections(found)
+    best = min(
+        candidates,
+        key=lambda each: (each.rank, not each.has_order(order, layout.model.primary)),
+    )
+    return best._replace(
+        exact=best.exact and len(candidates) == 1 and len(found) == len(parts)
+    )
+
+
+def _is_one_value(keys: Range) -> bool:
+    return keys[0].endswith(TERMINATOR) and keys == prefixed(keys[0])
+
+
+def _by_index(layout: Layout, condition: InRanges) -> Access | None:
+    field, ranges = condition.field, condition.ranges
+    are_values = all(map(_is_one_value, ranges))
+    if not field.indexed or (field.encrypted and not are_values):
+        return None
+    rank = Rank.VALUES if are_values else Rank.RANGES
+    if are_values and field.unique and not (ranges and ranges[0][0] == NONE):
+        rank = Rank.UNIQUE_VALUES
+    if field.encrypted:
+        ranges = sorted(prefixed(layout.key_part(field, value)) for value, _ in ranges)
+    prefix = layout.prefixes[field]
+    return Access(
+        (field,),
+        [(prefix + start, prefix + end) for start, end in ranges],
+        rank,
+        exact=True,
+    )
+
+
+def _union(parts: Sequence[Access]) -> Access:
+    return Access(
+        tuple(dict.fromkeys(field for each in parts for field in each.fields)),
+        union(keys for each in parts for keys in each.ranges),
+        max(each.rank for each in parts),
+        all(each.exact for each in parts),
+    )
+
+
+def _intersections(parts: Sequence[Access]) -> list[Access]:
+    """Make one of all that use the same single index."""
+    merged: dict[object, Access] = {}
+    for place, each in enumerate(parts):
+        name = each.fields if len(each.fields) == 1 else place
+        other = merged.get(name)
+        merged[name] = (
+            each
+            if other is None
+            else Access(
+                each.fields,
+                intersection(each.ranges, other.ranges),
+                min(each.rank, other.rank),
+                each.exact and other.exact,
+            )
+        )
+    return list(merged.values())

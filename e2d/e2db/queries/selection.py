@@ -1,0 +1,248 @@
+"""Reads the rows of a query in batches, at one revision and in bounded memory."""
+
+from __future__ import annotations
+
+import hashlib
+from base64 import b64decode, urlsafe_b64encode
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple, TypeAlias
+
+from attrs import define, field
+
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.ranges import END, contains, intersection
+from e2d.e2db.kv.scan import FIRST_PAGE_KEYS, DescendingScan, Scan
+from e2d.e2db.kv.stm import Entry
+from e2d.e2db.models.values import Value
+from e2d.e2db.queries.conditions import All, Order
+from e2d.e2db.queries.planning import choose_access
+from e2d.e2db.tables.rows import Rows
+
+Batch: TypeAlias = Sequence[tuple[Entry, Value]]
+"""Rows, each after the entry by which it was found."""
+
+_LARGE_ROWS_IN_CALL = 32
+"""So many rows of etcd's greatest usual size fit into a reply."""
+
+_SORT_OVERHEAD_BYTES = 300
+"""The memory of a row that waits to be sorted, beside its bytes."""
+
+_INVERTED = bytes(range(255, -1, -1))
+
+
+class Clauses(NamedTuple):
+    """What a query asks for."""
+
+    condition: All = All(())
+    order: Sequence[Order] = ()
+    limit: int | None = None
+    offset: int = 0
+
+
+@define(eq=False)
+class _Least:
+    """The entries with the least positions, as many as are wanted and fit in memory."""
+
+    _wanted: int | None
+    _budget: int
+    cut: bytes | None = None
+    _items: list[tuple[bytes, int, Entry]] = field(factory=list)
+    _bytes: int = 0
+
+    def add(self, position: bytes, entry: Entry) -> None:
+        if self.cut is None or position < self.cut:
+            # A copy, since etcd's entry keeps its whole reply in memory.
+            copy = Entry(entry.key, entry.value, entry.lease, entry.mod_revision)
+            size = (
+                _SORT_OVERHEAD_BYTES + len(position) + len(copy.key) + len(copy.value)
+            )
+            self._items.append((position, size, copy))
+            self._bytes += size
+            if self._bytes > self._budget:
+                self._shrink()
+
+    def in_order(self) -> list[Entry]:
+        return [entry for _, _, entry in sorted(self._items)]
+
+    def _shrink(self) -> None:
+        self._items.sort()
+        del self._items[
+            min(self._wanted or len(self._items), max(1, len(self._items) * 3 // 4)) :
+        ]
+        self.cut = self._items[-1][0]
+        self._bytes = sum(size for _, size, _ in self._items)
+
+
+class Selection:
+    """
+    One run of a query.
+
+    Each row has a position: its key if the index has the wanted order, and otherwise
+    bytes that sort in that order. A cursor is the position of a row.
+    """
+
+    def __init__(self, rows: Rows, clauses: Clauses) -> None:
+        self._rows = rows
+        self._layout = rows.layout
+        self._clauses = clauses
+        self._access = choose_access(rows.layout, clauses.condition, clauses.order)
+        self._sorts = not self._access.has_order(
+            clauses.order, rows.layout.model.primary
+        )
+        self._wanted = None if clauses.limit is None else clauses.offset + clauses.limit
+
+    async def batches(self, cursor: str | None = None) -> AsyncIterator[Batch]:
+        """The rows, or those after a cursor."""
+        after = None if cursor is None else self._position_in(cursor)
+        skip, left = self._clauses.offset, self._wanted
+        if left == 0:
+            return
+        async for found in (
+            self._sorted(after) if self._sorts else self._in_key_order(after)
+        ):
+            batch = found[:left]
+            if self._rows.explicit:
+                for entry, _ in batch:
+                    self._rows.depend_on(entry)
+            if len(batch) > skip:
+                yield batch[skip:]
+            skip = max(0, skip - len(batch))
+            if left is not None and (left := left - len(batch)) == 0:
+                return
+
+    async def count(self) -> int:
+        """
+        The number of rows. Etcd counts them if they are those of ranges in an index.
+        """
+        access, stm = self._access, self._rows.stm
+        if self._rows.explicit or not access.exact or len(access.fields) > 1:
+            return sum([len(batch) async for batch in self.batches()])
+        total, step = 0, stm.client.settings.max_txn_ops
+        for first in range(0, len(access.ranges), step):
+            requests = [
+                {"key": start, "range_end": end, "count_only": True}
+                for start, end in access.ranges[first : first + step]
+            ]
+            total += sum(each.count for each in await stm.read(requests))
+        if total == 0:
+            await self._rows.check_generation()
+        return len(range(total)[self._clauses.offset : self._wanted])
+
+    def cursor_after(self, entry: Entry, row: Value) -> str:
+        """Text for the place of a row. It tells nothing about encrypted values."""
+        position = (
+            self._sort_position(entry, row)
+            if self._sorts
+            else entry.key.removeprefix(self._layout.keys.prefix)
+        )
+        cipher, check = self._layout.cipher, self._cursor_check()
+        packed = check + position if cipher is None else cipher.encrypt(position, check)
+        return urlsafe_b64encode(packed).decode().rstrip("=")
+
+    def _position_in(self, cursor: str) -> bytes:
+        cipher, check = self._layout.cipher, self._cursor_check()
+        with suppress(ValueError, TypeError):
+            packed = b64decode(cursor + "=" * (-len(cursor) % 4), b"-_", validate=True)
+            if cipher is not None:
+                return cipher.decrypt(packed, check)
+            if packed.startswith(check):
+                return packed.removeprefix(check)
+        raise UsageError(
+            "this cursor is of another query, or from before a migration: begin at"
+            " the first page"
+        )
+
+    def _cursor_check(self) -> bytes:
+        order = [(each.field.name, each.descending) for each in self._clauses.order]
+        fields = [each.name for each in self._access.fields]
+        described = ascii((self._layout.schema.generation, fields, order, self._sorts))
+        return hashlib.sha256(described.encode()).digest()[:6]
+
+    def _in_key_order(self, after: bytes | None) -> AsyncIterator[Batch]:
+        order, ranges = self._clauses.order, self._access.ranges
+        descending = bool(order) and order[0].descending
+        if after is not None:
+            key = self._layout.keys.prefix + after
+            ranges = intersection(
+                ranges, [(b"", key) if descending else (key + b"\0", END)]
+            )
+        kind = DescendingScan if descending else Scan
+        return self._matching(
+            kind(self._rows.stm, ranges, self._wanted or FIRST_PAGE_KEYS)
+        )
+
+    async def _sorted(self, after: bytes | None) -> AsyncIterator[Batch]:
+        """Sort what fits in memory, and read all rows again for what follows."""
+        stm = self._rows.stm
+        while True:
+            least = _Least(self._wanted, stm.client.settings.max_sort_bytes)
+            async for batch in self._matching(Scan(stm, self._access.ranges)):
+                for entry, row in batch:
+                    position = self._sort_position(entry, row)
+                    if after is None or position > after:
+                        least.add(position, entry)
+            entries = least.in_order()
+            for first in range(0, len(entries), FIRST_PAGE_KEYS):
+                yield self._decode(entries[first : first + FIRST_PAGE_KEYS])
+            del entries
+            if (after := least.cut) is None:
+                return
+
+    def _sort_position(self, entry: Entry, row: Value) -> bytes:
+        order = self._clauses.order
+        parts = [
+            (field.encode(field.value_in(row)), descending)
+            for field, descending in order
+        ]
+        parts.append((self._layout.row_id(entry.key), order[-1].descending))
+        return b"".join(
+            part.translate(_INVERTED) if descending else part
+            for part, descending in parts
+        )
+
+    async def _matching(self, scan: Scan) -> AsyncIterator[Batch]:
+        is_empty = True
+        step = min(_LARGE_ROWS_IN_CALL, self._rows.stm.client.settings.max_txn_ops)
+        while not scan.done:
+            page = await scan.next_page()
+            is_empty = is_empty and not page
+            if all(each.value for each in page):
+                yield self._filter(self._decode(page))
+                continue
+            for first in range(0, len(page), step):
+                yield self._filter(
+                    self._decode(await self._with_rows(page[first : first + step]))
+                )
+        if is_empty:
+            await self._rows.check_generation()
+
+    async def _with_rows(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Index entries with the values of their rows, which were too large to copy."""
+        layout = self._layout
+        found = await self._rows.stm.peek(
+            [layout.rows + layout.row_id(each.key) for each in entries]
+        )
+        return [
+            Entry(entry.key, row.value, row.lease, row.mod_revision)
+            for entry, row in zip(entries, found, strict=True)
+            if row is not None
+        ]
+
+    def _decode(self, entries: Sequence[Entry]) -> Batch:
+        return list(zip(entries, self._layout.decode_all(entries), strict=True))
+
+    def _filter(self, batch: Batch) -> Batch:
+        if not self._access.exact:
+            batch = [each for each in batch if self._clauses.condition.matches(each[1])]
+        if len(self._access.fields) > 1:
+            batch = [each for each in batch if self._is_first_entry(*each)]
+        return batch
+
+    def _is_first_entry(self, entry: Entry, row: Value) -> bool:
+        """A row that is found in several indexes counts at the least of its keys."""
+        row_id = self._layout.row_id(entry.key)
+        keys = (each + row_id for each in self._layout.index_prefixes(row).values())
+        return not any(
+            key < entry.key and contains(self._access.ranges, key) for key in keys
+        )

@@ -1,0 +1,235 @@
+"""Queries as programs write them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import Generic
+
+from attrs import frozen
+
+from e2d.e2db.errors import MultipleFound, NotFound, UsageError
+from e2d.e2db.kv.scopes import Scope, outside_transaction
+from e2d.e2db.kv.settings import check_count
+from e2d.e2db.models.model import Field
+from e2d.e2db.models.values import Value
+from e2d.e2db.operations import Connected, Mode, Row, flatten, next_batch, operation
+from e2d.e2db.queries.conditions import All, Column, Condition, Order
+from e2d.e2db.queries.planning import Plan, explain
+from e2d.e2db.queries.selection import Batch, Clauses, Selection
+from e2d.e2db.tables.rows import Rows, in_batches, with_rows
+from e2d.e2db.tables.state import TableState
+from e2d.e2db.watch import Watch
+
+
+@frozen
+class Page(Generic[Row]):
+    """
+    Some rows of a query.
+
+    :param cursor: for the next page; None on the last.
+    """
+
+    rows: list[Row]
+    cursor: str | None
+
+
+class Selectable(Connected[Mode], Generic[Row, Mode]):
+    """
+    What tables and queries have in common. Each read is at one revision.
+
+    A loop over it holds only a page of rows in memory.
+    """
+
+    def __init__(self, scope: Scope, state: TableState, clauses: Clauses) -> None:
+        super().__init__(scope.client)
+        self._scope = scope
+        self._state = state
+        self._clauses = clauses
+
+    def where(self, *conditions: Condition) -> Query[Row, Mode]:
+        """The rows for which all conditions hold."""
+        condition = All.of(self._clauses.condition, *conditions)
+        self._check_own(condition.fields())
+        return self._with(self._clauses._replace(condition=condition))
+
+    def order_by(self, *columns: Column | Order) -> Query[Row, Mode]:
+        """The rows in an order. Without one they come as the index has them."""
+        order = [each.asc() if isinstance(each, Column) else each for each in columns]
+        if not all(isinstance(each, Order) for each in order):
+            raise UsageError(
+                "order_by() needs columns, as in users.age or users.age.desc()"
+            )
+        self._check_own([each.field for each in order])
+        return self._with(self._clauses._replace(order=(*self._clauses.order, *order)))
+
+    def limit(self, count: int) -> Query[Row, Mode]:
+        """At most so many of the rows that match, in their order."""
+        return self._with(self._clauses._replace(limit=check_count("limit", count, 0)))
+
+    def offset(self, count: int) -> Query[Row, Mode]:
+        """Without the first so many rows, which are read all the same."""
+        return self._with(
+            self._clauses._replace(offset=check_count("offset", count, 0))
+        )
+
+    @operation
+    async def all(self) -> list[Row]:
+        """All rows in a list."""
+        return await self._list(self._clauses)
+
+    @operation
+    async def first(self) -> Row | None:
+        """The first row, if there is any."""
+        return next(iter(await self._at_most(1)), None)
+
+    @operation
+    async def one(self) -> Row:
+        """The only row. Raises `NotFound` or `MultipleFound`."""
+        found = await self._at_most(2)
+        if not found:
+            raise NotFound(f"no row of table {self._state.keys.name} matches")
+        if len(found) > 1:
+            raise MultipleFound(
+                f"several rows of table {self._state.keys.name} match: use first() or"
+                " all()"
+            )
+        return found[0]
+
+    @operation
+    async def count(self) -> int:
+        """The number of rows."""
+        clauses = self._clauses._replace(order=())
+        return await with_rows(
+            self._scope, self._state, lambda rows: Selection(rows, clauses).count()
+        )
+
+    @operation
+    async def page(self, size: int, after: str | None = None) -> Page[Row]:
+        """
+        The first rows, or those after a cursor. Each page is read at its own revision.
+
+        :param after: the cursor of the page before, which any process may use.
+        """
+        self._check_unlimited("page()")
+        clauses = self._clauses._replace(limit=check_count("size", size, 1) + 1)
+
+        async def read(rows: Rows) -> Page[Row]:
+            if after is not None:
+                await rows.check_generation()  # the cursor may be of a newer one
+            selection = Selection(rows, clauses)
+            found = [each async for each in flatten(selection.batches(after))]
+            cursor = selection.cursor_after(*found[size - 1]) if found[size:] else None
+            return Page([row for _, row in found[:size]], cursor)
+
+        return await with_rows(self._scope, self._state, read)
+
+    @operation
+    async def explain(self) -> Plan:
+        """How the rows would be found."""
+        return explain(
+            await self._state.layout(), self._clauses.condition, self._clauses.order
+        )
+
+    def watch(self, *, after: int | None = None) -> Watch[Row, Mode]:
+        """
+        The changes of these rows, from the start of a ``with`` block on.
+
+        :param after: the ``revision`` of an earlier watch, to go on from there; or 0,
+            to get all present rows first.
+        """
+        self._check_unlimited("watch()")
+        scope = outside_transaction(self._scope, "watch()")
+        return Watch(scope, self._state, self._clauses.condition, after)
+
+    def __iter__(self) -> Iterator[Row]:
+        return (row for _, row in self._iterate(self._batches()))
+
+    def __aiter__(self) -> AsyncIterator[Row]:
+        return (row async for _, row in flatten(self._batches()))
+
+    def _with(self, clauses: Clauses) -> Query[Row, Mode]:
+        return Query(self._scope, self._state, clauses)
+
+    def _check_own(self, fields: Sequence[Field]) -> None:
+        for each in fields:
+            own = self._state.model.fields.get(each.name)
+            if own is not each and own != each:
+                raise UsageError(
+                    f"{each.label} is a column of another table: use those of table"
+                    f" {self._state.keys.name}"
+                )
+
+    def _check_unlimited(self, what: str) -> None:
+        if self._clauses.limit is not None or self._clauses.offset:
+            raise UsageError(
+                f"{what} has no use for limit() and offset(): leave them out"
+            )
+
+    async def _at_most(self, count: int) -> list[Row]:
+        limit = self._clauses.limit
+        return await self._list(
+            self._clauses._replace(limit=count if limit is None else min(count, limit))
+        )
+
+    async def _list(self, clauses: Clauses) -> list[Row]:
+        async def read(rows: Rows) -> list[Row]:
+            return [
+                row
+                async for batch in Selection(rows, clauses).batches()
+                for _, row in batch
+            ]
+
+        return await with_rows(self._scope, self._state, read)
+
+    async def _batches(self) -> AsyncIterator[Batch]:
+        """Only the first batch can be tried again: the program has seen no row yet."""
+
+        async def begin(rows: Rows) -> tuple[AsyncIterator[Batch], Batch | None]:
+            batches = Selection(rows, self._clauses).batches()
+            return batches, await next_batch(batches)
+
+        batches, first = await with_rows(self._scope, self._state, begin)
+        if first is not None:
+            yield first
+            async for batch in batches:
+                yield batch
+
+
+class Query(Selectable[Row, Mode]):
+    """Some rows of a table. Its methods return new queries, and leave it as it is."""
+
+    @operation
+    async def delete(self) -> int:
+        """
+        Delete the rows, and return their number.
+
+        Outside a transaction there may be any number. They are deleted in batches, each
+        row only if it still matches.
+        """
+        model, deleted = self._state.model, 0
+
+        async def delete_batch(keys: Sequence[Value]) -> None:
+            nonlocal deleted
+            deleted += await with_rows(
+                self._scope, self._state, lambda rows: self._delete_matching(rows, keys)
+            )
+
+        async for batch in self._batches():
+            await in_batches(
+                self._state,
+                (model.primary.value_in(row) for _, row in batch),
+                delete_batch,
+            )
+        return deleted
+
+    async def _delete_matching(self, rows: Rows, keys: Sequence[Value]) -> int:
+        found = await rows.stm.peek([rows.layout.row_key(key) for key in keys])
+        stored = [
+            (entry, rows.layout.decode(entry)) for entry in found if entry is not None
+        ]
+        if not stored:
+            await rows.check_generation()
+        matching = [each for each in stored if self._clauses.condition.matches(each[1])]
+        for entry, row in matching:
+            rows.delete(entry, row)
+        return len(matching)

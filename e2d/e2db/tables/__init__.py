@@ -1,0 +1,1 @@
+"""Tables in etcd: their schemas, the changes of their rows, and migrations."""

@@ -1,0 +1,55 @@
+"""The tables that a connection has opened."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import define, field
+
+from e2d.e2db.errors import UsageError
+from e2d.e2db.kv.client import Client
+from e2d.e2db.models.layout import TableKeys
+from e2d.e2db.models.model import Model
+from e2d.e2db.tables.state import TableState
+
+
+@define(eq=False)
+class Catalog:
+    """Lets a transaction find a table by its model alone."""
+
+    _client: Client
+    _encryption_keys: Sequence[bytes] = field(repr=False)
+    _tables: dict[str, TableState] = field(factory=dict, init=False)
+
+    def declare(
+        self,
+        kind: type,
+        name: str | None = None,
+        version: int = 1,
+        *,
+        encrypted: bool = False,
+    ) -> TableState:
+        """A table about which etcd was not asked yet."""
+        model = Model(kind, encrypted=bool(encrypted))
+        keys = TableKeys(self._client.prefix, model.name if name is None else name)
+        return TableState(self._client, keys, model, version, self._encryption_keys)
+
+    def add(self, state: TableState) -> None:
+        """Remember a table."""
+        self._tables[state.keys.name] = state
+
+    def find(self, kind: type) -> TableState:
+        """The table of a model, with the defaults if it was not opened."""
+        found = [
+            each for each in list(self._tables.values()) if each.model.kind is kind
+        ]
+        if len(found) > 1:
+            raise UsageError(
+                f"{kind.__name__} is the model of several tables: give tx.table() the"
+                " table itself"
+            )
+        if found:
+            return found[0]
+        state = self.declare(kind)
+        self._tables.setdefault(state.keys.name, state)
+        return state

@@ -1,0 +1,227 @@
+"""
+Rewrites a table for a new version of its model, or for a new key.
+
+The rows are copied to a new generation, under a lock that stops all writes to the
+table. Then one transaction replaces the schema and deletes the old generation. So
+readers never see half a migration, and one that fails or is killed changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeAlias
+
+from e2d.e2db.coordination.locks import Lock
+from e2d.e2db.errors import (
+    Error,
+    InvalidValue,
+    LeaseExpired,
+    MigrationError,
+    TooLarge,
+    UniqueViolation,
+    UsageError,
+)
+from e2d.e2db.kv.ranges import Range, complement, intersection, prefixed
+from e2d.e2db.kv.scan import Scan
+from e2d.e2db.kv.scopes import Autocommit
+from e2d.e2db.kv.settings import check_count
+from e2d.e2db.kv.stm import STM, Entry
+from e2d.e2db.models import ordering
+from e2d.e2db.models.layout import EncodedRow, Layout, TableKeys
+from e2d.e2db.models.model import Model
+from e2d.e2db.models.records import to_json
+from e2d.e2db.models.schema import Schema
+from e2d.e2db.tables.rows import Rows, in_batches, parse_last_id
+from e2d.e2db.tables.state import TableState, not_migrating
+
+
+class DropRow(Exception):
+    """A migration raises this to leave its row out of the new table."""
+
+
+Migration: TypeAlias = Callable[[dict[str, Any]], dict[str, Any]]
+"""Gets a row of the version before as JSON, and returns it for its own version."""
+
+_LeasedRow: TypeAlias = tuple[EncodedRow, int]
+
+
+def check_migrations(version: int, migrations: Mapping[int, Migration]) -> None:
+    """Refuse migrations that would never run."""
+    check_count("version", version, 1)
+    if not isinstance(migrations, Mapping) or not all(
+        each in range(2, version + 1) and callable(step)
+        for each, step in migrations.items()
+    ):
+        raise UsageError(
+            "migrations must map each version from 2 to the table's to the function"
+            f" that leads to it, as in version=2, migrations={2: function}"
+        )
+
+
+async def migrate(
+    scope: Autocommit, state: TableState, migrations: Mapping[int, Migration]
+) -> None:
+    """
+    Create a table, or bring it to the declared version, or wait while another does.
+    """
+    await _rewrite_if(lambda old: old.version < state.version, scope, state, migrations)
+
+
+async def rotate_key(scope: Autocommit, state: TableState) -> bool:
+    """Encrypt a table with the first key; False if it has that one, or needs none."""
+
+    def has_other_key(old: Schema) -> bool:
+        old.check(state.keys.name, state.model, state.version)
+        return old != Schema.of(
+            state.model, state.version, old.generation, state.encryption_keys
+        )
+
+    return await _rewrite_if(has_other_key, scope, state, {})
+
+
+async def drop(scope: Autocommit, keys: TableKeys) -> None:
+    """Delete all keys of a table."""
+
+    async def delete(stm: STM) -> None:
+        stm.expect(not_migrating(keys))
+        stm.cleared.append(prefixed(keys.prefix))
+
+    await scope.run(delete)
+
+
+async def _rewrite_if(
+    is_due: Callable[[Schema], bool],
+    scope: Autocommit,
+    state: TableState,
+    migrations: Mapping[int, Migration],
+) -> bool:
+    name = state.keys.name
+    old = Schema.decode(name, (await state.read_schema()).value)
+    if due := is_due(old):
+        lock: Lock[Any] = Lock(
+            scope.client, f"the lock of table {name}", state.keys.migration
+        )
+        async with lock:
+            old = Schema.decode(name, (await state.read_schema()).value)
+            if due := is_due(old):
+                steps = [
+                    migrations[each]
+                    for each in sorted(migrations)
+                    if each > old.version
+                ]
+                await _Rewrite(scope, state, old, steps).run()
+    state.forget()
+    await state.layout()
+    return due
+
+
+def _other_generations(keys: TableKeys, kept: Schema) -> list[Range]:
+    prefixes = (keys.indexes, keys.rows)
+    own = [prefixed(each + kept.generation.encode() + b"/") for each in prefixes]
+    return list(intersection([prefixed(each) for each in prefixes], complement(own)))
+
+
+class _Rewrite:
+    """One copy of a table to a new generation. The caller's lock fences its writes."""
+
+    def __init__(
+        self,
+        scope: Autocommit,
+        state: TableState,
+        old: Schema,
+        steps: Sequence[Migration],
+    ) -> None:
+        self._scope = scope
+        self._state = state
+        self._old = old
+        self._old_format = state.row_format(old)
+        self._old_rows = state.keys.rows + old.generation.encode() + b"/"
+        self._steps = steps
+        new = state.new_schema()
+        self._new = Layout(state.keys, state.model, new, 0, state.row_format(new))
+        self._greatest_id = 0
+
+    async def run(self) -> None:
+        await self._scope.run(self._delete_copies)
+        try:
+            await self._copy()
+        except Error as error:
+            with suppress(Error):
+                await self._scope.run(self._delete_copies)
+            if isinstance(error, UniqueViolation | TooLarge | InvalidValue):
+                raise self._failure(str(error)) from error
+            raise
+        await self._scope.run(self._switch)
+
+    async def _delete_copies(self, stm: STM) -> None:
+        stm.cleared += _other_generations(self._state.keys, self._old)
+
+    async def _switch(self, stm: STM) -> None:
+        keys = self._state.keys
+        if self._greatest_id > parse_last_id(await stm.get(keys.last_id)):
+            stm.put(keys.last_id, ordering.of_integer(self._greatest_id))
+        stm.put(keys.schema, self._new.schema.encode())
+        stm.cleared += _other_generations(keys, self._new.schema)
+
+    async def _copy(self) -> None:
+        stm = STM(self._scope.committer)
+        scan = Scan(stm, [prefixed(self._old_rows)])
+        while not scan.done:
+            stm.revision = 0  # nobody writes, and a compaction must not end the copy
+            converted = map(self._convert, await scan.next_page())
+            await in_batches(self._state, filter(None, converted), self._write)
+
+    async def _write(self, batch: Sequence[_LeasedRow]) -> None:
+        async def put(stm: STM) -> None:
+            rows = Rows(stm, self._state, self._new)
+            for row, lease in batch:
+                await rows.put(None, row, lease)
+
+        try:
+            await self._scope.run(put)
+        except LeaseExpired:
+            if len(batch) > 1:  # otherwise the old row has expired too
+                for each in batch:
+                    await self._write([each])
+
+    def _convert(self, entry: Entry) -> _LeasedRow | None:
+        model = self._state.model
+        try:
+            data = self._old_format.unpack(
+                entry.key.removeprefix(self._old_rows), entry.value
+            )
+            for step in self._steps:
+                data = _apply(step, data)
+            _check_nothing_is_lost(model, data)
+            new = self._new.encode(model.dump(model.record.load(data)))
+        except DropRow:
+            return None
+        except Exception as error:
+            where = entry.key.decode(errors="replace")
+            raise self._failure(
+                f"{type(error).__name__}: {error}, at {where}"
+            ) from error
+        if model.primary.auto:
+            self._greatest_id = max(self._greatest_id, model.primary.value_in(new.row))
+        return new, entry.lease
+
+    def _failure(self, reason: str) -> MigrationError:
+        return MigrationError(
+            f"table {self._state.keys.name} stays at version {self._old.version}"
+            f" ({reason}): mend the migration or the row"
+        )
+
+
+def _apply(step: Migration, data: dict[str, Any]) -> dict[str, Any]:
+    result = to_json(step(data))
+    if not isinstance(result, dict):
+        raise UsageError("a migration must return the row, or raise e2db.DropRow")
+    return result
+
+
+def _check_nothing_is_lost(model: Model, data: Mapping[str, Any]) -> None:
+    if unknown := data.keys() - model.record.fields.keys():
+        raise UsageError(
+            f"{model.name} has no field {min(unknown)!r}, so a migration must remove it"
+        )

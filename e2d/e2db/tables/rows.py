@@ -1,0 +1,284 @@
+"""
+Reads and changes the rows of a table in a transaction, together with their indexes.
+
+Note [Automatic keys]
+---------------------
+An insert raises the table's ``last-id`` on the condition that it is less than the new
+key. The first attempt takes that number from the connection's last insert, and needs no
+read. Such a writer would always be faster than one who has to read. So after several
+conflicts a writer skips some numbers, more each time, and nobody starves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import islice
+from typing import NamedTuple, TypeVar
+
+from attrs import define
+
+from e2d.e2db.errors import (
+    CorruptData,
+    Error,
+    NotFound,
+    TooLarge,
+    UniqueViolation,
+    UsageError,
+)
+from e2d.e2db.kv.commits import unchanged_since
+from e2d.e2db.kv.ranges import prefixed, single
+from e2d.e2db.kv.scopes import Explicit, Scope
+from e2d.e2db.kv.stm import STM, Entry, Expectation
+from e2d.e2db.models import ordering
+from e2d.e2db.models.layout import MAX_COPIED_BYTES, EncodedRow, Layout
+from e2d.e2db.models.model import Field
+from e2d.e2db.models.values import Json, Value
+from e2d.e2db.tables.state import TableState
+
+_R = TypeVar("_R")
+_T = TypeVar("_T")
+
+_SPARE_OPERATIONS = 8
+"""In a batch, for the schema, the marker, ``last-id`` and locks."""
+
+_CONFLICTS_WITHOUT_GAP = 2
+_MAX_GAP = 1000
+
+
+class StoredRow(NamedTuple):
+    """A row, and its entry among the rows or in an index."""
+
+    entry: Entry
+    row: Value
+
+
+@define(eq=False)
+class Rows:
+    """
+    One generation of a table in one transaction. A change that fails leaves no trace.
+
+    :param explicit: whether the transaction is the program's. Then a change reads what
+        it depends on, and raises its error at once. Otherwise the commit does.
+    """
+
+    stm: STM
+    state: TableState
+    layout: Layout
+    explicit: bool = False
+    _is_current: bool = False
+
+    @classmethod
+    async def open(cls, stm: STM, state: TableState, *, explicit: bool = False) -> Rows:
+        """The present generation."""
+        rows = cls(stm, state, await state.layout(), explicit)
+        stm.expect(*state.writable(rows.layout))
+        if 0 < stm.revision < rows.layout.revision:
+            # A table that was created since the first read was empty then.
+            if await stm.peek([state.keys.schema]) != [None]:
+                raise state.outdated()
+            rows._is_current = True
+        return rows
+
+    async def check_generation(self) -> None:
+        """
+        Check that this is the generation at the transaction's revision.
+
+        Only a read that found nothing needs this: a replaced generation is deleted.
+        """
+        if not self._is_current:
+            (schema,) = await self.stm.peek([self.state.keys.schema])
+            if schema is None or schema.mod_revision != self.layout.revision:
+                raise self.state.outdated()
+            self._is_current = True
+
+    def depend_on(self, entry: Entry) -> None:
+        """Commit only if a row is unchanged. Its index entries have its revision."""
+        if entry.mod_revision:
+            key = self.layout.rows + self.layout.row_id(entry.key)
+            self.stm.expect(Expectation(single(key), entry.mod_revision))
+
+    async def get(self, key: Value) -> StoredRow | None:
+        """The row with a primary key."""
+        entry = await self.stm.get(self.layout.row_key(key))
+        if entry is None:
+            await self.check_generation()
+            return None
+        return StoredRow(entry, self.layout.decode(entry))
+
+    async def insert(self, data: Mapping[str, Json], lease: int) -> Value:
+        """Add a row; see Note [Automatic keys]."""
+        primary = self.state.model.primary
+        if not primary.auto:
+            return await self.put(None, self.layout.encode(data), lease)
+        last = await self._last_id()
+        number = data[primary.name] or last + 1 + self._gap()
+        new = self.layout.encode({**data, primary.name: number})
+        if not data[primary.name]:
+            # If a number that we chose is taken, that is no violation.
+            self.stm.expect(Expectation(single(self.layout.rows + new.id), 0))
+        await self.put(None, new, lease)
+        if number > last:
+            self._raise_last_id(last, number)
+        return new.row
+
+    async def update(
+        self, key: Value, changes: Mapping[str, Value], lease: int | None = None
+    ) -> Value:
+        """
+        Set fields of a row, to values or by functions of their present values.
+
+        :param lease: None keeps the row's, and 0 removes it.
+        """
+        model = self.state.model
+        old = await self.get(key)
+        if old is None:
+            raise NotFound(
+                f"table {self.state.keys.name} has no row with {model.primary.name}"
+                f" {model.primary.show(key)}"
+            )
+        copy = self.layout.decode(old.entry)  # a function may change what it is given
+        values = {name: getattr(copy, name) for name in model.record.fields}
+        for name, change in changes.items():
+            values[name] = change(values[name]) if callable(change) else change
+        new = self.layout.encode(model.dump_fields(values))
+        if new.id != self.layout.row_id(old.entry.key):
+            raise UsageError(
+                f"{model.primary.label} is the primary key: to change it, delete and"
+                " insert in a transaction"
+            )
+        return await self.put(old.row, new, old.entry.lease if lease is None else lease)
+
+    async def put(self, old_row: Value | None, new: EncodedRow, lease: int) -> Value:
+        """Write a row and all its index entries, in the place of one that was read."""
+        layout = self.layout
+        before = {} if old_row is None else layout.index_prefixes(old_row)
+        after = layout.index_prefixes(new.row)
+        claimed = (
+            {} if old_row is not None else {layout.model.primary: layout.rows + new.id}
+        )
+        claimed |= {
+            each: prefix
+            for each, prefix in after.items()
+            if each.unique
+            and prefix != before.get(each)
+            and each.value_in(new.row) is not None
+        }
+        expectations = list(self._uniqueness(claimed, new.row))
+        if self.explicit:
+            await self.stm.verify(expectations)
+        else:
+            self.stm.expect(*expectations)
+        for prefix in before.values():
+            self.stm.writes[prefix + new.id] = None
+        copy = new.value if len(new.value) <= MAX_COPIED_BYTES else b""
+        for prefix in after.values():
+            self.stm.put(prefix + new.id, copy, lease)
+        self.stm.put(layout.rows + new.id, new.value, lease)
+        return new.row
+
+    def delete(self, entry: Entry, row: Value) -> None:
+        """Remove a row that was read, and its index entries."""
+        self.depend_on(entry)
+        row_id = self.layout.row_id(entry.key)
+        for prefix in (self.layout.rows, *self.layout.index_prefixes(row).values()):
+            self.stm.writes[prefix + row_id] = None
+
+    def _uniqueness(
+        self, claimed: Mapping[Field, bytes], row: Value
+    ) -> Iterator[Expectation]:
+        """What etcd must confirm. A value that this transaction has freed is free."""
+        for each, prefix in claimed.items():
+            own = [
+                entry
+                for key, entry in self.stm.writes.items()
+                if key.startswith(prefix)
+            ]
+            if any(own):
+                raise self._violation(each, row)
+            if not own:
+                keys = single(prefix) if each.primary else prefixed(prefix)
+                yield Expectation(keys, 0, partial(self._violation, each, row))
+
+    def _violation(self, field: Field, row: Value) -> Error:
+        return UniqueViolation(
+            f"table {self.state.keys.name} has a row with {field.name}"
+            f" {field.show(field.value_in(row))} already",
+            field.name,
+        )
+
+    async def _last_id(self) -> int:
+        key = self.state.keys.last_id
+        entry = self.stm.writes.get(key)
+        if entry is None:
+            if self.state.last_id and not (self.explicit or self.stm.conflicts):
+                return self.state.last_id
+            (entry,) = await self.stm.peek([key])
+        return parse_last_id(entry)
+
+    def _gap(self) -> int:
+        if self.state.keys.last_id in self.stm.writes:
+            return 0
+        return min(max(0, self.stm.conflicts - _CONFLICTS_WITHOUT_GAP) ** 2, _MAX_GAP)
+
+    def _raise_last_id(self, last: int, number: int) -> None:
+        key, value = self.state.keys.last_id, ordering.of_integer(number)
+        if key not in self.stm.writes:
+            is_less = {"key": key, "target": "VALUE", "result": "LESS", "value": value}
+            self.stm.comparisons.append(is_less if last else unchanged_since(0, key))
+        self.stm.put(key, value)
+        self.stm.on_commit.append(partial(setattr, self.state, "last_id", number))
+
+
+def parse_last_id(entry: Entry | None) -> int:
+    """The greatest automatic key that a table has had."""
+    if entry is None:
+        return 0
+    try:
+        return ordering.to_natural(entry.value)
+    except ValueError:
+        raise CorruptData(
+            f"{entry.key.decode()} is damaged: delete it, and migrate the table"
+        ) from None
+
+
+async def with_rows(
+    scope: Scope,
+    state: TableState,
+    work: Callable[[Rows], Awaitable[_R]],
+    contended: Hashable = None,
+) -> _R:
+    """Run an operation on a table."""
+
+    async def run(stm: STM) -> _R:
+        return await work(
+            await Rows.open(stm, state, explicit=isinstance(scope, Explicit))
+        )
+
+    return await scope.run(run, contended)
+
+
+async def in_batches(
+    state: TableState,
+    items: Iterator[_T],
+    write: Callable[[Sequence[_T]], Awaitable[None]],
+) -> None:
+    """Write any number of rows, each time as many as fit into a transaction."""
+    room = state.client.settings.max_txn_ops - _SPARE_OPERATIONS
+    size = max(1, room // (1 + len(state.model.indexes)))
+    while batch := list(islice(items, size)):
+        await _write_or_split(batch, write)
+
+
+async def _write_or_split(
+    batch: Sequence[_T], write: Callable[[Sequence[_T]], Awaitable[None]]
+) -> None:
+    try:
+        await write(batch)
+    except TooLarge:
+        if len(batch) == 1:
+            raise
+    else:
+        return
+    await _write_or_split(batch[: len(batch) // 2], write)
+    await _write_or_split(batch[len(batch) // 2 :], write)

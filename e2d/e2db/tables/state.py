@@ -1,0 +1,110 @@
+"""
+What a connection knows about a table, and how it notices that this is out of date.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import define, field
+
+from e2d.e2db.errors import Conflict, Error, SchemaError
+from e2d.e2db.kv.client import Client
+from e2d.e2db.kv.ranges import prefixed, single
+from e2d.e2db.kv.stm import Entry, Expectation
+from e2d.e2db.models.layout import Layout, TableKeys
+from e2d.e2db.models.model import Model
+from e2d.e2db.models.schema import RowFormat, Schema
+from e2d.rpc import methods
+
+
+def not_migrating(keys: TableKeys) -> Expectation:
+    """That nobody has asked for the lock of a table's migration."""
+    return Expectation(
+        prefixed(keys.migration),
+        0,
+        lambda: Conflict(
+            f"table {keys.name} is being migrated: write when that is done"
+        ),
+    )
+
+
+@define(eq=False)
+class TableState:
+    """
+    A table as a program declares it.
+
+    :param encryption_keys: new generations get the first.
+    :ivar last_id: the greatest automatic key that this connection has stored, or 0.
+    """
+
+    client: Client
+    keys: TableKeys
+    model: Model
+    version: int
+    encryption_keys: Sequence[bytes] = field(repr=False)
+    last_id: int = field(default=0, init=False)
+    _layout: Layout | None = field(default=None, init=False)
+    _was_stored: bool = field(default=False, init=False)
+
+    async def layout(self) -> Layout:
+        """The present generation, as far as is known."""
+        layout = self._layout
+        if layout is None:
+            self._layout = layout = self.layout_of(await self.read_schema())
+        return layout
+
+    def layout_of(self, stored: Entry) -> Layout:
+        """The layout for a schema in etcd, which must be that of this program."""
+        schema = Schema.decode(self.keys.name, stored.value)
+        schema.check(self.keys.name, self.model, self.version)
+        return Layout(
+            self.keys, self.model, schema, stored.mod_revision, self.row_format(schema)
+        )
+
+    def row_format(self, schema: Schema) -> RowFormat:
+        """The format of the rows of any generation."""
+        return RowFormat(self.keys.name, schema, self.encryption_keys)
+
+    def new_schema(self) -> Schema:
+        """The schema for another generation."""
+        generation = self.client.random.randbytes(6).hex()
+        return Schema.of(self.model, self.version, generation, self.encryption_keys)
+
+    async def read_schema(self) -> Entry:
+        """The schema's key. The first call creates the table if there is none."""
+        key = self.keys.schema
+        found = (await self.client.call(methods.RANGE, {"key": key})).kvs
+        if not found and self._was_stored:
+            raise self.dropped()
+        stored: Entry = (
+            found[0]
+            if found
+            else await self.client.create(key, self.new_schema().encode())
+        )
+        self._was_stored = True
+        return stored
+
+    def dropped(self) -> Error:
+        """The error for a table that has gone."""
+        return SchemaError(
+            f"table {self.keys.name} was dropped: db.table() creates it again"
+        )
+
+    def forget(self) -> None:
+        """Read the schema again at the next use."""
+        self._layout, self.last_id = None, 0
+
+    def outdated(self) -> Error:
+        """Forget the schema, and return the error that repeats an operation."""
+        self.forget()
+        return Conflict(
+            f"the schema or the key of table {self.keys.name} has changed: begin again"
+        )
+
+    def writable(self, layout: Layout) -> tuple[Expectation, ...]:
+        """The conditions of a transaction that has used a generation."""
+        return (
+            Expectation(single(self.keys.schema), layout.revision, self.outdated),
+            not_migrating(self.keys),
+        )

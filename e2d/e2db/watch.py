@@ -1,0 +1,220 @@
+"""The changes of a table's rows, as they happen."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import AsyncIterator, Iterator, Sequence
+from itertools import groupby
+from typing import Generic, TypeAlias
+
+from attrs import frozen
+
+from e2d.e2db.errors import Compacted, Conflict, Error, Unavailable
+from e2d.e2db.kv.events import EventStream
+from e2d.e2db.kv.scopes import Autocommit
+from e2d.e2db.kv.settings import check_count, check_timeout
+from e2d.e2db.kv.stm import STM, Entry
+from e2d.e2db.models.layout import Layout
+from e2d.e2db.operations import Block, Mode, Row, flatten, next_batch, operation
+from e2d.e2db.queries.conditions import All
+from e2d.e2db.queries.selection import Batch, Clauses, Selection
+from e2d.e2db.tables.rows import Rows
+from e2d.e2db.tables.state import TableState
+from e2d.rpc.methods import Reply
+
+
+@frozen
+class Inserted(Generic[Row]):
+    """A row is new, or has begun to match the query."""
+
+    row: Row
+    revision: int
+
+
+@frozen
+class Updated(Generic[Row]):
+    """A row was written again."""
+
+    row: Row
+    old: Row
+    revision: int
+
+
+@frozen
+class Deleted(Generic[Row]):
+    """A row was deleted, has expired, or no longer matches. This is how it was."""
+
+    row: Row
+    revision: int
+
+
+@frozen
+class Reset:
+    """Forget all rows. An `Inserted` follows for each that exists at this revision."""
+
+    revision: int
+
+
+Change: TypeAlias = Inserted[Row] | Updated[Row] | Deleted[Row] | Reset
+
+
+class Watch(Block[Mode], Generic[Row, Mode]):
+    """
+    Changes in their order, each once, for one reader. It waits while etcd is away.
+
+    :ivar revision: all changes up to it were delivered; 0 while a `Reset` is.
+    """
+
+    def __init__(
+        self, scope: Autocommit, state: TableState, condition: All, after: int | None
+    ) -> None:
+        super().__init__(scope.client)
+        self._scope = scope
+        self._state = state
+        self._condition = condition
+        self.revision = 0 if after is None else check_count("after", after, 0)
+        self._received = after
+        self._changes: deque[Change[Row]] = deque()
+        self._layout: Layout | None = None
+        self._stream: EventStream | None = None
+        self._listing: AsyncIterator[Batch] | None = None
+        self._closed = False
+
+    @operation
+    async def next(self, timeout: float | None = None) -> Change[Row] | None:
+        """
+        Wait for a change. Return None after the timeout, or if the watch is closed.
+        """
+        return await self._next(check_timeout(timeout))
+
+    def close(self) -> None:
+        """End it, and a loop over it. Any thread may call this."""
+        self._closed = True
+        if (stream := self._stream) is not None:
+            stream.close()
+
+    def __iter__(self) -> Iterator[Change[Row]]:
+        return self._iterate(self._batches())
+
+    def __aiter__(self) -> AsyncIterator[Change[Row]]:
+        return flatten(self._batches())
+
+    async def _enter(self) -> None:
+        if self._received is None:
+            await self._state.layout()
+            self.revision = self._received = await self._client.revision()
+
+    async def _exit(self, _error: BaseException | None) -> None:
+        self.close()
+
+    async def _batches(self) -> AsyncIterator[Sequence[Change[Row]]]:
+        while (change := await self._next(math.inf)) is not None:
+            yield [change]
+
+    async def _next(self, seconds: float) -> Change[Row] | None:
+        deadline = self._client.runtime.now() + seconds
+        await self._enter()
+        while not self._changes and not self._is_closed():
+            await self._fill(deadline)
+            if self._client.runtime.now() >= deadline:
+                break
+        if self._is_closed():
+            return None
+        change = self._changes.popleft() if self._changes else None
+        if self._listing is not None:
+            self.revision = 0
+        else:
+            self.revision = (
+                self._changes[0].revision - 1 if self._changes else self._received or 0
+            )
+        return change
+
+    def _is_closed(self) -> bool:
+        return self._closed or self._client.connection.closed.is_set
+
+    async def _fill(self, deadline: float) -> None:
+        try:
+            if self._listing is not None:
+                await self._continue_listing(self._listing)
+            elif self._stream is None:
+                await self._start()
+            else:
+                await self._receive(self._stream, deadline)
+        except Unavailable:
+            pass  # it has tried for a whole timeout already
+        except Conflict:
+            self._start_again(0)
+        except Error:
+            self._start_again(self._received or 0)
+            # Earlier changes come first. The new stream meets the error again.
+            if not self._changes and not self._is_closed():
+                raise
+
+    def _start_again(self, after: int) -> None:
+        if self._stream is not None:
+            self._stream.close()
+        self._stream, self._listing, self._received = None, None, after
+
+    async def _start(self) -> None:
+        """
+        Open the stream, after a listing of the rows unless their history is known.
+        """
+        state = self._state
+        rows = await Rows.open(STM(self._scope.committer), state)
+        self._layout = rows.layout
+        if self._received is None or self._received < rows.layout.revision:
+            await rows.check_generation()
+            self._received = rows.stm.revision
+            self._changes.append(Reset(self._received))
+            self._listing = Selection(rows, Clauses(self._condition)).batches()
+        keys = (state.keys.rows, state.keys.schema + b"\0")
+        self._stream = EventStream(self._client, keys, self._received)
+
+    async def _continue_listing(self, listing: AsyncIterator[Batch]) -> None:
+        try:
+            batch = await next_batch(listing)
+        except BaseException:
+            self._start_again(0)  # a generator that has raised can't go on
+            raise
+        if batch is None:
+            self._listing = None
+        else:
+            self._changes.extend(Inserted(row, self._received or 0) for _, row in batch)
+
+    async def _receive(self, stream: EventStream, deadline: float) -> None:
+        """Turn events into changes, a whole revision at a time."""
+        for revision, group in groupby(
+            await stream.next(deadline), lambda each: each.kv.mod_revision
+        ):
+            events = list(group)
+            schema = next(
+                (each.kv for each in events if each.kv.key == self._state.keys.schema),
+                None,
+            )
+            if schema is None:
+                self._changes.extend(
+                    [each for each in map(self._change, events) if each is not None]
+                )
+            elif schema.version == 0:
+                raise self._state.dropped()
+            else:
+                self._layout = self._state.layout_of(schema)  # only a new key passes
+            self._received = revision
+
+    def _change(self, event: Reply) -> Change[Row] | None:
+        assert self._layout is not None
+        if not event.kv.key.startswith(self._layout.rows):
+            return None
+        if event.kv.version != 1 and not event.prev_kv.key:
+            raise Compacted("the value before a change was compacted")
+        old, new = self._matching(event.prev_kv), self._matching(event.kv)
+        revision = event.kv.mod_revision
+        if old is None:
+            return None if new is None else Inserted(new, revision)
+        return Deleted(old, revision) if new is None else Updated(new, old, revision)
+
+    def _matching(self, entry: Entry) -> Row | None:
+        assert self._layout is not None
+        row: Row | None = self._layout.decode(entry) if entry.value else None
+        return row if row is not None and self._condition.matches(row) else None
