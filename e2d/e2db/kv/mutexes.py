@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from attrs import define, field
 
-from e2d.e2db.errors import Unavailable
+from e2d.e2db.errors import NotFound, Refused, Unavailable, UniqueViolation
 from e2d.e2db.kv.runtime import Event, Runtime
 
 _R = TypeVar("_R")
@@ -20,14 +20,14 @@ class Mutexes:
     """
     Named mutexes, each of which is granted in the order of the requests.
 
-    :param timeout: seconds after which a wait fails, if no work has ended in them.
+    :param timeout: a wait fails if etcd has answered no work for so many seconds.
     """
 
     _runtime: Runtime
     _timeout: float
     _queues: dict[Hashable, deque[Event]] = field(factory=dict, init=False)
     _guard: threading.RLock = field(factory=threading.RLock, init=False)
-    _successes: int = field(default=0, init=False)
+    _answers: int = field(default=0, init=False)
 
     async def run(self, name: Hashable, work: Callable[[], Awaitable[_R]]) -> _R:
         """
@@ -44,7 +44,11 @@ class Mutexes:
             if not is_first:
                 await self._wait(granted)
             result = await work()
-            self._successes += 1
+        except (NotFound, UniqueViolation, Refused):
+            self._answers += 1
+            raise
+        else:
+            self._answers += 1
             return result
         finally:
             with self._guard:
@@ -57,10 +61,10 @@ class Mutexes:
     async def _wait(self, granted: Event) -> None:
         seen = None
         while not granted.is_set:
-            if seen == self._successes:
+            if seen == self._answers:
                 raise Unavailable(
                     f"waited {self._timeout:g} s for an earlier call on this"
                     " connection: check that etcd is healthy"
                 )
-            seen = self._successes
+            seen = self._answers
             await self._runtime.wait(granted, self._timeout)

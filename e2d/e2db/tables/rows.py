@@ -166,7 +166,7 @@ class Rows:
         }
         expectations = list(self._uniqueness(claimed, new.row))
         if self.explicit:
-            await self.stm.verify(expectations)
+            await self._verify(expectations)
         else:
             self.stm.expect(*expectations)
         for prefix in before.values():
@@ -183,6 +183,12 @@ class Rows:
         row_id = self.layout.row_id(entry.key)
         for prefix in (self.layout.rows, *self.layout.index_prefixes(row).values()):
             self.stm.writes[prefix + row_id] = None
+
+    async def _verify(self, free: Sequence[Expectation]) -> None:
+        """Check that keys are free, and not because their generation was replaced."""
+        if free and not self._is_current:
+            free = [self.state.is_current(self.layout), *free]
+        await self.stm.verify(free)
 
     def _uniqueness(
         self, claimed: Mapping[Field, bytes], row: Value

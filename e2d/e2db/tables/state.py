@@ -102,9 +102,13 @@ class TableState:
             f"the schema or the key of table {self.keys.name} has changed: begin again"
         )
 
+    def is_current(self, layout: Layout) -> Expectation:
+        """That a generation has not been replaced."""
+        return Expectation(single(self.keys.schema), layout.revision, self.outdated)
+
     def writable(self, layout: Layout) -> tuple[Expectation, ...]:
         """The conditions of a transaction that has used a generation."""
         return (
-            Expectation(single(self.keys.schema), layout.revision, self.outdated),
+            self.is_current(layout),
             not_migrating(self.keys),
         )

@@ -1,0 +1,1 @@
+"""What the tests of e2db under concurrency and failures are made of."""
