@@ -14,6 +14,15 @@ cancellation the first can never be applied, so it is safe to send it again.
 
 Markers have a lease, so those of a killed process disappear. A late transaction then
 fails for the lack of that lease.
+
+Note [A full etcd]
+------------------
+Etcd checks its quota twice. ``quotaKVServer`` refuses a write before it is proposed. If
+the database has grown since, ``quotaApplierV3`` applies the write, and yet returns the
+same error. The marker tells the two apart.
+
+From then on etcd takes no marker. A transaction that only deletes is sent without one,
+and only once, so that a program can free space.
 """
 
 from __future__ import annotations
@@ -33,7 +42,7 @@ from e2d.e2db.errors import (
 )
 from e2d.e2db.kv.client import Client
 from e2d.rpc import methods
-from e2d.rpc.methods import Fields, Method, Reply
+from e2d.rpc.methods import Fields
 
 _LEASE_USE_SECONDS = 300
 """Markers get a new lease this often, which needs no thread to keep one alive."""
@@ -53,6 +62,17 @@ def unchanged_since(revision: int, key: bytes, end: bytes = b"") -> Fields:
         "result": "LESS",
         "mod_revision": revision + 1,
     }
+
+
+def _is_full(error: Error) -> bool:
+    """Whether this is etcd's ``ErrGRPCNoSpace``; see Note [A full etcd]."""
+    return "database space exceeded" in str(error)
+
+
+def _unknown(cause: Error) -> Error:
+    return OutcomeUnknown(
+        f"the write may have happened, so read before you repeat it; {cause}"
+    )
 
 
 @frozen
@@ -97,6 +117,30 @@ class Committer:
 
         :raises OutcomeUnknown: etcd did not come back in time.
         """
+        try:
+            return await self._commit_with_marker(compare, success)
+        except Refused as error:
+            if _is_full(error) and not any("request_put" in each for each in success):
+                return await self._commit_without_marker(compare, success)
+            raise
+
+    async def _commit_without_marker(
+        self, compare: Sequence[Fields], success: Sequence[Fields]
+    ) -> bool:
+        request = {"compare": compare, "success": success}
+        try:
+            reply = await self.client.call_once(
+                methods.TXN, request, self.client.settings.timeout
+            )
+        except Error as error:
+            if isinstance(error, Unavailable) or _is_full(error):
+                raise _unknown(error) from None
+            raise
+        return bool(reply.succeeded)
+
+    async def _commit_with_marker(
+        self, compare: Sequence[Fields], success: Sequence[Fields]
+    ) -> bool:
         client = self.client
         deadline = client.runtime.now() + client.settings.timeout
         failures = 0
@@ -156,9 +200,7 @@ class Committer:
                 raise
             return True
         except Refused as error:
-            # The write that exceeds the quota is applied, and yet reported as refused
-            # (quotaApplierV3 in etcd's server).
-            if type(error) is Refused and await self._was_applied(marker):
+            if _is_full(error) and await self._was_applied(marker):
                 return True
             raise
         markers.idle.append(_Marker(marker.key, marker.lease, reply.header.revision))
@@ -171,20 +213,23 @@ class Committer:
             "success": [marker.put(_CANCELLED)],
             "failure": [{"request_range": {"key": marker.key}}],
         }
-        reply = await self._ask_for_outcome(methods.TXN, request)
+        try:
+            reply = await self.client.call(methods.TXN, request)
+        except Error as error:
+            if _is_full(error) and await self._was_applied(marker):
+                return False
+            raise _unknown(error) from None
         return bool(
             reply.succeeded
             or reply.responses[0].response_range.kvs[0].value == _CANCELLED
         )
 
     async def _was_applied(self, marker: _Marker) -> bool:
-        reply = await self._ask_for_outcome(methods.RANGE, {"key": marker.key})
-        return any(each.mod_revision > marker.revision for each in reply.kvs)
-
-    async def _ask_for_outcome(self, method: Method, request: Fields) -> Reply:
         try:
-            return await self.client.call(method, request)
+            reply = await self.client.call(methods.RANGE, {"key": marker.key})
         except Error as error:
-            raise OutcomeUnknown(
-                f"the write may have happened, so read before you repeat it; {error}"
-            ) from None
+            raise _unknown(error) from None
+        return any(
+            each.mod_revision > marker.revision and each.value != _CANCELLED
+            for each in reply.kvs
+        )
