@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack
 
-from attrs import fields_dict
+from attrs import fields_dict, frozen
 
 from e2d.e2db.database import Database
 from e2d.e2db.errors import UsageError
@@ -70,6 +70,8 @@ def connect_twisted(
     """As `connect`, but operations return Deferreds."""
     from txaio import tx  # noqa: PLC0415 - other programs need not load Twisted
 
+    if not hasattr(reactor, "callFromThread"):
+        raise UsageError("connect_twisted() takes the reactor first, then endpoints")
     runtime = Async(tx.with_config(reactor), reactor.callFromThread)
     return open_database(endpoints, options, runtime, Random())
 
@@ -80,13 +82,12 @@ def connect_asyncio(
     """As `connect`, but operations return futures of the event loop that is running."""
     from txaio import aio  # noqa: PLC0415 - likewise
 
-    try:
-        loop = asyncio.get_running_loop()
-    except RuntimeError:
+    loop = _running_loop()
+    if loop is None:
         raise UsageError(
             "no event loop is running: call connect_asyncio() in a coroutine"
-        ) from None
-    runtime = Async(aio.with_config(loop), loop.call_soon_threadsafe)
+        )
+    runtime = _Asyncio(aio.with_config(loop), loop.call_soon_threadsafe, loop)
     return open_database(endpoints, options, runtime, Random())
 
 
@@ -100,3 +101,27 @@ def open_database(
     settings = Settings(**options)
     connection = Connection(parse_endpoints(endpoints, settings), settings)
     return Database(Client(connection, runtime, random))
+
+
+@frozen
+class _Asyncio(Async):
+    """Refuses an operation that its event loop would never run."""
+
+    _loop: asyncio.AbstractEventLoop
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        expected = self._loop if self._loop.is_running() else None
+        if self._loop.is_closed() or _running_loop() is not expected:
+            coroutine.close()
+            raise UsageError(
+                "this connection belongs to another event loop or thread:"
+                " connect where you use it"
+            )
+        return Async.run(self, coroutine)
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None

@@ -165,6 +165,8 @@ class Database(Block[Mode]):
 
         After a conflict it is called again, so it should have no other effects.
         """
+        if not callable(function):
+            raise UsageError("transact() takes a function first, and then any locks")
 
         async def attempt(stm: STM) -> object:
             stm.expect(*_fences(locks))

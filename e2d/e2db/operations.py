@@ -55,7 +55,12 @@ class Connected(Generic[Mode]):
 
 async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | None:
     """The next of some batches; None after the last."""
-    return await anext(batches, None)
+    # With a default, CPython's anext() unpacks a tuple that is sent to it, and Twisted
+    # sends the results of Deferreds.
+    try:
+        return await anext(batches)
+    except StopAsyncIteration:
+        return None
 
 
 async def flatten(batches: AsyncIterator[Sequence[_R]]) -> AsyncIterator[_R]:

@@ -3,23 +3,25 @@
 from __future__ import annotations
 
 import math
+import threading
+import weakref
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from itertools import groupby
 from typing import Generic, TypeAlias
 
 from attrs import frozen
 
-from e2d.e2db.errors import Compacted, Conflict, Error, Unavailable
+from e2d.e2db.errors import Compacted, Conflict, Error, Unavailable, UsageError
 from e2d.e2db.kv.events import EventStream
 from e2d.e2db.kv.scopes import Autocommit
 from e2d.e2db.kv.settings import check_count, check_timeout
-from e2d.e2db.kv.stm import STM, Entry
+from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.layout import Layout
 from e2d.e2db.operations import Block, Mode, Row, flatten, next_batch, operation
 from e2d.e2db.queries.conditions import All
 from e2d.e2db.queries.selection import Batch, Clauses, Selection
-from e2d.e2db.tables.rows import Rows
+from e2d.e2db.tables.rows import Rows, with_rows
 from e2d.e2db.tables.state import TableState
 from e2d.rpc.methods import Reply
 
@@ -79,6 +81,8 @@ class Watch(Block[Mode], Generic[Row, Mode]):
         self._layout: Layout | None = None
         self._stream: EventStream | None = None
         self._listing: AsyncIterator[Batch] | None = None
+        self._close_stream: Callable[[], object] = lambda: None
+        self._reading = threading.Lock()
         self._closed = False
 
     @operation
@@ -91,8 +95,7 @@ class Watch(Block[Mode], Generic[Row, Mode]):
     def close(self) -> None:
         """End it, and a loop over it. Any thread may call this."""
         self._closed = True
-        if (stream := self._stream) is not None:
-            stream.close()
+        self._close_stream()
 
     def __iter__(self) -> Iterator[Change[Row]]:
         return self._iterate(self._batches())
@@ -102,8 +105,9 @@ class Watch(Block[Mode], Generic[Row, Mode]):
 
     async def _enter(self) -> None:
         if self._received is None:
-            await self._state.layout()
-            self.revision = self._received = await self._client.revision()
+            rows = await self._present_rows()
+            self._layout = rows.layout
+            self.revision = self._received = rows.stm.revision
 
     async def _exit(self, _error: BaseException | None) -> None:
         self.close()
@@ -113,7 +117,14 @@ class Watch(Block[Mode], Generic[Row, Mode]):
             yield [change]
 
     async def _next(self, seconds: float) -> Change[Row] | None:
-        deadline = self._client.runtime.now() + seconds
+        if not self._reading.acquire(blocking=False):
+            raise UsageError("this watch has a reader already: make one for each")
+        try:
+            return await self._take(self._client.runtime.now() + seconds)
+        finally:
+            self._reading.release()
+
+    async def _take(self, deadline: float) -> Change[Row] | None:
         await self._enter()
         while not self._changes and not self._is_closed():
             await self._fill(deadline)
@@ -152,24 +163,34 @@ class Watch(Block[Mode], Generic[Row, Mode]):
                 raise
 
     def _start_again(self, after: int) -> None:
-        if self._stream is not None:
-            self._stream.close()
+        self._close_stream()
         self._stream, self._listing, self._received = None, None, after
 
     async def _start(self) -> None:
         """
         Open the stream, after a listing of the rows unless their history is known.
         """
-        state = self._state
-        rows = await Rows.open(STM(self._scope.committer), state)
-        self._layout = rows.layout
-        if self._received is None or self._received < rows.layout.revision:
-            await rows.check_generation()
-            self._received = rows.stm.revision
-            self._changes.append(Reset(self._received))
-            self._listing = Selection(rows, Clauses(self._condition)).batches()
-        keys = (state.keys.rows, state.keys.schema + b"\0")
+        if self._layout is None or not self._received:
+            rows = await self._present_rows()
+            self._layout = rows.layout
+            if self._received is None or self._received < rows.layout.revision:
+                self._received = rows.stm.revision
+                self._changes.append(Reset(self._received))
+                self._listing = Selection(rows, Clauses(self._condition)).batches()
+        keys = (self._state.keys.rows, self._state.keys.schema + b"\0")
         self._stream = EventStream(self._client, keys, self._received)
+        # The stream's thread would outlast a loop that is cancelled outside a block.
+        self._close_stream = finalizer = weakref.finalize(self, self._stream.close)
+        finalizer.atexit = False
+
+    async def _present_rows(self) -> Rows:
+        """The generation that etcd has now, which the connection may not know yet."""
+
+        async def checked(rows: Rows) -> Rows:
+            await rows.check_generation()
+            return rows
+
+        return await with_rows(self._scope, self._state, checked)
 
     async def _continue_listing(self, listing: AsyncIterator[Batch]) -> None:
         try:

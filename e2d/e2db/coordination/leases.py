@@ -48,6 +48,8 @@ class Session:
         """Make a lease, and keep it until `end`, or until the connection is closed."""
         began = client.runtime.now()
         session = cls(client, await client.grant(ttl), ttl, began + ttl)
+        if not session.alive:  # the time went by on a member that did not answer
+            await session._renew(client)
         client.connection.leases.add(session.id)
         blocking = client.blocking()
         threading.Thread(
@@ -62,6 +64,17 @@ class Session:
     def alive(self) -> bool:
         """Whether etcd has promised the lease until now."""
         return not self.ended.is_set and self._client.runtime.now() < self._expiry
+
+    async def wait_until_lost(self, seconds: float) -> bool:
+        """Wait for its end, but not for a renewal that is late. Say whether it came."""
+        runtime = self._client.runtime
+        deadline = runtime.now() + seconds
+        while self.alive:
+            if runtime.now() >= deadline:
+                return False
+            await runtime.wait(self.ended, min(deadline, self._expiry) - runtime.now())
+        self.ended.set()
+        return True
 
     async def end(self) -> None:
         """Revoke the lease. If etcd is away, it expires."""
@@ -122,14 +135,15 @@ class Lease(Block[Mode]):
     @operation
     async def wait_until_lost(self, timeout: float | None = None) -> bool:
         """Wait for its end, and say whether that has come."""
-        await self._client.runtime.wait(self._started().ended, check_timeout(timeout))
-        return not self.alive
+        return await self._started().wait_until_lost(check_timeout(timeout))
 
     async def _enter(self) -> None:
         if self.alive:
             raise UsageError(
                 "this lease is granted already: take another from db.lease()"
             )
+        if self._session is not None:
+            self._session.ended.set()  # a late renewal would keep it for ever
         self._session = await Session.start(self._client, self._ttl)
 
     async def _exit(self, _error: BaseException | None) -> None:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from e2d.e2db.coordination.leases import DEFAULT_TTL_SECONDS, Session, check_ttl
-from e2d.e2db.errors import LeaseExpired, LockLost, LockTimeout, Unavailable, UsageError
+from e2d.e2db.errors import Error, LeaseExpired, LockLost, LockTimeout, UsageError
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.events import wait_for_change
 from e2d.e2db.kv.fences import Fence, add_fence
@@ -99,10 +99,7 @@ class Lock(Block[Mode]):
     @operation
     async def wait_until_lost(self, timeout: float | None = None) -> bool:
         """Wait for the end of its lease, and say whether that has come."""
-        await self._client.runtime.wait(
-            self._acquired().session.ended, check_timeout(timeout)
-        )
-        return not self.held
+        return await self._acquired().session.wait_until_lost(check_timeout(timeout))
 
     def expectation(self) -> Expectation:
         """For e2db's own use: the condition that it is still held."""
@@ -172,7 +169,7 @@ class Lock(Block[Mode]):
                 return
             if client.runtime.now() >= deadline:
                 raise LockTimeout(
-                    f"somebody else has held {self._name} for {self._timeout:g} s:"
+                    f"somebody else still holds {self._name} after {self._timeout:g} s:"
                     " try again, or give a longer timeout"
                 )
             if not is_queued:
@@ -186,8 +183,10 @@ class Lock(Block[Mode]):
         if not self._in_use:
             return
         self._in_use = False
+        if holder.session.ended.is_set:
+            raise self._lost()
         try:
-            with suppress(Unavailable):  # then the lease expires
+            with suppress(Error):  # then the lease expires
                 reply = await self._client.call(methods.RANGE, {"key": holder.key})
                 held = bool(reply.kvs)
                 await holder.session.end()

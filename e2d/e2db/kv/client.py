@@ -33,6 +33,7 @@ from e2d.rpc.errors import (
     is_refusal,
     is_token_refusal,
     one_line,
+    tls_error_in,
 )
 from e2d.rpc.methods import Fields, Method, Reply
 
@@ -77,11 +78,16 @@ class Connection:
     def __str__(self) -> str:
         return ",".join(map(str, self._endpoints))
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether it was made before a fork, and so is the parent's."""
+        return self._pid != os.getpid()
+
     def check_open(self) -> None:
         """Refuse the use of a connection that is closed, or another process's."""
         if self.closed.is_set:
             raise UsageError("this connection is closed: connect again")
-        if self._pid != os.getpid():
+        if self.is_inherited:
             raise UsageError("a connection does not survive a fork: connect after it")
 
     def channel(self) -> GrpcChannel:
@@ -89,6 +95,7 @@ class Connection:
         self.check_open()
         with self._guard:
             if self._channel is None:
+                self.check_open()  # another thread may have closed it meanwhile
                 self._channel = self._open(
                     self._endpoints[self._failures % len(self._endpoints)]
                 )
@@ -102,6 +109,9 @@ class Connection:
             if self._channel is failed:
                 self._channel = None
                 self._failures += 1
+                # A simple token has a Raft index, and etcd waits until it has applied
+                # that (isValidSimpleToken): for ever, if a restore has begun a new log.
+                self.metadata = None
 
     def close(self) -> None:
         """End all calls. Idempotent."""
@@ -164,14 +174,21 @@ class Client:
             failures += 1
             await self.back_off(failures)
 
-    async def call_once(self, method: Method, fields: Fields, timeout: float) -> Reply:
+    async def call_once(
+        self,
+        method: Method,
+        fields: Fields,
+        timeout: float,
+        channel: GrpcChannel | None = None,
+    ) -> Reply:
         """
         Make a call that etcd carries out at most once.
 
         :param timeout: seconds for this attempt and for those that may follow.
+        :param channel: if not the one that the connection gives now.
         :raises Unavailable: the outcome is not known.
         """
-        channel = self.connection.channel()
+        channel = channel or self.connection.channel()
         seconds = timeout / _ATTEMPTS_IN_TIMEOUT
         try:
             if self.settings.user is None:
@@ -188,6 +205,11 @@ class Client:
         text = one_line(error.details)
         if not is_refusal(error.code, text) or is_learner_refusal(text):
             self.connection.fail_over(channel)
+            if reason := tls_error_in(text):
+                return Unavailable(
+                    f"TLS with etcd at {self.connection} failed ({reason}): check"
+                    " ca_cert, cert_cert, and that etcd's certificate names the host"
+                )
             return Unavailable(
                 f"etcd at {self.connection} did not answer ({text}):"
                 " check the address, TLS, and that the cluster has a quorum"
@@ -214,11 +236,6 @@ class Client:
                 self.connection.closed, self.random.uniform(0, most)
             )
 
-    async def revision(self, timeout: float | None = None) -> int:
-        """The present revision, by a read that needs a quorum."""
-        reply = await self.call(methods.RANGE, {"key": self.prefix}, timeout)
-        return int(reply.header.revision)
-
     async def grant(self, ttl: int) -> int:
         """Make a lease of some seconds. One whose reply was lost expires unused."""
         return int((await self.call(methods.LEASE_GRANT, {"TTL": ttl})).ID)
@@ -228,7 +245,8 @@ class Client:
         if lease in self.connection.leases:
             with suppress(Error):
                 await self.call(methods.LEASE_REVOKE, {"ID": lease})
-            self.connection.leases.discard(lease)
+            if not self.connection.closed.is_set:  # otherwise close() revokes it
+                self.connection.leases.discard(lease)
 
     async def create(self, key: bytes, value: bytes, lease: int = 0) -> Reply:
         """Write a key unless it exists, and return it as it is then."""
@@ -249,15 +267,24 @@ class Client:
         """
         Revoke the connection's leases, without waiting for etcd's return, and close.
         """
+        connection = self.connection
+        if connection.closed.is_set or connection.is_inherited:
+            return
         try:
             with suppress(Error):
-                for lease in self.connection.leases.copy():
+                channel = connection.channel()
+                # Before the leases end: work that is pending would take new ones.
+                connection.closed.set()
+                for lease in connection.leases.copy():
                     with suppress(LeaseExpired):
                         await self.call_once(
-                            methods.LEASE_REVOKE, {"ID": lease}, self.settings.timeout
+                            methods.LEASE_REVOKE,
+                            {"ID": lease},
+                            self.settings.timeout,
+                            channel,
                         )
         finally:
-            self.connection.close()
+            connection.close()
 
     async def _call_as_user(
         self, channel: GrpcChannel, method: Method, fields: Fields, seconds: float
@@ -279,16 +306,17 @@ class Client:
     async def _log_in(
         self, channel: GrpcChannel, refused: Metadata | None, seconds: float
     ) -> Metadata:
-        connection = self.connection
-        if connection.metadata is None or connection.metadata == refused:
+        metadata = self.connection.metadata
+        if metadata is None or metadata == refused:
             login = {"name": self.settings.user, "password": self.settings.password}
             try:
                 reply = await self.runtime.call(
                     channel, methods.AUTHENTICATE, login, seconds, ()
                 )
-                connection.metadata = (("token", reply.token),)
+                metadata = (("token", reply.token),)
             except CallError as error:
                 if not is_auth_disabled(error.details):
                     raise
-                connection.metadata = ()
-        return connection.metadata
+                metadata = ()
+            self.connection.metadata = metadata
+        return metadata

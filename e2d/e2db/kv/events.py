@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 
 from attrs import define, field
 
@@ -13,8 +14,8 @@ from e2d.e2db.kv.ranges import Range
 from e2d.e2db.kv.runtime import Event
 from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel, GrpcStream
-from e2d.rpc.errors import CallError, is_token_refusal, split_status
-from e2d.rpc.methods import Reply
+from e2d.rpc.errors import CallError, is_denial, is_token_refusal, split_status
+from e2d.rpc.methods import Fields, Reply
 
 _REQUIRE_LEADER = ("hasleader", "true")
 """With this a member that is cut off ends the stream, instead of staying silent."""
@@ -35,6 +36,8 @@ class _Read:
                 self.outcome = stream.next_message()
         except CallError as error:
             self.outcome = error
+        except ValueError:  # another thread has closed the channel
+            self.outcome = None
         finally:
             self.done.set()
 
@@ -55,6 +58,8 @@ class EventStream:
     """
     The events after a revision, each once. They are received only as they are asked
     for.
+
+    :param revision: 0 for the one at which etcd creates the watch.
     """
 
     _client: Client
@@ -68,10 +73,11 @@ class EventStream:
         """
         Wait for the events of one or more whole revisions, also while etcd is away.
 
-        :return: none at the deadline, and after `close`.
+        :return: none at the deadline, after `close`, and when a watch without a
+            revision has been created.
         :raises Compacted: some events can't be had any more.
         """
-        failures = 0
+        failures, before = 0, self._revision
         while not self._closed:
             try:
                 events = await self._receive(deadline)
@@ -81,7 +87,7 @@ class EventStream:
                 events = []
             except TooLarge as error:
                 raise Compacted(str(error)) from None
-            if events or self._client.runtime.now() >= deadline:
+            if self._revision > before or self._client.runtime.now() >= deadline:
                 return events
         return []
 
@@ -92,11 +98,12 @@ class EventStream:
 
     def _disconnect(self) -> None:
         opened, self._open, self._read = self._open, None, None
-        if opened is not None:
+        if opened is not None and not self._client.connection.is_inherited:
             opened[1].cancel()
 
     async def _receive(self, deadline: float) -> Sequence[Reply]:
         client = self._client
+        client.connection.check_open()
         channel, stream = self._open or await self._connect(deadline)
         read = self._read or self._start_read(stream)
         await client.runtime.wait(read.done, deadline - client.runtime.now())
@@ -107,9 +114,13 @@ class EventStream:
             message = read.message()
         except CallError as error:
             self._disconnect()
-            if is_token_refusal(error.details):
-                raise Unavailable(error.details) from None  # connecting logs in anew
+            if is_denial(error.details) or is_token_refusal(error.details):
+                # Etcd may deny a watch for a token that has just expired. A read logs
+                # in again, or raises the error for a right that is missing.
+                await client.call(methods.RANGE, {**_listing(self._keys), "limit": 1})
+                raise Unavailable(error.details) from None
             raise client.failed(channel, error) from None
+        self._revision = self._revision or message.header.revision
         events = [
             each for each in message.events if each.kv.mod_revision > self._revision
         ]
@@ -128,10 +139,14 @@ class EventStream:
     async def _connect(self, deadline: float) -> tuple[GrpcChannel, GrpcStream]:
         client = self._client
         seconds = max(deadline - client.runtime.now(), _LEAST_OPEN_SECONDS)
-        if (
-            await client.revision(min(seconds, client.settings.timeout))
-            < self._revision
-        ):
+        channel = client.connection.channel()
+        reply = await client.call_once(
+            methods.RANGE,
+            {"key": client.prefix},
+            min(seconds, client.settings.timeout),
+            channel,
+        )
+        if reply.header.revision < self._revision:
             raise Compacted("etcd was restored to an earlier revision")
         request = {
             "key": self._keys[0],
@@ -141,9 +156,14 @@ class EventStream:
             "start_revision": self._revision,
             "prev_kv": True,
         }
-        channel = client.connection.channel()
         metadata = (*(client.connection.metadata or ()), _REQUIRE_LEADER)
-        stream = channel.stream(methods.WATCH, {"create_request": request}, metadata)
+        try:
+            stream = channel.stream(
+                methods.WATCH, {"create_request": request}, metadata
+            )
+        except ValueError:  # another thread has closed the channel
+            client.connection.check_open()
+            raise
         self._open = (channel, stream)
         if self._closed:
             self._disconnect()
@@ -153,11 +173,28 @@ class EventStream:
 async def wait_for_change(
     client: Client, keys: Range, revision: int, deadline: float
 ) -> None:
-    """Wait until a range may have changed after a revision, or until a deadline."""
-    stream = EventStream(client, keys, revision)
+    """
+    Wait until a small range may have changed after a revision, or until a deadline.
+
+    Etcd serves watches that begin in the past only every 100 ms (``syncWatchersLoop``).
+    So this one begins in the present, and a read covers the time before.
+    """
+    stream = EventStream(client, keys, 0)
+    reads = [
+        {"request_range": {**_listing(keys), "revision": at}} for at in (revision, 0)
+    ]
     try:
-        await stream.next(deadline)
-    except Compacted:
-        return
+        with suppress(Compacted, Unavailable):
+            await stream.next(deadline)
+            reply = await client.call_once(
+                methods.TXN, {"success": reads}, client.settings.timeout
+            )
+            then, now = (each.response_range.kvs for each in reply.responses)
+            if then == now:
+                await stream.next(deadline)
     finally:
         stream.close()
+
+
+def _listing(keys: Range) -> Fields:
+    return {"key": keys[0], "range_end": keys[1], "keys_only": True}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
@@ -19,6 +20,8 @@ Path: TypeAlias = str | os.PathLike[str]
 _CLIENT_PORT = 2379
 _MAX_NAME_LENGTH = 255
 _MAX_TIMEOUT_SECONDS = 86400
+
+_ENDPOINT = re.compile(r"(https?://)?(\[[\w:.%-]+\]|[\w.-]+)(:\d+)?/?", re.IGNORECASE)
 
 
 @frozen(kw_only=True)
@@ -47,10 +50,20 @@ class Settings:
         check_count("max_txn_ops", self.max_txn_ops, 8)
         check_count("max_request_bytes", self.max_request_bytes, 1)
         check_count("max_sort_bytes", self.max_sort_bytes, 1)
+        _check_path("ca_cert", self.ca_cert)
+        _check_path("cert_cert", self.cert_cert)
+        _check_path("cert_key", self.cert_key)
         if (self.cert_cert is None) != (self.cert_key is None):
             raise UsageError("give both cert_cert and cert_key, or neither")
         if {type(self.user), type(self.password)} not in ({str}, {type(None)}):
             raise UsageError("give both user and password as text, or neither")
+
+
+def _check_path(name: str, path: object) -> None:
+    """The error does not show the value, which may be the content of a key's file."""
+    text = os.fspath(path) if isinstance(path, os.PathLike) else path
+    if path is not None and not (isinstance(text, str) and text and text.isprintable()):
+        raise UsageError(f"{name} must be the path of a PEM file, or None")
 
 
 @frozen
@@ -78,7 +91,9 @@ def parse_endpoints(given: str | Sequence[str], settings: Settings) -> list[Endp
     texts = given.split(",") if isinstance(given, str) else given
     if not isinstance(texts, list | tuple) or not texts:
         raise UsageError('give at least one endpoint, such as "127.0.0.1:2379"')
-    return [_parse_endpoint(str(text).strip(), settings) for text in texts]
+    if not all(isinstance(text, str) for text in texts):
+        raise UsageError('each endpoint must be text, such as "127.0.0.1:2379"')
+    return [_parse_endpoint(text.strip(), settings) for text in texts]
 
 
 def _parse_endpoint(text: str, settings: Settings) -> Endpoint:
@@ -96,13 +111,9 @@ def _split(text: str) -> tuple[str, str, int]:
         raise UsageError("an endpoint has a login in it: use user= and password=")
     with suppress(ValueError):
         url = urlsplit(text if "://" in text else f"//{text}")
-        rest = url.path.strip("/") or url.query or " " in text
-        if url.hostname and url.scheme in ("", "http", "https") and not rest:
-            return (
-                url.scheme,
-                url.hostname,
-                _CLIENT_PORT if url.port is None else url.port,
-            )
+        host = url.hostname or ""
+        if _ENDPOINT.fullmatch(text) and not host.isdigit() and url.port != 0:
+            return url.scheme, host, url.port or _CLIENT_PORT
     raise UsageError(f"{text!r} is no endpoint: write host:port, or https://host:port")
 
 
@@ -138,7 +149,11 @@ def key_segment(what: str, name: object) -> bytes:
 
 def check_seconds(name: str, value: object, least: float, most: float) -> float:
     """Refuse an argument that is not a number of seconds between two limits."""
-    if not isinstance(value, int | float) or not least <= value <= most:
+    if (
+        isinstance(value, bool)
+        or not isinstance(value, int | float)
+        or not least <= value <= most
+    ):
         raise UsageError(
             f"{name} must be seconds from {least:g} to {most:g}, not {value!r}"
         )
