@@ -34,3 +34,10 @@ class Required(Marker):
 
 class Encrypted(Marker):
     """Etcd gets only the ciphertext of the value, and in an index its keyed hash."""
+
+
+def as_marker(given: object) -> Marker | None:
+    """The marker that an object or a class stands for, if any."""
+    if isinstance(given, type) and issubclass(given, Marker):
+        return given()
+    return given if isinstance(given, Marker) else None

@@ -12,6 +12,7 @@ import re
 import struct
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 
 TERMINATOR = b"#"
 NONE = b"!" + TERMINATOR
@@ -75,3 +76,14 @@ def of_duration(value: timedelta) -> bytes:
 def of_moment(value: datetime) -> bytes:
     """Microseconds since 1970, so the time zone does not matter."""
     return of_duration(value - _EPOCH)
+
+
+def of_address(value: IPv4Address | IPv6Address) -> bytes:
+    """Version, hexadecimal digits and zone."""
+    zone = getattr(value, "scope_id", None) or ""
+    return b"%d.%s%s" % (value.version, of_bytes(value.packed), of_text(zone))
+
+
+def of_network(value: IPv4Network | IPv6Network) -> bytes:
+    """The first address, and the length of the prefix."""
+    return b"%s/%03d" % (of_address(value.network_address), value.prefixlen)

@@ -5,32 +5,43 @@ Reads the annotations of dataclasses and attrs classes, and converts their objec
 from __future__ import annotations
 
 import builtins
-import dataclasses
-import inspect
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from types import NoneType, UnionType
 from typing import (
     Annotated,
     Any,
+    Final,
     Literal,
     NamedTuple,
     NewType,
-    TypeAlias,
+    NoReturn,
+    TypeVar,
     Union,
     get_args,
-    get_origin,
-    get_type_hints,
 )
 
 import attrs
 
-from e2d.e2db.errors import InvalidModel
+from e2d.e2db.errors import InvalidModel, InvalidValue
 from e2d.e2db.models import values
-from e2d.e2db.models.markers import Encrypted, Marker, Required
+from e2d.e2db.models.classes import (
+    Hint,
+    changes_arguments,
+    hint_of,
+    is_record,
+    origin_of,
+    parameters_of,
+)
+from e2d.e2db.models.markers import Encrypted, Marker, Required, as_marker
 from e2d.e2db.models.values import Empty, Json, Mismatch, Value, ValueType
 
-_Hint: TypeAlias = Any
+__all__ = ["Declared", "Record", "is_record", "to_json"]
+
+_MAX_NESTED_CLASSES = 64
+
+_REFUSALS = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError)
+"""What parsers, converters and validators raise."""
 
 
 class Declared(NamedTuple):
@@ -45,28 +56,23 @@ class Declared(NamedTuple):
         return any(isinstance(each, marker) for each in self.markers)
 
 
-def is_record(kind: object) -> bool:
-    """Whether something is a dataclass or an attrs class."""
-    return isinstance(kind, type) and (
-        dataclasses.is_dataclass(kind) or attrs.has(kind)
-    )
-
-
 class Record:
     """
     A dataclass or an attrs class, whose objects are objects of JSON.
 
+    :param hint: the class, with its arguments if it is generic.
     :param outer: the classes that it is nested in.
     :raises InvalidModel: a field can't be stored.
     """
 
-    def __init__(self, kind: type, outer: Sequence[Record] = ()) -> None:
-        self.kind = kind
-        self._parameters = _parameters(kind)
+    def __init__(self, hint: Hint, outer: Sequence[Record] = ()) -> None:
+        self.hint = hint
+        self.kind = kind = origin_of(hint)
+        self._parameters = parameters_of(kind)
         self.fields: dict[str, Declared] = {}
-        for name, hint in _hints(kind, list(self._parameters)).items():
+        for name in self._parameters:
             try:
-                self.fields[name] = _declared(hint, (*outer, self))
+                self.fields[name] = _declared(hint_of(hint, name), (*outer, self))
             except Mismatch as error:
                 raise InvalidModel(f"{kind.__name__}.{name} {error}") from None
         self._loaders = [
@@ -74,7 +80,7 @@ class Record:
             for name, each in self.fields.items()
             if each.type.load is not values.unchanged
         ]
-        self._is_plain = not _changes_arguments(kind) and all(
+        self._is_plain = not changes_arguments(kind) and all(
             name == parameter for name, parameter in self._parameters.items()
         )
 
@@ -101,14 +107,38 @@ class Record:
 
         The fields get their stored values even if the constructor changes them: a
         password that it hashes must not be hashed at each read.
+
+        :raises InvalidValue: a value can't be read, or the constructor refuses it.
         """
         if self._loaders:
-            data = {**data}
-            for name, load in self._loaders:
+            data = self._load_fields(data)
+        try:
+            return self.kind(**data) if self._is_plain else self._construct(data)
+        except _REFUSALS as error:
+            self._refuse("() refuses the values of its fields", error, self.fields)
+
+    def _load_fields(self, data: Mapping[str, Json]) -> dict[str, Value]:
+        loaded = {**data}
+        for name, load in self._loaders:
+            try:
                 if name in data:
-                    data[name] = load(data[name])
-        if self._is_plain:
-            return self.kind(**data)
+                    loaded[name] = load(data[name])
+            except _REFUSALS as error:
+                self._refuse(f".{name} does not fit its type", error, [name])
+        return loaded
+
+    def _refuse(self, what: str, error: Exception, names: Iterable[str]) -> NoReturn:
+        """The text of an error may quote the fields that it is about."""
+        start, kind = self.kind.__name__ + what, type(error).__name__
+        if any(self.fields[name].has(Encrypted) for name in names):
+            raise InvalidValue(
+                f"{start}: {kind}, whose text may have a secret"
+            ) from None
+        # The validators of attrs add the whole attribute to their text.
+        text = error.args[0] if error.args and type(error) in _REFUSALS else error
+        raise InvalidValue(f"{start}: {' '.join(str(text).split()) or kind}") from error
+
+    def _construct(self, data: Mapping[str, Value]) -> Value:
         arguments = (
             (self._parameters.get(name, name), each) for name, each in data.items()
         )
@@ -122,74 +152,28 @@ def to_json(value: Value) -> Json:
     """The stored form of a value, judged by its class and not by an annotation."""
     if isinstance(value, Enum):
         return to_json(value.value)
-    if isinstance(value, dict):
+    if isinstance(value, Mapping):
         pairs = [[to_json(key), to_json(each)] for key, each in value.items()]
         return dict(pairs) if all(type(key) is str for key in value) else pairs
     if isinstance(value, list | tuple | set | frozenset):
         return [to_json(each) for each in value]
     if is_record(type(value)):
         return {
-            name: to_json(getattr(value, name)) for name in _parameters(type(value))
+            name: to_json(getattr(value, name)) for name in parameters_of(type(value))
         }
-    return values.SCALARS.get(type(value), values.ANY).dump(value)
+    scalars = filter(None, map(values.SCALARS.get, type(value).__mro__))
+    return next(scalars, values.ANY).dump(value)
 
 
-def _parameters(kind: type) -> dict[str, str | None]:
-    """For each field, the constructor's parameter, if it has one."""
-    if attrs.has(kind):
-        found = {
-            each.name: each.alias if each.init else None for each in attrs.fields(kind)
-        }
-    else:
-        found = {
-            each.name: each.name if each.init else None
-            for each in dataclasses.fields(kind)
-        }
-    try:
-        inspect.signature(kind).bind(**dict.fromkeys(filter(None, found.values())))
-    except TypeError as error:
-        raise InvalidModel(
-            f"{kind.__name__} can't be made from its fields alone: {error}"
-        ) from None
-    return found
-
-
-def _changes_arguments(kind: type) -> bool:
-    if attrs.has(kind) and any(each.converter for each in attrs.fields(kind)):
-        return True
-    return hasattr(kind, "__post_init__") or hasattr(kind, "__attrs_post_init__")
-
-
-def _hints(kind: type, names: Sequence[str]) -> dict[str, _Hint]:
-    inner = {name: each for name, each in vars(kind).items() if isinstance(each, type)}
-    try:
-        hints = get_type_hints(
-            kind, localns={kind.__name__: kind, **inner}, include_extras=True
-        )
-    except NameError as error:
-        raise InvalidModel(
-            f"in the annotations of {kind.__name__}, {error}:"
-            " define or import it at the top level of the module"
-        ) from None
-    for name in names:
-        if name not in hints:
-            raise InvalidModel(f"{kind.__name__}.{name} has no type: annotate it")
-    return {name: hints[name] for name in names}
-
-
-def _origin(hint: object) -> _Hint:
-    return get_origin(hint) or hint
-
-
-def _declared(hint: _Hint, outer: Sequence[Record]) -> Declared:
-    origin, arguments = _origin(hint), get_args(hint)
-    if origin is Annotated:
+def _declared(hint: Hint, outer: Sequence[Record]) -> Declared:
+    origin, arguments = origin_of(hint), get_args(hint)
+    if origin in (Annotated, Final) and arguments:
         return _annotated(_declared(arguments[0], outer), arguments[1:])
     if origin in (Union, UnionType):
-        return _optional(arguments, outer)
-    if origin in (list, set, frozenset, tuple, dict):
+        return _union(arguments, outer)
+    if isinstance(origin, type) and origin in values.CONTAINERS:
         return _container(origin, arguments, outer)
-    if is_record(hint):
+    if is_record(origin):
         return _nested(hint, outer)
     # A NewType, or the statement "type" of Python 3.12.
     if isinstance(hint, NewType) or type(hint).__name__ == "TypeAliasType":
@@ -197,11 +181,17 @@ def _declared(hint: _Hint, outer: Sequence[Record]) -> Declared:
     return Declared(_leaf(hint))
 
 
-def _leaf(hint: _Hint) -> ValueType:
+def _leaf(hint: Hint) -> ValueType:
     if hint in (Any, object):
         return values.ANY
-    if _origin(hint) is Literal:
-        return values.literal(get_args(hint))
+    if origin_of(hint) is Literal:
+        made = values.literal([each for each in get_args(hint) if each is not None])
+        return values.optional(made) if None in get_args(hint) else made
+    if isinstance(hint, TypeVar):
+        raise Mismatch(
+            f"has the type variable {hint.__name__}:"
+            " give the class a type for it, as in Box[int]"
+        )
     if isinstance(hint, type) and issubclass(hint, Enum):
         return values.enumeration(hint)
     if isinstance(hint, type) and hint in values.SCALARS:
@@ -214,11 +204,7 @@ def _leaf(hint: _Hint) -> ValueType:
 
 
 def _annotated(inner: Declared, extras: Sequence[object]) -> Declared:
-    made = [
-        each() if isinstance(each, type) and issubclass(each, Marker) else each
-        for each in extras
-    ]
-    markers = [each for each in made if isinstance(each, Marker)]
+    markers = filter(None, map(as_marker, extras))
     return _with_requirement(inner._replace(markers=(*inner.markers, *markers)))
 
 
@@ -234,18 +220,19 @@ def _with_requirement(declared: Declared) -> Declared:
     return declared._replace(type=attrs.evolve(declared.type, dump=dump))
 
 
-def _optional(arguments: Sequence[_Hint], outer: Sequence[Record]) -> Declared:
-    first, *others = (each for each in arguments if each is not NoneType)
-    if others:
-        raise Mismatch("is a union of several types: use one, or one and None, or Any")
-    inner = _declared(first, outer)
+def _union(arguments: Sequence[Hint], outer: Sequence[Record]) -> Declared:
+    kinds = [each for each in arguments if each is not NoneType]
+    inner = Declared(values.union(kinds)) if kinds[1:] else _declared(kinds[0], outer)
+    if NoneType not in arguments:
+        return inner
     return _with_requirement(inner._replace(type=values.optional(inner.type)))
 
 
 def _container(
-    kind: type, arguments: Sequence[_Hint], outer: Sequence[Record]
+    kind: type, arguments: Sequence[Hint], outer: Sequence[Record]
 ) -> Declared:
-    hints = arguments or ((str, Any) if kind is dict else (Any, ...))
+    is_mapping = issubclass(kind, Mapping)
+    hints = arguments or ((str, Any) if is_mapping else (Any, ...))
     items = [_declared(each, outer) for each in hints if each is not ...]
     if any(
         not isinstance(marker, Encrypted | Required)
@@ -254,20 +241,25 @@ def _container(
     ):
         raise Mismatch("has an index on its items: keep them in a table of their own")
     types = [each.type for each in items]
-    if kind is dict:
-        made = values.mapping(*types)
-    elif kind is tuple and ... not in hints:
+    needed = 2 if is_mapping else 1
+    if kind is tuple and ... not in hints:
         made = values.fixed_tuple(types)
+    elif len(types) != needed:
+        raise Mismatch(f"has a wrong number of types: {kind.__name__} takes {needed}")
+    elif is_mapping:
+        made = values.mapping(kind, *types)
     else:
         made = values.collection(kind, types[0])
     return Declared(made, _secrecy(items))
 
 
-def _nested(kind: type, outer: Sequence[Record]) -> Declared:
+def _nested(hint: Hint, outer: Sequence[Record]) -> Declared:
+    if len(outer) > _MAX_NESTED_CLASSES:
+        raise Mismatch("has a type without end: give it the arguments of its class")
     for depth, record in enumerate(outer):
-        if record.kind is kind:
+        if record.hint == hint:
             return Declared(ValueType(f"recursive({depth})", record.dump, record.load))
-    record = Record(kind, outer)
+    record = Record(hint, outer)
     listed = ", ".join(
         f"{name}: {record.fields[name].type.name}" for name in sorted(record.fields)
     )

@@ -46,6 +46,18 @@ class Schema:
     encrypted: bool
     key_check: str | None
 
+    def __attrs_post_init__(self) -> None:
+        if (self.encrypted or self.secrets()) and self.key_check is None:
+            raise ValueError("without a key, secrets would be written as plaintext")
+
+    def secrets(self) -> list[str]:
+        """The encrypted fields, without those that are nested in them."""
+        return [
+            name
+            for name, text in self.fields.items()
+            if text.endswith(" encrypted") and "." not in name
+        ]
+
     @classmethod
     def of(
         cls, model: Model, version: int, generation: str, keys: Sequence[bytes]
@@ -135,11 +147,7 @@ class RowFormat:
                 " keys"
             )
         self._whole = schema.encrypted
-        self._secrets = [
-            name
-            for name, text in schema.fields.items()
-            if text.endswith(" encrypted") and "." not in name
-        ]
+        self._secrets = schema.secrets()
 
     def pack(self, row_id: bytes, data: Mapping[str, Json]) -> bytes:
         """The value of the row with an encoded primary key."""

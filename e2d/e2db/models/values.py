@@ -4,10 +4,29 @@ from __future__ import annotations
 
 import math
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping, Sequence
-from datetime import date, datetime, timedelta
+from collections.abc import (
+    Callable,
+    Mapping,
+    MutableMapping,
+    MutableSequence,
+    MutableSet,
+    Sequence,
+)
+from collections.abc import Set as AbstractSet
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from ipaddress import (
+    IPv4Address,
+    IPv4Interface,
+    IPv4Network,
+    IPv6Address,
+    IPv6Interface,
+    IPv6Network,
+    ip_address,
+    ip_network,
+)
+from pathlib import Path
 from typing import Any, TypeAlias
 from uuid import UUID
 
@@ -22,6 +41,20 @@ Json: TypeAlias = Any
 """What the module ``json`` reads and writes."""
 
 _INTEGER_LIMIT = 10**ordering.MAX_DIGITS
+
+CONTAINERS: Mapping[type, type] = {
+    **{each: each for each in (list, set, frozenset, tuple, dict)},
+    Sequence: list,
+    MutableSequence: list,
+    AbstractSet: set,
+    MutableSet: set,
+    Mapping: dict,
+    MutableMapping: dict,
+}
+"""For the class in an annotation, that of the values which are read."""
+
+_MISLEADING = (bool, datetime, str, bytes, IPv4Interface, IPv6Interface)
+"""They don't pass for their bases: a bool is no int, and a str no sequence."""
 
 
 class Mismatch(ValueError):
@@ -61,14 +94,11 @@ class ValueType:
 
 
 def checked(value: Value, *kinds: type) -> Value:
-    """
-    The value, if it is of one of some classes. A bool is no int, a datetime no date.
-    """
+    """The value, if it is of one of some classes."""
     kind = type(value)
     if kind in kinds or (
         isinstance(value, kinds)
-        and kind is not bool
-        and not (date in kinds and isinstance(value, datetime))
+        and all(each in kinds for each in _MISLEADING if isinstance(value, each))
     ):
         return value
     found = "None" if value is None else kind.__name__
@@ -98,6 +128,25 @@ def _dump_moment(value: datetime) -> str:
     if checked(value, datetime).utcoffset() is None:
         raise Mismatch("has no time zone: give it one, as in datetime.now(UTC)")
     return value.isoformat()
+
+
+def _dump_time(value: time) -> str:
+    if checked(value, time).tzinfo is not None:
+        raise Mismatch("has a time zone: leave it out, or use datetime")
+    return value.isoformat()
+
+
+def _as_text(
+    name: str,
+    kinds: Sequence[type],
+    parse: Callable[[str], Value],
+    key: Callable[[Value], bytes],
+) -> ValueType:
+    return ValueType(name, lambda value: str(checked(value, *kinds)), parse, key)
+
+
+def _key_of_text(value: Value) -> bytes:
+    return ordering.of_text(str(value))
 
 
 def _dump_json(value: Value) -> Json:
@@ -151,13 +200,23 @@ SCALARS: Mapping[type, ValueType] = {
         lambda data: timedelta(microseconds=data),
         ordering.of_duration,
     ),
-    UUID: ValueType(
-        "uuid",
-        lambda value: str(checked(value, UUID)),
-        UUID,
-        lambda value: str(value).encode(),
-    ),
+    time: ValueType("time", _dump_time, time.fromisoformat, _key_of_text),
+    UUID: _as_text("uuid", [UUID], UUID, _key_of_text),
+    Path: _as_text("path", [Path], Path, _key_of_text),
+    IPv4Address: _as_text("ipv4", [IPv4Address], IPv4Address, ordering.of_address),
+    IPv6Address: _as_text("ipv6", [IPv6Address], IPv6Address, ordering.of_address),
+    IPv4Network: _as_text("ipv4net", [IPv4Network], IPv4Network, ordering.of_network),
+    IPv6Network: _as_text("ipv6net", [IPv6Network], IPv6Network, ordering.of_network),
 }
+
+
+def union(kinds: Sequence[type]) -> ValueType:
+    """One of several types. Only the versions of IP can be told apart when read."""
+    if all(each in (IPv4Address, IPv6Address) for each in kinds):
+        return _as_text("ip", kinds, ip_address, ordering.of_address)
+    if all(each in (IPv4Network, IPv6Network) for each in kinds):
+        return _as_text("ipnet", kinds, ip_network, ordering.of_network)
+    raise Mismatch("is a union of several types: use one, or one and None, or Any")
 
 
 def optional(inner: ValueType) -> ValueType:
@@ -204,10 +263,11 @@ def enumeration(kind: type[Enum]) -> ValueType:
 
 def collection(kind: type, item: ValueType) -> ValueType:
     """A list, set, frozenset or tuple of any length."""
+    concrete = CONTAINERS[kind]
     return ValueType(
-        f"{kind.__name__}[{item.name}]",
+        f"{concrete.__name__}[{item.name}]",
         lambda value: [item.dump(each) for each in checked(value, kind)],
-        lambda data: kind(map(item.load, checked(data, list))),
+        lambda data: concrete(map(item.load, checked(data, list))),
     )
 
 
@@ -228,13 +288,13 @@ def fixed_tuple(items: Sequence[ValueType]) -> ValueType:
     )
 
 
-def mapping(key: ValueType, item: ValueType) -> ValueType:
+def mapping(kind: type, key: ValueType, item: ValueType) -> ValueType:
     """A dict: an object of JSON if its keys are text, otherwise a list of pairs."""
 
     def dump(value: Value) -> Json:
         pairs = [
             [key.dump(name), item.dump(each)]
-            for name, each in checked(value, dict).items()
+            for name, each in checked(value, kind).items()
         ]
         return dict(pairs) if key is SCALARS[str] else pairs
 

@@ -1,0 +1,111 @@
+"""What a dataclass or an attrs class says about its fields and its constructor."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Mapping
+from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
+
+import attrs
+
+from e2d.e2db.errors import InvalidModel
+from e2d.e2db.models.markers import as_marker
+from e2d.e2db.models.values import Mismatch
+
+Hint: TypeAlias = Any
+"""What an annotation evaluates to."""
+
+_GENERATED_CONSTRUCTORS = ("__init__", "__create_fn__.<locals>.__init__")
+"""The names of the code that attrs and dataclasses write. Another only costs time."""
+
+
+def origin_of(hint: object) -> Hint:
+    """A type without its brackets."""
+    return get_origin(hint) or hint
+
+
+def is_record(kind: object) -> bool:
+    """Whether something is a dataclass or an attrs class."""
+    return isinstance(kind, type) and (
+        dataclasses.is_dataclass(kind) or attrs.has(kind)
+    )
+
+
+def parameters_of(kind: type) -> dict[str, str | None]:
+    """For each field, the constructor's parameter, if it has one."""
+    found = {}
+    for each in attrs.fields(kind) if attrs.has(kind) else dataclasses.fields(kind):
+        if as_marker(each.default):
+            raise InvalidModel(
+                f"{kind.__name__}.{each.name} has a marker as its default:"
+                " write it after the type, as in Annotated[str, e2db.Unique]"
+            )
+        found[each.name] = getattr(each, "alias", each.name) if each.init else None
+    try:
+        inspect.signature(kind).bind(**dict.fromkeys(filter(None, found.values())))
+    except TypeError as error:
+        raise InvalidModel(
+            f"{kind.__name__} can't be made from its fields alone: {error}"
+        ) from None
+    return found
+
+
+def changes_arguments(kind: type) -> bool:
+    """Whether the constructor may give a field another value than it was given."""
+    code = getattr(inspect.getattr_static(kind, "__init__"), "__code__", None)
+    return (
+        code is None
+        or code.co_qualname not in _GENERATED_CONSTRUCTORS
+        or hasattr(kind, "__post_init__")
+        or hasattr(kind, "__attrs_post_init__")
+        or (attrs.has(kind) and any(each.converter for each in attrs.fields(kind)))
+    )
+
+
+def hint_of(record: Hint, name: str) -> Hint:
+    """The type of a field. The class may have arguments, as in ``Box[int]``."""
+    for owner in origin_of(record).__mro__:
+        if name in inspect.get_annotations(owner):
+            return _substitute(_evaluate(owner, name), _type_arguments(record, owner))
+    raise Mismatch("has no type: annotate it")
+
+
+def _evaluate(owner: type, name: str) -> Hint:
+    """One annotation alone: those of class variables need not be valid at run time."""
+    annotations = {name: inspect.get_annotations(owner)[name]}
+    alone = type(
+        "_", (), {"__annotations__": annotations, "__module__": owner.__module__}
+    )
+    names = {
+        each.__name__: each for each in (owner, *getattr(owner, "__type_params__", ()))
+    }
+    names |= {key: each for key, each in vars(owner).items() if isinstance(each, type)}
+    try:
+        return get_type_hints(alone, localns=names, include_extras=True)[name]
+    except (NameError, AttributeError, TypeError, SyntaxError) as error:
+        raise Mismatch(
+            f"has an unknown type ({error}):"
+            " define or import it at the top level of the module"
+        ) from None
+
+
+def _type_arguments(record: Hint, owner: type) -> dict[Hint, Hint]:
+    """What a class gives for the type variables of one of its bases, or its own."""
+    kind = origin_of(record)
+    given = dict(
+        zip(getattr(kind, "__parameters__", ()), get_args(record), strict=False)
+    )
+    for base in vars(kind).get("__orig_bases__", kind.__bases__):
+        if owner in origin_of(base).__mro__:
+            return _type_arguments(_substitute(base, given), owner)
+    return given
+
+
+def _substitute(hint: Hint, given: Mapping[Hint, Hint]) -> Hint:
+    if isinstance(hint, TypeVar):
+        return given.get(hint, hint)
+    variables = getattr(hint, "__parameters__", ()) if get_args(hint) else ()
+    return (
+        hint[tuple(given.get(each, each) for each in variables)] if variables else hint
+    )
