@@ -26,15 +26,19 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from e2d.e2db.errors import UsageError
 from e2d.e2db.original.go_values import decode_structure
 
-__all__ = ["OriginalTable"]
+__all__ = ["OriginalTable", "WrongSecret"]
 
 # The original's pkg/e2db/crypto: the header, a nonce, and AES-256-GCM with its tag.
 _HEADER = b"ENCRYPTED:"
 _NONCE_BYTES = 12
 _KEY_BYTES = 32
 
-_Definition = Mapping[str, bool]
-"""For each field, those of embedded structures too: whether it is encrypted."""
+_Definition = Mapping[str, list[object]]
+"""For each field, those of embedded structures too: the names of its tags."""
+
+
+class WrongSecret(ValueError):
+    """The secret of a row is missing, or does not decrypt it."""
 
 
 class OriginalTable:
@@ -60,10 +64,12 @@ class OriginalTable:
         :param field_secret: the original's ``Config.SecretKey``.
         :raises UsageError: no table can have this name.
         """
-        if not name or "/" in name:
+        if not isinstance(name, str) or not name or "/" in name:
             raise UsageError(
                 f"{name!r} is not a table of the original: give the name of the Go type"
             )
+        if not isinstance(namespace, str):
+            raise UsageError('the namespace must be text: give "" if there was none')
         namespace = namespace.strip("/")
         root = (f"/{namespace}/{name}" if namespace else f"/{name}").encode()
         self.definition_key: bytes = root + b"/_table"
@@ -93,8 +99,24 @@ class OriginalTable:
         :param definition: the value of `definition_key`.
         :raises ValueError: that is not the definition of this table.
         """
+        return partial(self._row, self._definition(definition))
+
+    def counter_key(self, definition: bytes, field: str) -> bytes:
+        """
+        The key with the last number of a field.
+
+        :raises UsageError: the field lacks the tag ``increment``.
+        """
+        fields = self._definition(definition)
+        counted = [name for name, tags in fields.items() if "increment" in tags]
+        if field not in counted:
+            remedy = f"use {counted[0]}" if counted else "it has no automatic keys"
+            raise UsageError(f"{self._name} has no counter for {field!r}: {remedy}")
+        return self.definition_key + f"/{field}/last".encode()
+
+    def _definition(self, data: bytes) -> _Definition:
         try:
-            return partial(self._row, _decode_definition(definition, self._name))
+            return _decode_definition(data, self._name)
         except ValueError as error:
             raise ValueError(
                 f"{_quoted(self.definition_key)} does not define a table of the "
@@ -106,7 +128,8 @@ class OriginalTable:
             row = decode_structure(self._decrypt_row(value))
             self._resolve_fields(definition, row)
         except ValueError as error:
-            raise ValueError(f"cannot read the row {_quoted(key)}: {error}") from None
+            kind = WrongSecret if isinstance(error, WrongSecret) else ValueError
+            raise kind(f"cannot read the row {_quoted(key)}: {error}") from None
         return row
 
     def _resolve_fields(self, definition: _Definition, row: dict[str, Any]) -> None:
@@ -145,7 +168,8 @@ class OriginalTable:
         plain = value
         while (inner := _decrypt(self._field_cipher, plain)) is not None:
             plain = inner
-        if plain is value and value.startswith(_HEADER) and definition.get(name, True):
+        is_secret = name not in definition or "encrypted" in definition[name]
+        if plain is value and value.startswith(_HEADER) and is_secret:
             raise _secret_error(
                 f"its field {name!r}", "field_secret", self._field_cipher
             )
@@ -156,15 +180,15 @@ def _decode_definition(data: bytes, table: str) -> _Definition:
     """Decode the original's ``ModelDef``."""
     match decode_structure(data):
         case {"Name": name, "Fields": dict(fields)} if name == table:
-            return {key: _is_encrypted(field) for key, field in fields.items()}
+            return {key: _tags(field) for key, field in fields.items()}
         case _:
             raise ValueError("a gob of something else")
 
 
-def _is_encrypted(field: object) -> bool:
+def _tags(field: object) -> list[object]:
     match field:
         case {"Tags": list(tags)} if all(isinstance(tag, dict) for tag in tags):
-            return any(tag.get("Name") == "encrypted" for tag in tags)
+            return [tag.get("Name") for tag in tags]
         case _:
             raise ValueError("a field without a list of tags")
 
@@ -193,8 +217,8 @@ def _decrypt(cipher: AESGCM | None, data: bytes) -> bytes | None:
 
 def _secret_error(what: str, parameter: str, cipher: AESGCM | None) -> ValueError:
     if cipher is None:
-        return ValueError(f"{what} is encrypted; give {parameter}")
-    return ValueError(f"{parameter} is wrong, or {what} is damaged")
+        return WrongSecret(f"{what} is encrypted; give {parameter}")
+    return WrongSecret(f"{parameter} is wrong, or {what} is damaged")
 
 
 def _quoted(key: bytes) -> str:

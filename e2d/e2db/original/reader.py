@@ -7,12 +7,12 @@ from contextlib import contextmanager
 from typing import Any
 
 from e2d.e2db.coordination.counters import parse_counter
-from e2d.e2db.errors import CorruptData, SchemaError
+from e2d.e2db.errors import CorruptData, EncryptionError, SchemaError, UsageError
 from e2d.e2db.kv.commits import Committer
 from e2d.e2db.kv.scan import Scan
 from e2d.e2db.kv.stm import STM
 from e2d.e2db.operations import Connected, Mode, flatten, operation
-from e2d.e2db.original.format import OriginalTable
+from e2d.e2db.original.format import OriginalTable, WrongSecret
 
 
 class OriginalRows(Connected[Mode]):
@@ -26,8 +26,10 @@ class OriginalRows(Connected[Mode]):
     @operation
     async def last_id(self, field: str = "ID") -> int:
         """The last number that a field with the tag ``increment`` got, or 0."""
-        key = self._table.definition_key + f"/{field}/last".encode()
-        return parse_counter(await STM(self._committer).get(key))
+        stm = STM(self._committer)
+        with _decoding():
+            key = self._table.counter_key(await self._definition(stm), field)
+        return parse_counter(await stm.get(key))
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         return self._iterate(self._batches())
@@ -35,16 +37,20 @@ class OriginalRows(Connected[Mode]):
     def __aiter__(self) -> AsyncIterator[dict[str, Any]]:
         return flatten(self._batches())
 
-    async def _batches(self) -> AsyncIterator[Sequence[dict[str, Any]]]:
-        stm, key = STM(self._committer), self._table.definition_key
+    async def _definition(self, stm: STM) -> bytes:
+        key = self._table.definition_key
         definition = await stm.get(key)
         if definition is None:
             raise SchemaError(
                 f"the original has no table at {key.decode()}: check the namespace and"
                 " the name"
             )
+        return definition.value
+
+    async def _batches(self) -> AsyncIterator[Sequence[dict[str, Any]]]:
+        stm = STM(self._committer)
         with _decoding():
-            decode = self._table.decoder(definition.value)
+            decode = self._table.decoder(await self._definition(stm))
         scan = Scan(stm, self._table.row_ranges)
         while not scan.done:
             for entry in await scan.next_page():
@@ -57,5 +63,9 @@ class OriginalRows(Connected[Mode]):
 def _decoding() -> Iterator[None]:
     try:
         yield
+    except UsageError:
+        raise
+    except WrongSecret as error:
+        raise EncryptionError(str(error)) from None
     except ValueError as error:
         raise CorruptData(str(error)) from None
