@@ -75,6 +75,10 @@ class Record:
                 self.fields[name] = _declared(hint_of(hint, name), (*outer, self))
             except Mismatch as error:
                 raise InvalidModel(f"{kind.__name__}.{name} {error}") from None
+            except RecursionError:
+                raise InvalidModel(
+                    f"{kind.__name__}.{name} has a recursive alias: use Any or a class"
+                ) from None
         self._loaders = [
             (name, each.type.load)
             for name, each in self.fields.items()
