@@ -102,7 +102,7 @@ class Simulation:
 
     async def _disturb(self) -> None:
         faults = {
-            "client killed": self._kill,
+            "client killed": lambda: self._kill(self._random.choice(self._processes)),
             "compaction": self._compact,
             "marker lease revoked": lambda: self._revoke(b"commits/"),
             "lock lease revoked": lambda: self._revoke(b"locks/"),
@@ -115,10 +115,11 @@ class Simulation:
             name = self._random.choice(list(faults))
             self.scheduler.faults[name] += faults[name]()
 
-    def _kill(self) -> bool:
-        if not self._left or self._random.random() < 0.5:
+    def _kill(self, process) -> bool:
+        if process.dead or not self._left or self._random.random() < 0.5:
             return False
-        self._processes.pop(self._random.randrange(_PROCESSES)).dead = True
+        process.dead = True
+        self._processes.remove(process)
         self._start_process()
         return True
 
@@ -172,6 +173,7 @@ class Simulation:
 
     async def _rewrite(self, process, version) -> str:
         self.history.begin_rewrite()
+        self.scheduler.later(self._random.uniform(0.4, 2), lambda: self._kill(process))
         db = self._connect(process, max_txn_ops=_MIGRATION_TXN_OPS)
         try:
             if self._encrypted and self._random.random() < 0.8:
