@@ -11,7 +11,7 @@ import math
 import types
 from collections import Counter
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
 from itertools import count
 from queue import SimpleQueue
@@ -50,6 +50,7 @@ class Scheduler:
         self.now = 0.0
         self.faults = Counter()
         self._timers = []
+        self._failures = []
         self._order = count()
 
     def later(self, seconds: float, function: Callable[[], object]) -> None:
@@ -90,6 +91,17 @@ class Scheduler:
             self.now, _, function = heapq.heappop(self._timers)
             assert self.now < _MAX_SECONDS, "it does not end"
             function()
+            if self._failures:
+                raise self._failures.pop(0)
+
+    @contextmanager
+    def checking(self):
+        """End the run at a failed assertion. In its task, a kill could replace it."""
+        try:
+            yield
+        except AssertionError as error:
+            self._failures.append(error)
+            raise
 
     def abandon(self) -> None:
         """Unwind the tasks of dead processes after a failure."""

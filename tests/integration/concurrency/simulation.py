@@ -80,7 +80,8 @@ class Simulation:
     def _send(self, method, fields):
         if method is methods.LEASE_GRANT:
             fields = {"TTL": max(fields["TTL"], PATIENCE)}  # real time must not end it
-        return self.history.send(method, fields)
+        with self.scheduler.checking():
+            return self.history.send(method, fields)
 
     def _start_process(self) -> None:
         random = self._random
@@ -166,7 +167,8 @@ class Simulation:
                 return await self._rewrite(process, version)
             if self._random.random() < self._workload.locked:
                 async with db.lock("lock") as lock:
-                    return await self._operate(db, store, lock.token)
+                    with self.scheduler.checking():
+                        return await self._operate(db, store, lock.token)
             return await self._operate(db, store, None)
         except (*_TRANSIENT, e2db.OutcomeUnknown) as error:
             return type(error).__name__
