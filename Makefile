@@ -82,7 +82,7 @@ check: $(VENV)/.installed-check  ## style, types, layers, documentation
 	$(bin)/ruff check $(python_files) scripts/run-tests scripts/build-manuals
 	$(bin)/ruff format --check $(python_files) scripts/run-tests scripts/build-manuals
 	$(bin)/mypy e2d simulation twisted/plugins $(benchmarks) $(wildcard benchmarks/*/*.py) \
-		scripts/run-tests
+		scripts/run-tests tests/e2db/typed_usage.py
 	$(bin)/lint-imports --no-logo
 	@$(MAKE) --no-print-directory docs
 	$(bin)/towncrier build --draft --version next >/dev/null

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.docs.pages import blocks
 from tests.integration.databases import PATIENCE, etcd_of
-from tests.integration.lines import on_each_line
+from tests.integration.lines import on_each_line, on_newest_line
 from tests.packaging.tree import ROOT
 
 
@@ -36,3 +36,21 @@ class FirstExampleTests(SynchronousTestCase):
     def test_runs(self, line) -> None:
         """It ends well, and prints no warning."""
         self.assertEqual((0, ""), run_page("index", line))
+
+
+@on_newest_line
+class PageTests(SynchronousTestCase):
+    """The assertions on the pages hold."""
+
+    def test_tutorial(self, line) -> None:
+        """It leaves nothing behind."""
+        self.assertEqual((0, ""), run_page("tutorial", line))
+        self.assertEqual({}, etcd_of(line).items(b"/e2db/tutorial/"))
+
+    def test_queries(self, line) -> None:
+        """The page about queries."""
+        self.assertEqual((0, ""), run_page("queries", line))
+
+    def test_transactions(self, line) -> None:
+        """The page about writes and transactions."""
+        self.assertEqual((0, ""), run_page("transactions", line))

@@ -3,8 +3,8 @@ Reads ranges of keys page by page, upwards or downwards, at a transaction's revi
 
 Note [Descending scans]
 -----------------------
-To sort a range, etcd loads all its values, whatever the limit (``rangeLimit`` in its
-``server/etcdserver/txn/range.go``). To count a range it only walks its index. So a scan
+To sort a range, etcd loads all its values, whatever the limit (see the package
+``server/etcdserver/txn``). To count a range it only walks its index. So a scan
 downwards splits a large range by counting, until the top part is small enough to sort.
 """
 

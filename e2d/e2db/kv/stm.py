@@ -22,6 +22,9 @@ from e2d.rpc.methods import Fields, Reply
 
 _R = TypeVar("_R")
 
+_MAX_EXCESS = 10_000
+"""Expectations beyond etcd's limit serve only the count in the error's message."""
+
 _REQUEST_OVERHEAD_BYTES = 1024
 _OPERATION_OVERHEAD_BYTES = 32
 """
@@ -85,7 +88,6 @@ class STM:
     cleared: list[Range] = field(factory=list, init=False)
     on_commit: list[Callable[[], None]] = field(factory=list, init=False)
     _expected: dict[tuple[Range, int], Expectation] = field(factory=dict, init=False)
-    _excess: int = field(default=0, init=False)
 
     @property
     def client(self) -> Client:
@@ -129,12 +131,10 @@ class STM:
         self.writes[key] = Entry(key, value, lease)
 
     def expect(self, *expectations: Expectation) -> None:
-        """Add conditions of the commit. Those beyond etcd's limit are only counted."""
-        for each in expectations:
-            if len(self._expected) < self.client.settings.max_txn_ops:
+        """Add conditions of the commit."""
+        if len(self._expected) < self.client.settings.max_txn_ops + _MAX_EXCESS:
+            for each in expectations:
                 self._expected.setdefault(each[:2], each)
-            elif each[:2] not in self._expected:
-                self._excess += 1
 
     async def verify(self, expectations: Sequence[Expectation]) -> None:
         """Raise the error of an expectation now. A later change is a conflict."""
@@ -186,10 +186,12 @@ class STM:
 
     def _check_limits(self, compare: Sequence[Fields], operations: int) -> None:
         settings = self.client.settings
-        comparisons, writes = len(compare) + self._excess + 1, operations + 1  # marker
+        comparisons, writes = len(compare) + 1, operations + 1  # marker
         if max(comparisons, writes) > settings.max_txn_ops:
+            more = " or more" if comparisons > _MAX_EXCESS else ""
             raise TooLarge(
-                f"this transaction has {writes} writes and {comparisons} comparisons,"
+                f"this transaction has {writes} writes"
+                f" and {comparisons}{more} comparisons,"
                 f" and etcd allows {settings.max_txn_ops} of each:"
                 " split it, or raise etcd's --max-txn-ops and max_txn_ops"
             )
