@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import traceback
 from base64 import urlsafe_b64decode
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -99,6 +100,19 @@ class EncryptionTestsMixin:
             e2db.CorruptData, "damaged", self.logins.insert, Login(0, "a")
         )
 
+    def test_failed_step(self) -> None:
+        """Its error does not tell the value."""
+        db, steps = self.connect(keys=[OLD]), {2: lambda row: int(row["token"])}
+        error = self.assert_refused(
+            e2db.MigrationError,
+            "ValueError",
+            db.table,
+            Login,
+            version=2,
+            migrations=steps,
+        )
+        self.assertNotIn(ANN.token, "".join(traceback.format_exception(error)))
+
     def test_rotation(self) -> None:
         """Afterwards only the new key opens the table."""
         both = self.open(NEW, OLD)
@@ -179,6 +193,19 @@ class TableTests(EncryptionTestsMixin, DatabaseTestCase):
         self.assertNotIn("secret", repr(self.etcd.items(self.prefix)))
         self.assertEqual(rows[1], names.get("secret-1"))
         self.assertEqual(rows, names.order_by(names.name).all())
+
+    def test_validator(self) -> None:
+        """Its error does not tell the value of a field without a marker."""
+
+        class Numbered(User):
+            def __init__(self, **given):
+                super().__init__(**given)
+                int(self.email)
+
+        users = self.connect(keys=[OLD]).table(Numbered, encrypted=True)
+        users.insert(Numbered(id=1, email="1"))
+        error = self.assertRaises(e2db.InvalidValue, users.update, 1, email=ANN.email)
+        self.assertNotIn(ANN.email, "".join(traceback.format_exception(error)))
 
     def test_existing_table(self) -> None:
         """A migration encrypts it, and another decrypts it."""

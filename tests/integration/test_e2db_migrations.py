@@ -193,6 +193,12 @@ class StepTests(MigrationTestCase):
         self.assert_fails("id 1 already", lambda row: {**row, "id": 1})
         self.assertEqual(4, self.users.insert(User(0, "d")).id)
 
+    def test_step_without_version(self) -> None:
+        """A step that would never run is refused."""
+        self.assert_refused(
+            e2db.UsageError, "version=2", self.db.table, User, migrations={2: older}
+        )
+
     def test_lost_lock(self) -> None:
         """A write that was possible for that reason is not lost."""
 

@@ -11,7 +11,7 @@ from e2d.e2db.errors import InvalidModel, InvalidValue, UsageError
 from e2d.e2db.models import ordering
 from e2d.e2db.models.markers import Encrypted, Index, PrimaryKey, Unique
 from e2d.e2db.models.records import Declared, Record, is_record
-from e2d.e2db.models.values import Empty, Json, Mismatch, Value, ValueType
+from e2d.e2db.models.values import EmptyValue, Json, Mismatch, Value, ValueType
 
 MAX_DEPTH = 64
 """Of nested values, so that what one program writes fits the stack of another."""
@@ -55,7 +55,7 @@ class Field:
         try:
             if value is not None:
                 self.type.dump(value)
-        except Empty:
+        except EmptyValue:
             pass  # no row has it, but a query may ask
         except Mismatch as error:
             raise InvalidValue(f"{self.label}{error.path} {error}") from None
@@ -99,7 +99,7 @@ class Model:
         self.kind = kind
         self.name = kind.__name__
         self.encrypted = encrypted
-        self.record = Record(kind)
+        self.record = Record(kind, secret=encrypted)
         self.fields = {each.name: each for each in self._all_fields()}
         self.primary = self._primary_key()
         self.indexes = [

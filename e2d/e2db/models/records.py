@@ -34,7 +34,7 @@ from e2d.e2db.models.classes import (
     parameters_of,
 )
 from e2d.e2db.models.markers import Encrypted, Marker, Required, as_marker
-from e2d.e2db.models.values import Empty, Json, Mismatch, Value, ValueType
+from e2d.e2db.models.values import EmptyValue, Json, Mismatch, Value, ValueType
 
 __all__ = ["Declared", "Record", "is_record", "to_json"]
 
@@ -62,10 +62,14 @@ class Record:
 
     :param hint: the class, with its arguments if it is generic.
     :param outer: the classes that it is nested in.
+    :param secret: whether fields without the marker are encrypted too.
     :raises InvalidModel: a field can't be stored.
     """
 
-    def __init__(self, hint: Hint, outer: Sequence[Record] = ()) -> None:
+    def __init__(
+        self, hint: Hint, outer: Sequence[Record] = (), *, secret: bool = False
+    ) -> None:
+        self._secret = secret
         self.hint = hint
         self.kind = kind = origin_of(hint)
         self._parameters = parameters_of(kind)
@@ -134,7 +138,7 @@ class Record:
     def _refuse(self, what: str, error: Exception, names: Iterable[str]) -> NoReturn:
         """The text of an error may quote the fields that it is about."""
         start, kind = self.kind.__name__ + what, type(error).__name__
-        if any(self.fields[name].has(Encrypted) for name in names):
+        if self._secret or any(self.fields[name].has(Encrypted) for name in names):
             raise InvalidValue(
                 f"{start}: {kind}, whose text may have a secret"
             ) from None
@@ -216,7 +220,7 @@ def _with_requirement(declared: Declared) -> Declared:
     def dump(value: Value) -> Json:
         data = declared.type.dump(value)
         if data in (None, "", [], {}):
-            raise Empty("is required: give it a value that is not empty")
+            raise EmptyValue("is required: give it a value that is not empty")
         return data
 
     if not declared.has(Required):

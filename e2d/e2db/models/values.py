@@ -67,7 +67,7 @@ class Mismatch(ValueError):
     path = ""
 
 
-class Empty(Mismatch):
+class EmptyValue(Mismatch):
     """A value that is required is None or empty."""
 
 

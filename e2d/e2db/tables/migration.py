@@ -32,6 +32,7 @@ from e2d.e2db.models.layout import EncodedRow, Layout, TableKeys
 from e2d.e2db.models.model import Model
 from e2d.e2db.models.records import to_json
 from e2d.e2db.models.schema import Schema
+from e2d.e2db.models.values import Mismatch
 from e2d.e2db.tables.rows import Rows, in_batches, parse_last_id
 from e2d.e2db.tables.state import TableState, not_migrating
 
@@ -55,7 +56,7 @@ def check_migrations(version: int, migrations: Mapping[int, Migration]) -> None:
     ):
         raise UsageError(
             "migrations must map each version from 2 to the table's to the function"
-            f" that leads to it, as in version=2, migrations={2: function}"
+            " that leads to it, as in version=2, migrations={2: function}"
         )
 
 
@@ -199,6 +200,10 @@ class _Rewrite:
             return None
         except Exception as error:
             where = entry.key.decode(errors="replace")
+            has_secrets = self._old_format.cipher or self._new.cipher
+            if has_secrets and not isinstance(error, Error | Mismatch):
+                # Its text may quote the row.
+                raise self._failure(f"{type(error).__name__}, at {where}") from None
             raise self._failure(
                 f"{type(error).__name__}: {error}, at {where}"
             ) from error
