@@ -13,7 +13,7 @@ makes the channel, and the generated messages.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from attrs import define
 
@@ -174,6 +174,7 @@ def open_channel(
     cert: str | None = None,
     key: str | None = None,
     name: str | None = None,
+    options: Sequence[tuple[str, int]] = (),
 ) -> GrpcChannel:
     """
     Read the credentials and make a channel, which connects at its first call.
@@ -182,6 +183,7 @@ def open_channel(
     :param cert: the path of the client's certificate.
     :param key: the path of its key.
     :param name: what etcd's certificate must name, if that is not the host.
+    :param options: more of gRPC's channel arguments.
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
@@ -192,7 +194,7 @@ def open_channel(
         ca_cert=ca,
         cert_cert=cert,
         cert_key=key,
-        grpc_options=[*_OPTIONS, *override],
+        grpc_options=[*_OPTIONS, *override, *options],
     )
     return GrpcChannel(client, client.channel)
 

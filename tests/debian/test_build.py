@@ -4,6 +4,12 @@ from __future__ import annotations
 
 from tests.debian.hosts import SHARED, DebianTestCase, builder, package
 from tests.integration.clusters import long
+from tests.packaging.tree import ROOT
+
+_E2DB_ON_ETCD = [
+    f"integration.{each.stem}"
+    for each in sorted(ROOT.glob("tests/integration/test_e2db_*.py"))
+]
 
 
 class BuildTests(DebianTestCase):
@@ -52,7 +58,7 @@ class LibraryTests(DebianTestCase):
         host.sh("mount --bind /var/tmp /tmp")
         failed = []
         for each in ("api", "archive", "cli", "config", "convergence", "discovery",
-                     "etcd", "gossip", "pki", "snapshots",
+                     "etcd", "gossip", "pki", "snapshots", "e2db", *_E2DB_ON_ETCD,
                      "integration.test_etcd_client", "integration.test_drill",
                      "clusters.test_issued_certificates", "clusters.test_snapshots",
         ):  # fmt: skip

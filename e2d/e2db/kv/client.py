@@ -40,6 +40,9 @@ from e2d.rpc.methods import Fields, Method, Reply
 _ATTEMPTS_IN_TIMEOUT = 3
 """One attempt gets this part of the time, so that a member that hangs is passed by."""
 
+_PING_TIMEOUT = ("grpc.http2.ping_timeout_ms", 5_000)
+"""Without it gRPC 1.86 lets a watch wait a minute longer for a member that hangs."""
+
 _FIRST_BACKOFF_SECONDS = 0.002
 _MAX_BACKOFF_DOUBLINGS = 6
 
@@ -126,7 +129,12 @@ class Connection:
         cert, key = (None if path is None else os.fspath(path) for path in paths)
         try:
             return open_channel(
-                endpoint.host, endpoint.port, ca=endpoint.ca, cert=cert, key=key
+                endpoint.host,
+                endpoint.port,
+                ca=endpoint.ca,
+                cert=cert,
+                key=key,
+                options=[_PING_TIMEOUT],
             )
         except OSError as error:
             raise Unavailable(f"can't read the certificates: {error}") from None
