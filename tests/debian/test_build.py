@@ -6,11 +6,6 @@ from tests.debian.hosts import SHARED, DebianTestCase, builder, package
 from tests.integration.clusters import long
 from tests.packaging.tree import ROOT
 
-_E2DB_ON_ETCD = [
-    f"integration.{each.stem}"
-    for each in sorted(ROOT.glob("tests/integration/test_e2db_*.py"))
-]
-
 
 class BuildTests(DebianTestCase):
     """``make deb`` on Debian 13."""
@@ -52,16 +47,26 @@ class LibraryTests(DebianTestCase):
 
     def test_libraries(self) -> None:
         """Those of the code that uses libraries pass with them."""
+        self.assert_pass(
+            "api", "archive", "cli", "config", "convergence", "discovery", "etcd",
+            "gossip", "pki", "snapshots",
+            "integration.test_etcd_client", "integration.test_drill",
+            "clusters.test_issued_certificates", "clusters.test_snapshots",
+        )  # fmt: skip
+
+    def test_e2db(self) -> None:
+        """All tests of e2db pass with them."""
+        on_etcd = sorted(ROOT.glob("tests/integration/test_e2db_*.py"))
+        self.assert_pass("e2db", *(f"integration.{each.stem}" for each in on_etcd))
+
+    def assert_pass(self, *modules: str) -> None:
+        """Run tests on a machine that has the package."""
         host = self.installed()
         host.install("python3-hypothesis python3-jsonschema xz-utils")
         # On a volume of its own, the data of tests would leave breadcrumbs in /.
         host.sh("mount --bind /var/tmp /tmp")
         failed = []
-        for each in ("api", "archive", "cli", "config", "convergence", "discovery",
-                     "etcd", "gossip", "pki", "snapshots", "e2db", *_E2DB_ON_ETCD,
-                     "integration.test_etcd_client", "integration.test_drill",
-                     "clusters.test_issued_certificates", "clusters.test_snapshots",
-        ):  # fmt: skip
+        for each in modules:
             trial = "timeout 290 python3 -m twisted.trial --reporter=text"
             done = host.attempt(
                 f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
