@@ -35,7 +35,8 @@ class TableOptions(TypedDict, total=False):
     :ivar name: of the table, if that is not the name of the class.
     :ivar version: of the model, from 1. Raise it with each change of the fields.
     :ivar migrations: for a version, the function that brings a row to it.
-    :ivar encrypted: whether rows are encrypted as a whole.
+    :ivar encrypted: whether rows are encrypted as a whole. A migration decrypts them
+        only if False is given.
     """
 
     name: str
@@ -260,11 +261,11 @@ class Database(Block[Mode]):
         name: str | None = None,
         version: int = 1,
         migrations: Mapping[int, Migration] | None = None,
-        encrypted: bool = False,
+        encrypted: bool | None = None,
     ) -> Table[Row, Mode]:
         check_migrations(version, migrations or {})
-        state = self._catalog.declare(model, name, version, encrypted=encrypted)
-        await migrate(self._scope, state, migrations or {})
+        state = self._catalog.declare(model, name, version, encrypted=bool(encrypted))
+        await migrate(self._scope, state, migrations or {}, decrypt=encrypted is False)
         self._catalog.add(state)
         return Table(self._scope, state)
 

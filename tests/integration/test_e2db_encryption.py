@@ -110,6 +110,7 @@ class EncryptionTestsMixin:
             Login,
             version=2,
             migrations=steps,
+            encrypted=self.encrypted,
         )
         self.assertNotIn(ANN.token, "".join(traceback.format_exception(error)))
 
@@ -207,6 +208,19 @@ class TableTests(EncryptionTestsMixin, DatabaseTestCase):
         error = self.assertRaises(e2db.InvalidValue, users.update, 1, email=ANN.email)
         self.assertNotIn(ANN.email, "".join(traceback.format_exception(error)))
 
+    def test_forgotten_flag(self) -> None:
+        """The table is not decrypted, whatever the version."""
+        db, before = self.connect(keys=[OLD]), self.stored(b"")
+        for version in (1, 2):
+            self.assert_refused(
+                e2db.SchemaError,
+                "give encrypted=True",
+                db.table,
+                Login,
+                version=version,
+            )
+        self.assertEqual(before, self.stored(b""))
+
     def test_existing_table(self) -> None:
         """A migration encrypts it, and another decrypts it."""
         db = self.connect(keys=[OLD])
@@ -214,5 +228,5 @@ class TableTests(EncryptionTestsMixin, DatabaseTestCase):
         users = db.table(User, version=2, encrypted=True)
         self.assertNotIn("secret", repr(self.etcd.items(self.prefix)))
         self.assertEqual(ann, users.where(users.role == ann.role).one())
-        db.table(User, version=3)
+        db.table(User, version=3, encrypted=False)
         self.assertEqual([ann], self.connect().table(User, version=3).all())

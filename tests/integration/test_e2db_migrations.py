@@ -6,9 +6,12 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import date
+from enum import Enum
 from typing import Annotated
+
+import attrs
 
 from e2d import e2db
 from tests.integration.databases import PATIENCE, DatabaseTestCase, User
@@ -108,6 +111,96 @@ class CopyTests(MigrationTestCase):
         self.assertEqual([1, 3], [each.id for each in self.migrate(step)])
 
 
+def with_value(hint) -> type:
+    """A model with one field beside its key, which has a default."""
+    return make_dataclass(
+        "Item", [("value", hint), ("id", Annotated[int, e2db.PrimaryKey], 0)]
+    )
+
+
+class MeaningTests(DatabaseTestCase):
+    """Stored values keep the meaning that the model gives them."""
+
+    def test_enum(self) -> None:
+        """Other values for the same names need a version and a step."""
+        db, old = self.connect(), Enum("Role", "USER ADMIN")
+        model = with_value(old)
+        db.table(model).insert(model(old.USER, 5))
+        for names in ("ADMIN USER", "GUEST USER ADMIN"):
+            model = with_value(Enum("Role", names))
+            for version in (1, 2):
+                self.assert_refused(
+                    e2db.SchemaError, "migration step", db.table, model, version=version
+                )
+        steps = {2: lambda row: {**row, "value": row["value"] + 1}}
+        db.table(model, version=2, migrations=steps)
+        appended = with_value(Enum("Role", "GUEST USER ADMIN OWNER"))
+        self.assertEqual("USER", db.table(appended, version=3).get(5).value.name)
+
+    def test_nested_enum(self) -> None:
+        """One in an object in a container is checked too."""
+        db = self.connect()
+        old, new = (
+            with_value(list[with_value(Enum("Role", names) | None)])
+            for names in ("A B", "B A")
+        )
+        db.table(old)
+        self.assert_refused(
+            e2db.SchemaError, "Item.value[0].value.B is 2 in etcd", db.table, new
+        )
+
+    def test_changed_type(self) -> None:
+        """The advice has a step."""
+        db = self.connect()
+        db.table(with_value(int))
+        self.assert_refused(
+            e2db.SchemaError,
+            "version=2 and a migration step",
+            db.table,
+            with_value(str),
+        )
+
+    def test_omitted_key(self) -> None:
+        """Its default does not replace it."""
+        db, model = self.connect(), with_value(int)
+        db.table(model).insert(model(1, 5))
+        self.assert_refused(
+            e2db.MigrationError,
+            "primary key 'id'",
+            db.table,
+            model,
+            version=2,
+            migrations={2: lambda _: {"value": 2}},
+        )
+
+    def test_converter(self) -> None:
+        """An update applies it before the unique index is checked."""
+
+        @attrs.frozen
+        class Account:
+            id: Annotated[int, e2db.PrimaryKey]
+            email: Annotated[str, e2db.Unique] = attrs.field(converter=str.lower)
+            age: int = attrs.field(default=0, converter=int)
+
+        table = self.connect().table(Account)
+        table.insert_many([Account(1, "ann@x"), Account(2, "bob@x")])
+        self.assertRaises(e2db.UniqueViolation, table.update, 2, email="Ann@x")
+        self.assertRaises(e2db.InvalidValue, table.update, 2, email=1)
+        self.assertEqual(
+            Account(2, "bob@x", 7), table.update(2, email=str.upper, age="7")
+        )
+
+    def test_twice(self) -> None:
+        """A value that is not stored is not said to be."""
+        users, rows = self.connect().table(User), [User(0, "a"), User(0, "a")]
+        self.assert_refused(
+            e2db.UniqueViolation,
+            "'a' occurs twice in this transaction",
+            users.insert_many,
+            rows,
+        )
+
+
 class StepTests(MigrationTestCase):
     """Versions, steps and their failures."""
 
@@ -185,7 +278,7 @@ class StepTests(MigrationTestCase):
         """Each says why, and the old program goes on."""
         self.assert_fails("KeyError: 'x'", lambda row: row["x"])
         self.assert_fails("must return the row", lambda _: None)
-        self.assert_fails("'email'", lambda _: {"id": 3})
+        self.assert_fails("(the row lacks the field 'email'", lambda _: {"id": 3})
         self.assert_fails("no field 'x'", lambda row: {**row, "x": 1})
         self.assert_fails("Member.age must be int", lambda row: {**row, "age": "1"})
         self.assert_fails("Member.since", lambda row: {**row, "since": "May"})

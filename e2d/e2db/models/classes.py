@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import re
 from collections.abc import Mapping
 from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
@@ -34,6 +35,7 @@ def is_record(kind: object) -> bool:
 
 def parameters_of(kind: type) -> dict[str, str | None]:
     """For each field, the constructor's parameter, if it has one."""
+    _check_decorated(kind)
     found = {}
     for each in attrs.fields(kind) if attrs.has(kind) else dataclasses.fields(kind):
         if as_marker(each.default):
@@ -49,6 +51,30 @@ def parameters_of(kind: type) -> dict[str, str | None]:
             f"{kind.__name__} can't be made from its fields alone: {error}"
         ) from None
     return found
+
+
+def _check_decorated(kind: type) -> None:
+    """Without the decorator, the annotations of a subclass don't become fields."""
+    for owner in filter(is_record, kind.__mro__):
+        if vars(owner).keys() & {"__dataclass_fields__", "__attrs_attrs__"}:
+            continue
+        for name, hint in inspect.get_annotations(owner).items():
+            if not re.search(r"\bClassVar\b", str(hint)):
+                decorator = "attrs.define" if attrs.has(owner) else "dataclass"
+                raise InvalidModel(
+                    f"{owner.__name__}.{name} is declared in a class without a"
+                    f" decorator: put @{decorator} before {owner.__name__}"
+                )
+
+
+def fields_without_default(kind: type) -> set[str]:
+    """The fields that the constructor must be given."""
+    needed = {
+        each.name
+        for each in inspect.signature(kind).parameters.values()
+        if each.default is each.empty
+    }
+    return {name for name, each in parameters_of(kind).items() if each in needed}
 
 
 def changes_arguments(kind: type) -> bool:

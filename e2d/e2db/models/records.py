@@ -28,6 +28,7 @@ from e2d.e2db.models import values
 from e2d.e2db.models.classes import (
     Hint,
     changes_arguments,
+    fields_without_default,
     hint_of,
     is_record,
     origin_of,
@@ -45,11 +46,16 @@ _REFUSALS = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError
 
 
 class Declared(NamedTuple):
-    """What an annotation says. It has a ``record`` if the value is a nested object."""
+    """
+    What an annotation says. It has a ``record`` if the value is a nested object.
+
+    ``members`` has the path and the stored value of each member of the enums in it.
+    """
 
     type: ValueType
     markers: tuple[Marker, ...] = ()
     record: Record | None = None
+    members: tuple[tuple[str, Json], ...] = ()
 
     def has(self, marker: builtins.type[Marker]) -> bool:
         """Whether it has a marker of a class."""
@@ -73,6 +79,7 @@ class Record:
         self.hint = hint
         self.kind = kind = origin_of(hint)
         self._parameters = parameters_of(kind)
+        self.without_default = fields_without_default(kind)
         self.fields: dict[str, Declared] = {}
         for name in self._parameters:
             try:
@@ -108,6 +115,23 @@ class Record:
         except Mismatch as error:
             error.path = f".{name}{error.path}"
             raise
+
+    def convert(self, row: Value, name: str, value: Value) -> Value:
+        """A new value for a field of a row, after its converter if it has one."""
+        if not attrs.has(self.kind):
+            return value
+        try:
+            return attrs.setters.convert(row, attrs.fields_dict(self.kind)[name], value)
+        except _REFUSALS as error:
+            self._refuse(f".{name} is refused by its converter", error, [name])
+
+    def enum_members(self) -> dict[str, Json]:
+        """The stored values of all members of enums, by paths like ``color.RED``."""
+        return {
+            name + path: value
+            for name, each in self.fields.items()
+            for path, value in each.members
+        }
 
     def load(self, data: Mapping[str, Json]) -> Value:
         """
@@ -186,7 +210,13 @@ def _declared(hint: Hint, outer: Sequence[Record]) -> Declared:
     # A NewType, or the statement "type" of Python 3.12.
     if isinstance(hint, NewType) or type(hint).__name__ == "TypeAliasType":
         return _declared(getattr(hint, "__supertype__", None) or hint.__value__, outer)
-    return Declared(_leaf(hint))
+    return Declared(_leaf(hint), members=_members(hint))
+
+
+def _members(hint: Hint) -> tuple[tuple[str, Json], ...]:
+    if not (isinstance(hint, type) and issubclass(hint, Enum)):
+        return ()
+    return tuple((f".{name}", to_json(each)) for name, each in hint.__members__.items())
 
 
 def _leaf(hint: Hint) -> ValueType:
@@ -212,8 +242,19 @@ def _leaf(hint: Hint) -> ValueType:
 
 
 def _annotated(inner: Declared, extras: Sequence[object]) -> Declared:
+    if any(map(_hides_marker, extras)):
+        raise Mismatch(
+            "has markers in a tuple or list: write them one by one, as in"
+            " Annotated[str, e2db.Unique, e2db.Encrypted]"
+        )
     markers = filter(None, map(as_marker, extras))
     return _with_requirement(inner._replace(markers=(*inner.markers, *markers)))
+
+
+def _hides_marker(extra: object) -> bool:
+    return isinstance(extra, tuple | list | set | frozenset) and any(
+        as_marker(each) or _hides_marker(each) for each in extra
+    )
 
 
 def _with_requirement(declared: Declared) -> Declared:
@@ -258,7 +299,12 @@ def _container(
         made = values.mapping(kind, *types)
     else:
         made = values.collection(kind, types[0])
-    return Declared(made, _secrecy(items))
+    members = tuple(
+        (f"[{place}]{path}", value)
+        for place, each in enumerate(items)
+        for path, value in each.members
+    )
+    return Declared(made, _secrecy(items), members=members)
 
 
 def _nested(hint: Hint, outer: Sequence[Record]) -> Declared:
@@ -272,7 +318,8 @@ def _nested(hint: Hint, outer: Sequence[Record]) -> Declared:
         f"{name}: {record.fields[name].type.name}" for name in sorted(record.fields)
     )
     made = ValueType(f"{{{listed}}}", record.dump, record.load)
-    return Declared(made, _secrecy(list(record.fields.values())), record)
+    members = tuple((f".{path}", each) for path, each in record.enum_members().items())
+    return Declared(made, _secrecy(list(record.fields.values())), record, members)
 
 
 def _secrecy(parts: Sequence[Declared]) -> tuple[Marker, ...]:

@@ -36,6 +36,7 @@ class Schema:
     :param fields: the description of each.
     :param encrypted: whether rows are encrypted as a whole.
     :param key_check: of the table's key; None if nothing is encrypted.
+    :param enums: the value of each member of an enum. A table may lack them.
     """
 
     version: int = field(validator=instance_of(int))
@@ -45,6 +46,9 @@ class Schema:
     )
     encrypted: bool
     key_check: str | None
+    enums: Mapping[str, Json] = field(
+        factory=dict, validator=instance_of(dict), eq=False
+    )
 
     def __attrs_post_init__(self) -> None:
         if (self.encrypted or self.secrets()) and self.key_check is None:
@@ -74,6 +78,7 @@ class Schema:
             fields=_describe(model),
             encrypted=model.encrypted,
             key_check=Cipher(keys[0], generation).key_check if needs_key else None,
+            enums=model.record.enum_members(),
         )
 
     @classmethod
@@ -94,7 +99,10 @@ class Schema:
 
     def encode(self) -> bytes:
         """JSON."""
-        return _encode({"format": FORMAT, **asdict(self)})
+        data = {"format": FORMAT, **asdict(self)}
+        if not self.enums:
+            del data["enums"]
+        return _encode(data)
 
     def check(self, table: str, model: Model, version: int) -> None:
         """Refuse a program that declares something else."""
@@ -108,6 +116,8 @@ class Schema:
                 f"table {table} has schema version {self.version},"
                 f" and this program has version {version}: {remedy}"
             )
+        self.check_stays_encrypted(table, model, version + 1)
+        self.check_enums(table, model, version + 1)
         remedy = f"declare it as it is, or give version={version + 1} to migrate it"
         if self.encrypted != model.encrypted:
             raise SchemaError(f"table {table} has encrypted={self.encrypted}: {remedy}")
@@ -117,10 +127,43 @@ class Schema:
                 each.get(name, "missing") for each in (self.fields, declared)
             )
             if there != here:
+                if name in self.fields and _type_in(there) != _type_in(here):
+                    remedy = _step_remedy(version + 1)
                 raise SchemaError(
                     f'{table}.{name} is "{there}" in etcd'
                     f' and "{here}" in this program: {remedy}'
                 )
+
+    def check_stays_encrypted(self, table: str, model: Model, version: int) -> None:
+        """Refuse a plain model for an encrypted table; a version could decrypt it."""
+        if self.encrypted and not model.encrypted:
+            raise SchemaError(
+                f"table {table} is encrypted: give encrypted=True (only encrypted=False"
+                f" with version={version} decrypts it)"
+            )
+
+    def check_enums(self, table: str, model: Model, version: int) -> None:
+        """Refuse a member with another value; a step to a version could convert it."""
+        for path, here in model.record.enum_members().items():
+            if (there := self.enums.get(path, here)) != here:
+                raise SchemaError(
+                    f"{table}.{path} is {there!r:.100} in etcd and {here!r:.100} in"
+                    f" this program: {_step_remedy(version)}"
+                )
+
+
+def _step_remedy(version: int) -> str:
+    return (
+        f"declare it as it is, or give version={version} and a migration step that"
+        f" converts the rows, as in migrations={{{version}: function}}"
+    )
+
+
+def _type_in(description: str) -> str:
+    """What `e2d.e2db.models.model.Field.describe` says, without the markers."""
+    for marker in ("encrypted", "unique", "indexed", "auto", "primary"):
+        description = description.removesuffix(f" {marker}")
+    return description
 
 
 def _describe(model: Model) -> dict[str, str]:

@@ -61,12 +61,28 @@ def check_migrations(version: int, migrations: Mapping[int, Migration]) -> None:
 
 
 async def migrate(
-    scope: Autocommit, state: TableState, migrations: Mapping[int, Migration]
+    scope: Autocommit,
+    state: TableState,
+    migrations: Mapping[int, Migration],
+    *,
+    decrypt: bool = False,
 ) -> None:
     """
     Create a table, or bring it to the declared version, or wait while another does.
+
+    :param decrypt: whether an encrypted table may become a plain one.
     """
-    await _rewrite_if(lambda old: old.version < state.version, scope, state, migrations)
+
+    def is_older(old: Schema) -> bool:
+        if old.version >= state.version:
+            return False
+        if not decrypt:
+            old.check_stays_encrypted(state.keys.name, state.model, state.version)
+        if not any(each > old.version for each in migrations):
+            old.check_enums(state.keys.name, state.model, state.version)
+        return True
+
+    await _rewrite_if(is_older, scope, state, migrations)
 
 
 async def rotate_key(scope: Autocommit, state: TableState) -> bool:
@@ -195,6 +211,7 @@ class _Rewrite:
             for step in self._steps:
                 data = _apply(step, data)
             _check_nothing_is_lost(model, data)
+            _check_nothing_is_missing(model, data)
             new = self._new.encode(model.dump(model.record.load(data)))
         except DropRow:
             return None
@@ -204,9 +221,8 @@ class _Rewrite:
             if has_secrets and not isinstance(error, Error | Mismatch):
                 # Its text may quote the row.
                 raise self._failure(f"{type(error).__name__}, at {where}") from None
-            raise self._failure(
-                f"{type(error).__name__}: {error}, at {where}"
-            ) from error
+            kind = "" if isinstance(error, UsageError) else f"{type(error).__name__}: "
+            raise self._failure(f"{kind}{error}, at {where}") from error
         if model.primary.auto:
             self._greatest_id = max(self._greatest_id, model.primary.value_in(new.row))
         return new, entry.lease
@@ -223,6 +239,19 @@ def _apply(step: Migration, data: dict[str, Any]) -> dict[str, Any]:
     if not isinstance(result, dict):
         raise UsageError("a migration must return the row, or raise e2db.DropRow")
     return result
+
+
+def _check_nothing_is_missing(model: Model, data: Mapping[str, Any]) -> None:
+    if model.primary.name not in data:
+        raise UsageError(
+            f"the row lacks its primary key {model.primary.name!r}, so a migration"
+            " step must set it"
+        )
+    if missing := model.record.without_default - data.keys():
+        raise UsageError(
+            f"the row lacks the field {min(missing)!r}, which needs a default or a"
+            " migration step that sets it"
+        )
 
 
 def _check_nothing_is_lost(model: Model, data: Mapping[str, Any]) -> None:

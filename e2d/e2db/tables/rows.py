@@ -140,7 +140,8 @@ class Rows:
         copy = self.layout.decode(old.entry)  # a function may change what it is given
         values = {name: getattr(copy, name) for name in model.record.fields}
         for name, change in changes.items():
-            values[name] = change(values[name]) if callable(change) else change
+            value = change(values[name]) if callable(change) else change
+            values[name] = model.record.convert(copy, name, value)
         new = self.layout.encode(model.dump_fields(values))
         if new.id != self.layout.row_id(old.entry.key):
             raise UsageError(
@@ -201,7 +202,11 @@ class Rows:
                 if key.startswith(prefix)
             ]
             if any(own):
-                raise self._violation(each, row)
+                raise UniqueViolation(
+                    f"{each.name} {each.show(each.value_in(row))} occurs twice in this"
+                    f" transaction, and must be unique in table {self.state.keys.name}",
+                    each.name,
+                )
             if not own:
                 keys = single(prefix) if each.primary else prefixed(prefix)
                 yield Expectation(keys, 0, partial(self._violation, each, row))
