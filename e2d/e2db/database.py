@@ -93,7 +93,7 @@ class Transaction(Block[Mode]):
 
     async def _exit(self, error: BaseException | None) -> None:
         if error is None:
-            await (await self._scope.end()).commit()
+            await self._scope.end().commit()
         else:
             self._scope.stm = None
 
@@ -177,7 +177,11 @@ class Database(Block[Mode]):
                     Transaction(self._scope.committer, self._catalog, scope, ())
                 )
                 result = await result if inspect.isawaitable(result) else result
-                await scope.end()
+                if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                    raise UsageError(
+                        "transact() got a generator: give it a function without yield"
+                    )
+                scope.end()
             finally:
                 scope.stm = None
             return result

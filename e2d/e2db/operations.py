@@ -24,6 +24,7 @@ from typing_extensions import TypeVar
 from e2d.e2db.errors import UsageError
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.runtime import Async, Blocking, Runtime
+from e2d.e2db.kv.scopes import Explicit, Scope
 
 Row = TypeVar("Row")
 Mode = TypeVar("Mode", bound=Runtime, default=Blocking)
@@ -39,6 +40,9 @@ class Connected(Generic[Mode]):
     def __init__(self, client: Client) -> None:
         self._client = client
 
+    def _run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        return self._client.runtime.run(coroutine)
+
     def _blocking(self, statement: str) -> Blocking:
         runtime = self._client.runtime
         if not isinstance(runtime, Blocking):
@@ -51,6 +55,20 @@ class Connected(Generic[Mode]):
         runtime = self._blocking("for")
         while (batch := runtime.run(next_batch(batches))) is not None:
             yield from batch
+
+
+class InScope(Connected[Mode]):
+    """Something whose operations may be parts of a transaction."""
+
+    def __init__(self, scope: Scope) -> None:
+        super().__init__(scope.client)
+        self._scope = scope
+
+    def _run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        scope = self._scope
+        return super()._run(
+            scope.track(coroutine) if isinstance(scope, Explicit) else coroutine
+        )
 
 
 async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | None:
@@ -89,7 +107,7 @@ def operation(
 
     @wraps(method)
     def run(self: Connected[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> object:
-        return self._client.runtime.run(method(self, *args, **kwargs))
+        return self._run(method(self, *args, **kwargs))
 
     return cast("_Operation[_P, _R]", run)
 

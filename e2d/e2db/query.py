@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Sequence
-from typing import Generic
+from typing import Generic, NoReturn
 
 from attrs import frozen
 
@@ -12,7 +12,7 @@ from e2d.e2db.kv.scopes import Scope, outside_transaction
 from e2d.e2db.kv.settings import check_count
 from e2d.e2db.models.model import Field
 from e2d.e2db.models.values import Value
-from e2d.e2db.operations import Connected, Mode, Row, flatten, next_batch, operation
+from e2d.e2db.operations import InScope, Mode, Row, flatten, next_batch, operation
 from e2d.e2db.queries.conditions import All, Column, Condition, Order
 from e2d.e2db.queries.planning import Plan, explain
 from e2d.e2db.queries.selection import Batch, Clauses, Selection
@@ -33,7 +33,7 @@ class Page(Generic[Row]):
     cursor: str | None
 
 
-class Selectable(Connected[Mode], Generic[Row, Mode]):
+class Selectable(InScope[Mode], Generic[Row, Mode]):
     """
     What tables and queries have in common. Each read is at one revision.
 
@@ -41,8 +41,7 @@ class Selectable(Connected[Mode], Generic[Row, Mode]):
     """
 
     def __init__(self, scope: Scope, state: TableState, clauses: Clauses) -> None:
-        super().__init__(scope.client)
-        self._scope = scope
+        super().__init__(scope)
         self._state = state
         self._clauses = clauses
 
@@ -140,6 +139,16 @@ class Selectable(Connected[Mode], Generic[Row, Mode]):
         self._check_unlimited("watch()")
         scope = outside_transaction(self._scope, "watch()")
         return Watch(scope, self._state, self._clauses.condition, after)
+
+    def __bool__(self) -> NoReturn:
+        raise UsageError(
+            "a table or a query has no truth value: ask first() or count()"
+        )
+
+    def __contains__(self, _item: object) -> NoReturn:
+        raise UsageError(
+            '"in" does not work on a table or a query: ask get() or first()'
+        )
 
     def __iter__(self) -> Iterator[Row]:
         return (row for _, row in self._iterate(self._batches()))

@@ -11,7 +11,7 @@ from e2d.e2db.kv.scan import Scan
 from e2d.e2db.kv.scopes import Autocommit, Scope, outside_transaction
 from e2d.e2db.models.values import Json, Value
 from e2d.e2db.operations import Mode, Row, operation
-from e2d.e2db.queries.conditions import Column, column_attribute
+from e2d.e2db.queries.conditions import Column, Condition, column_attribute
 from e2d.e2db.queries.selection import Clauses
 from e2d.e2db.query import Selectable
 from e2d.e2db.tables import migration
@@ -78,8 +78,11 @@ class Table(Selectable[Row, Mode]):
         try:
             await in_batches(self._state, map(self._state.model.dump, rows), insert)
         except Error as error:
-            if isinstance(self._scope, Autocommit):
-                error.add_note(f"the first {inserted} rows were inserted")
+            error.add_note(
+                f"the first {inserted} rows were inserted"
+                if isinstance(self._scope, Autocommit)
+                else "earlier rows stay in the transaction"
+            )
             raise
         return inserted
 
@@ -138,6 +141,8 @@ class Table(Selectable[Row, Mode]):
     @operation
     async def delete(self, row_or_key: object) -> bool:
         """Delete a row, and say whether there was one."""
+        if isinstance(row_or_key, Condition):
+            raise UsageError("delete() takes a row or a key: write where(...).delete()")
         key = self._state.model.key_of(row_or_key)
 
         async def delete(rows: Rows) -> bool:
@@ -166,9 +171,11 @@ class Table(Selectable[Row, Mode]):
     @operation
     async def drop(self) -> None:
         """Delete the table with its rows and its schema."""
-        await migration.drop(
-            outside_transaction(self._scope, "drop()"), self._state.keys
-        )
+
+        async def drop(rows: Rows) -> None:
+            rows.stm.cleared.append(prefixed(rows.layout.keys.prefix))
+
+        await with_rows(outside_transaction(self._scope, "drop()"), self._state, drop)
 
     @operation
     async def rotate_key(self) -> bool:

@@ -83,7 +83,9 @@ class ConcurrentTestCase(DatabaseTestCase):
 
     def program(self, source: str) -> subprocess.Popen[str]:
         """Start Python, with ``where`` as the arguments of ``connect()``."""
-        python = (sys.executable, "-u", "-W", "error", "-c", _PROLOGUE + dedent(source))
+        # Debian 13's protobuf warns when it is imported.
+        warnings = ("-W", "error", "-W", "ignore:Type google.protobuf")
+        python = (sys.executable, "-u", *warnings, "-c", _PROLOGUE + dedent(source))
         return self.start(*python, self.etcd.endpoint, self.namespace, str(PATIENCE))
 
     def assert_ends(self, process: subprocess.Popen[str], output: str) -> None:

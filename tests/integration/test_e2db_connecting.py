@@ -106,7 +106,7 @@ class TlsTests(ConcurrentTestCase):
         self.assert_fails("tls", endpoint, **ca)
         self.assert_fails("tls", endpoint)
         own.authority.issue("server", names=["other.example"])  # etcd reads it anew
-        self.assert_fails("hostname", endpoint, **ca, **client)
+        self.assert_fails("name", endpoint, **ca, **client)
 
     def test_server_only(self, line) -> None:
         """The CA is enough for an etcd that asks for no certificate."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import signal
 from functools import wraps
@@ -109,6 +110,16 @@ class EventLoopTests(ConcurrentTestCase):
             with self.assertRaises(e2db.UniqueViolation):
                 await users.insert(User(0, "ann"))
         self.assertEqual([], self.blocking.table(User).all())
+
+    async def test_forgotten_await(self, _loop, db) -> None:
+        """A transaction is discarded if one of its operations has not ended."""
+        with self.assertRaises(e2db.UsageError):
+            async with db.transaction() as tx:
+                await tx.counter("from").add(-1)
+                forgotten = tx.counter("to").add()
+        with contextlib.suppress(e2db.UsageError):
+            await forgotten
+        self.assertEqual({}, self.etcd.items(self.prefix + b"counters/"))
 
     async def test_many_at_once(self, _loop, db) -> None:
         """Hundreds of inserts get their keys in the order of the calls."""

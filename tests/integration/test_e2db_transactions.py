@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import shutil
+import signal
 from dataclasses import dataclass, replace
+from random import Random
 from typing import Annotated
 
 from e2d import e2db
-from tests.integration.databases import DatabaseTestCase, User
-from tests.integration.lines import on_each_line
+from e2d.e2db.connections import open_database
+from e2d.rpc.errors import CallError
+from tests.integration.database_users import ConcurrentTestCase
+from tests.integration.databases import PATIENCE, DatabaseTestCase, User
+from tests.integration.lines import newest, on_each_line
 
 
 @dataclass
@@ -167,6 +173,39 @@ class TransactionTests(WithAnn):
             self.assert_refused(e2db.UsageError, "part of a transaction", users.clear)
         self.assert_refused(e2db.UsageError, "is not open", users.delete, 1)
 
+    def test_generator(self) -> None:
+        """A function that has not run is not reported as committed."""
+
+        def forgotten_decorator(tx):
+            yield tx.table(User).delete(1)
+
+        self.assert_refused(
+            e2db.UsageError, "yield", self.db.transact, forgotten_decorator
+        )
+
+    def test_loop_that_writes(self) -> None:
+        """It gets each row once and as it was, also if they are large and sorted."""
+        db = self.connect(max_sort_bytes=3000)
+        rows = [self.users.insert(User(0, str(n) * 600, age=n)) for n in range(6)]
+        seen = []
+        with db.transaction() as tx:
+            users = tx.table(User)
+            for user in users.where(users.role == "user").order_by(users.age).limit(20):
+                seen.append(user)
+                users.update(user, age=user.age + 100)
+        self.assertEqual([*rows, self.ann], seen)
+
+    def test_old_model(self) -> None:
+        """After a migration it neither drops the table nor gets one of its own."""
+        old = self.db.table(Note, name="notes")
+        self.db.table(User, name="notes", version=2)
+        self.assertRaises(e2db.SchemaError, old.drop)
+        self.assertRaises(
+            e2db.SchemaError,
+            self.db.transact,
+            lambda tx: tx.table(Note).insert(Note(1)),
+        )
+
     def test_model_of_two_tables(self) -> None:
         """A transaction does not guess which is meant."""
         self.db.table(User, name="Former")
@@ -217,3 +256,41 @@ class LimitTests(DatabaseTestCase):
         self.assert_refused(
             e2db.TooLarge, "max_request_bytes", notes.insert, Note(1, "x" * 1_600_000)
         )
+
+
+class LosingReply(e2db.Blocking):
+    """Loses the reply to the next write when it is told to."""
+
+    lose = False
+
+    async def call(self, channel, method, fields, seconds, metadata):
+        """Call the real etcd."""
+        reply = await super().call(channel, method, fields, seconds, metadata)
+        if self.lose and "compare" in fields:
+            self.lose = False
+            raise CallError("UNAVAILABLE", "lost")
+        return reply
+
+
+class RestoreTests(ConcurrentTestCase):
+    """Etcd's revision runs backwards under a connection."""
+
+    def test_lost_reply(self) -> None:
+        """A write still counts once."""
+        etcd, runtime = self.own_etcd(newest()), LosingReply()
+        db = open_database(etcd.endpoint, {"timeout": PATIENCE}, runtime, Random(0))
+        self.addCleanup(db.close)
+        counter, node = db.counter("a"), etcd.etcds.nodes[0]
+        data, backup = node.directory / node.name, node.directory / "backup"
+        counter.add()
+        node.kill(signal.SIGTERM)
+        shutil.copytree(data, backup)
+        node.start()
+        for _ in range(10):
+            counter.add()
+        node.kill()
+        shutil.rmtree(data)
+        backup.rename(data)
+        node.start()
+        runtime.lose = True
+        self.assertEqual((2, 2), (counter.add(), counter.get()))

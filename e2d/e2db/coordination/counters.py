@@ -6,15 +6,14 @@ from e2d.e2db.errors import CorruptData, InvalidValue
 from e2d.e2db.kv.scopes import Scope
 from e2d.e2db.kv.settings import key_segment
 from e2d.e2db.kv.stm import STM, Entry
-from e2d.e2db.operations import Connected, Mode, operation
+from e2d.e2db.operations import InScope, Mode, operation
 
 
-class Counter(Connected[Mode]):
+class Counter(InScope[Mode]):
     """A whole number, which is 0 at first."""
 
     def __init__(self, scope: Scope, name: str) -> None:
-        super().__init__(scope.client)
-        self._scope = scope
+        super().__init__(scope)
         self._key = b"%scounters/%s" % (
             scope.client.prefix,
             key_segment("counter", name),

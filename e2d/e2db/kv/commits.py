@@ -8,9 +8,9 @@ To repeat it could count twice, and the rows can't tell what happened, since oth
 change them too. So each transaction also writes a marker: a key that no other
 transaction uses at the time. It does so only if the marker has not changed.
 
-Without a reply, a second transaction writes "cancelled" to the marker, on the same
-condition. Only one of the two can succeed, and the marker's value says which. After a
-cancellation the first can never be applied, so it is safe to send it again.
+Without a reply, a second transaction writes "cancelled" to the marker, unless that has
+the value of the first. After a cancellation the first can never be applied, so it is
+safe to send it again.
 
 Markers have a lease, so those of a killed process disappear. A late transaction then
 fails for the lack of that lease.
@@ -80,6 +80,11 @@ class _Marker:
     key: bytes
     lease: int
     revision: int = 0
+
+    @property
+    def value(self) -> bytes:
+        """What this use of it writes, and no earlier one has."""
+        return b"%d" % self.revision
 
     def put(self, value: bytes) -> Fields:
         return {"request_put": {"key": self.key, "value": value, "lease": self.lease}}
@@ -189,7 +194,7 @@ class Committer:
         marker = markers.take(self.client.prefix)
         request = {
             "compare": [*compare, unchanged_since(marker.revision, marker.key)],
-            "success": [*success, marker.put(b"")],
+            "success": [*success, marker.put(marker.value)],
         }
         try:
             reply = await self.client.call_once(
@@ -209,9 +214,8 @@ class Committer:
     async def _cancel(self, marker: _Marker) -> bool:
         """Prevent the transaction of a marker; False if it was applied already."""
         request = {
-            "compare": [unchanged_since(marker.revision, marker.key)],
-            "success": [marker.put(_CANCELLED)],
-            "failure": [{"request_range": {"key": marker.key}}],
+            "compare": [{"key": marker.key, "target": "VALUE", "value": marker.value}],
+            "failure": [marker.put(_CANCELLED)],
         }
         try:
             reply = await self.client.call(methods.TXN, request)
@@ -219,17 +223,14 @@ class Committer:
             if _is_full(error) and await self._was_applied(marker):
                 return False
             raise _unknown(error) from None
-        return bool(
-            reply.succeeded
-            or reply.responses[0].response_range.kvs[0].value == _CANCELLED
-        )
+        if not reply.succeeded and reply.header.revision <= marker.revision:
+            # The write's comparison of the marker would still hold.
+            raise _unknown(Unavailable("etcd was restored to an earlier revision"))
+        return not reply.succeeded
 
     async def _was_applied(self, marker: _Marker) -> bool:
         try:
             reply = await self.client.call(methods.RANGE, {"key": marker.key})
         except Error as error:
             raise _unknown(error) from None
-        return any(
-            each.mod_revision > marker.revision and each.value != _CANCELLED
-            for each in reply.kvs
-        )
+        return any(each.value == marker.value for each in reply.kvs)

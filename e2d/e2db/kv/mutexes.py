@@ -64,7 +64,8 @@ class Mutexes:
             if seen == self._answers:
                 raise Unavailable(
                     f"waited {self._timeout:g} s for an earlier call on this"
-                    " connection: check that etcd is healthy"
+                    " connection: check that etcd is healthy, that no migration runs,"
+                    " and that no function in update() calls e2db"
                 )
             seen = self._answers
             await self._runtime.wait(granted, self._timeout)

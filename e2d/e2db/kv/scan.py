@@ -11,7 +11,7 @@ downwards splits a large range by counting, until the top part is small enough t
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import islice
 
 from e2d.e2db.errors import TooLarge
@@ -34,17 +34,22 @@ class Scan:
     The entries in some ranges, with what the transaction had written at the start.
 
     :param first_page: how many keys to ask for at first.
+    :param writes: those of the transaction at an earlier moment, to see instead.
     """
 
     def __init__(
-        self, stm: STM, ranges: Ranges, first_page: int = FIRST_PAGE_KEYS
+        self,
+        stm: STM,
+        ranges: Ranges,
+        first_page: int = FIRST_PAGE_KEYS,
+        writes: Mapping[bytes, Entry | None] | None = None,
     ) -> None:
         self._stm = stm
         self._ranges = ranges
         self._left = deque(ranges)
         self._size = min(first_page, FIRST_PAGE_KEYS)
         self._width = stm.client.settings.max_txn_ops
-        self._writes = stm.writes.copy()
+        self._writes = stm.writes.copy() if writes is None else writes
         stm.scans.append(self._scanned)
 
     @property

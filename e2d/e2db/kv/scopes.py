@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Hashable
-from typing import TypeAlias, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from typing import Any, TypeAlias, TypeVar
 
 from attrs import define, frozen
 
@@ -54,6 +54,19 @@ class Explicit:
 
     client: Client
     stm: STM | None = None
+    _pending: int = 0
+
+    def track(self, operation: Coroutine[Any, Any, _R]) -> Coroutine[Any, Any, _R]:
+        """Count an operation from its call on: a task of asyncio starts only later."""
+
+        async def tracked() -> _R:
+            try:
+                return await operation
+            finally:
+                self._pending -= 1
+
+        self._pending += 1
+        return tracked()
 
     async def run(
         self, work: Callable[[STM], Awaitable[_R]], _contended: Hashable = None
@@ -71,14 +84,17 @@ class Explicit:
 
         return await self.client.mutexes.run(self, in_turn)
 
-    async def end(self) -> STM:
-        """Wait for the operations that have begun, and allow no more."""
-
-        async def take(stm: STM) -> STM:
-            self.stm = None
-            return stm
-
-        return await self.run(take)
+    def end(self) -> STM:
+        """Allow no more operations, and return the transaction for its commit."""
+        stm, self.stm = self.stm, None
+        assert stm is not None
+        if self._pending:
+            raise UsageError(
+                "a transaction ended before one of its operations, and was discarded:"
+                " await each of them"
+            )
+        stm.expect(*active_fences(self.client))
+        return stm
 
 
 Scope: TypeAlias = Autocommit | Explicit

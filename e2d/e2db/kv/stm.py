@@ -8,7 +8,7 @@ transaction, which compares everything that was read.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
 from attrs import define, field
@@ -48,8 +48,8 @@ class Entry(NamedTuple):
 def conflict() -> Error:
     """The error for a read that is out of date."""
     return Conflict(
-        "another writer changed what this transaction had read:"
-        " run it again, as transact() does"
+        "what this transaction had read was changed, by another writer or by a call"
+        " that does not go through it: run it again"
     )
 
 
@@ -108,11 +108,18 @@ class STM:
         self.revision = self.revision or reply.header.revision
         return results
 
-    async def peek(self, keys: Sequence[bytes]) -> list[Entry | None]:
-        """Read keys, or this transaction's writes to them, without comparing them."""
+    async def peek(
+        self, keys: Sequence[bytes], writes: Mapping[bytes, Entry | None] | None = None
+    ) -> list[Entry | None]:
+        """
+        Read keys, or this transaction's writes to them, without comparing them.
+
+        :param writes: those of an earlier moment, to see instead.
+        """
+        writes = self.writes if writes is None else writes
         results = await self.read([{"key": key} for key in keys])
         return [
-            self.writes.get(key, result.kvs[0] if result.kvs else None)
+            writes.get(key, result.kvs[0] if result.kvs else None)
             for key, result in zip(keys, results, strict=True)
         ]
 

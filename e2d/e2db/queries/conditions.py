@@ -100,9 +100,8 @@ class _Combination(Condition):
         for each in given:
             if not isinstance(each, Condition):
                 raise UsageError(
-                    f"a {type(each).__name__} is no condition: compare a column of the"
-                    " table,"
-                    ' as in (users.age > 17), or users["count"]'
+                    f"a {type(each).__name__} is no condition: compare a column, as in"
+                    ' users.age > 17 or users.note == None; write users["count"]'
                     " if a method has its name"
                 )
             parts += each.parts if isinstance(each, cls) else [each]
@@ -195,6 +194,11 @@ class Column:  # noqa: PLW1641 - its == makes a condition
         raise UsageError("& and | bind before comparisons: write (a == 1) & (b == 2)")
 
     __ror__ = __rand__
+
+    def __add__(self, other: object) -> NoReturn:
+        raise UsageError("a column has no value: write update(row, n=lambda n: n + 1)")
+
+    __sub__ = __add__
 
     def between(self, low: object, high: object) -> Condition:
         """From one value to another, both included."""

@@ -86,6 +86,7 @@ class Selection:
         self._rows = rows
         self._layout = rows.layout
         self._clauses = clauses
+        self._writes = rows.stm.writes.copy()  # a loop does not see those of its body
         self._access = choose_access(rows.layout, clauses.condition, clauses.order)
         self._sorts = not self._access.has_order(
             clauses.order, rows.layout.model.primary
@@ -149,8 +150,8 @@ class Selection:
             if packed.startswith(check):
                 return packed.removeprefix(check)
         raise UsageError(
-            "this cursor is of another query, or from before a migration: begin at"
-            " the first page"
+            "after is no page.cursor of this query since the last migration:"
+            " give None to begin at the first page"
         )
 
     def _cursor_check(self) -> bytes:
@@ -169,7 +170,7 @@ class Selection:
             )
         kind = DescendingScan if descending else Scan
         return self._matching(
-            kind(self._rows.stm, ranges, self._wanted or FIRST_PAGE_KEYS)
+            kind(self._rows.stm, ranges, self._wanted or FIRST_PAGE_KEYS, self._writes)
         )
 
     async def _sorted(self, after: bytes | None) -> AsyncIterator[Batch]:
@@ -177,7 +178,9 @@ class Selection:
         stm = self._rows.stm
         while True:
             least = _Least(self._wanted, stm.client.settings.max_sort_bytes)
-            async for batch in self._matching(Scan(stm, self._access.ranges)):
+            async for batch in self._matching(
+                Scan(stm, self._access.ranges, writes=self._writes)
+            ):
                 for entry, row in batch:
                     position = self._sort_position(entry, row)
                     if after is None or position > after:
@@ -221,7 +224,7 @@ class Selection:
         """Index entries with the values of their rows, which were too large to copy."""
         layout = self._layout
         found = await self._rows.stm.peek(
-            [layout.rows + layout.row_id(each.key) for each in entries]
+            [layout.rows + layout.row_id(each.key) for each in entries], self._writes
         )
         return [
             Entry(entry.key, row.value, row.lease, row.mod_revision)

@@ -19,7 +19,7 @@ class Catalog:
 
     _client: Client
     _encryption_keys: Sequence[bytes] = field(repr=False)
-    _tables: dict[str, TableState] = field(factory=dict, init=False)
+    _tables: dict[tuple[type, str], TableState] = field(factory=dict, init=False)
 
     def declare(
         self,
@@ -36,7 +36,7 @@ class Catalog:
 
     def add(self, state: TableState) -> None:
         """Remember a table."""
-        self._tables[state.keys.name] = state
+        self._tables[state.model.kind, state.keys.name] = state
 
     def find(self, kind: type) -> TableState:
         """The table of a model, with the defaults if it was not opened."""
@@ -51,5 +51,5 @@ class Catalog:
         if found:
             return found[0]
         state = self.declare(kind)
-        self._tables.setdefault(state.keys.name, state)
+        self.add(state)
         return state

@@ -118,7 +118,7 @@ class History:
     def _changes_data(self, request) -> bool:
         keys = [
             fields["key"].removeprefix(self._prefix)
-            for each in request["success"]
+            for each in request.get("success", ())
             for kind, fields in each.items()
             if kind != "request_range"
         ]
