@@ -84,7 +84,11 @@ class ConcurrentTestCase(DatabaseTestCase):
     def program(self, source: str) -> subprocess.Popen[str]:
         """Start Python, with ``where`` as the arguments of ``connect()``."""
         # Debian 13's protobuf warns when it is imported.
-        warnings = ("-W", "error", "-W", "ignore:Type google.protobuf")
+        warnings = (
+            "-Werror",
+            "-Wignore:Type google.protobuf",
+            "-Wignore:::google.protobuf.internal.well_known_types",
+        )
         python = (sys.executable, "-u", *warnings, "-c", _PROLOGUE + dedent(source))
         return self.start(*python, self.etcd.endpoint, self.namespace, str(PATIENCE))
 
