@@ -17,6 +17,9 @@ from tests.integration.databases import DatabaseTestCase
 FIXTURE = Path(__file__).parents[1] / "fixtures/released/e2db-1.json"
 """Written by 4b1c1f7: the keys of a namespace and their values, both as Latin-1."""
 
+WITH_ENUMS = FIXTURE.with_name("e2db-schema-with-enums-1.json")
+"""Written by 2d4127e: the schema of the same table, with the members of its enum."""
+
 KEY = bytes(range(32))
 
 
@@ -126,6 +129,11 @@ class FormatOneTests(DatabaseTestCase):
             self.assertEqual((f"scalars.{name}",), low.explain().indexes)
             self.assertEqual((SMALL, LARGE), (low.one(), high.one()))
             self.assertEqual([SMALL, LARGE], things.order_by(column).all())
+
+    def test_schema_with_enums(self) -> None:
+        """It opens the same rows."""
+        self.etcd.put(self.prefix + b"tables/Thing/schema", WITH_ENUMS.read_bytes())
+        self.assertEqual([SMALL, LARGE], self.db.table(Thing).all())
 
     def test_same_bytes(self) -> None:
         """The same rows are written as the same keys and values."""

@@ -11,6 +11,7 @@ from functools import wraps
 from twisted.internet import defer, reactor, task  # noqa: TID251 - trial runs it
 
 from e2d import e2db
+from e2d.rpc.channel import HANGS_AFTER_FORK
 from tests.integration.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.integration.databases import PATIENCE, User
 from tests.integration.lines import on_each
@@ -326,8 +327,12 @@ class BlockingTests(ConcurrentTestCase):
                             print("fork" in str(error))
                     watch.close()
                     db.close()
-                    print(e2db.connect(**where).table(Note).count())
+                    try:
+                        print(e2db.connect(**where).table(Note).count())
+                    except e2db.UsageError:
+                        print("refused")
                     os._exit(0)
                 print(os.wait()[1], notes.insert(Note(1)), watch.next().row)
         """)
-        self.assert_ends(process, "True\nTrue\n0\n0 Note(id=1) Note(id=1)\n")
+        own = "refused" if HANGS_AFTER_FORK else "0"
+        self.assert_ends(process, f"True\nTrue\n{own}\n0 Note(id=1) Note(id=1)\n")
