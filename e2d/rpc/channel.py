@@ -28,14 +28,7 @@ from e2d.rpc.errors import CallError
 from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Fields, Method, Reply
 
-__all__ = ["HANGS_AFTER_FORK", "GrpcChannel", "GrpcStream", "open_channel"]
-
-HANGS_AFTER_FORK = grpc.__version__.startswith("1.51.")
-"""
-Whether a child's new channel hangs if its parent had one open at the fork.
-
-Debian 13's gRPC does so, also with ``GRPC_ENABLE_FORK_SUPPORT``; 1.86 does not.
-"""
+__all__ = ["GrpcChannel", "GrpcStream", "open_channel"]
 
 _MEBIBYTE = 1024 * 1024
 _OPTIONS = [

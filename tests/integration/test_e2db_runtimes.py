@@ -7,11 +7,12 @@ import contextlib
 import gc
 import signal
 from functools import wraps
+from unittest import skipIf
 
 from twisted.internet import defer, reactor, task  # noqa: TID251 - trial runs it
 
 from e2d import e2db
-from e2d.rpc.channel import HANGS_AFTER_FORK
+from e2d.rpc.channel import grpc
 from tests.integration.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.integration.databases import PATIENCE, User
 from tests.integration.lines import on_each
@@ -309,6 +310,7 @@ class BlockingTests(ConcurrentTestCase):
             until("the end of the wait", has_left, PATIENCE)
             self.assert_ends(process, "1\n")
 
+    @skipIf(grpc.__version__.startswith("1.51."), "this gRPC hangs in fork()")
     def test_fork(self) -> None:
         """A child can neither use nor end its parent's connection, but make its own."""
         process = self.program("""
@@ -327,12 +329,8 @@ class BlockingTests(ConcurrentTestCase):
                             print("fork" in str(error))
                     watch.close()
                     db.close()
-                    try:
-                        print(e2db.connect(**where).table(Note).count())
-                    except e2db.UsageError:
-                        print("refused")
+                    print(e2db.connect(**where).table(Note).count())
                     os._exit(0)
                 print(os.wait()[1], notes.insert(Note(1)), watch.next().row)
         """)
-        own = "refused" if HANGS_AFTER_FORK else "0"
-        self.assert_ends(process, f"True\nTrue\n{own}\n0 Note(id=1) Note(id=1)\n")
+        self.assert_ends(process, "True\nTrue\n0\n0 Note(id=1) Note(id=1)\n")

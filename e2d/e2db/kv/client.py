@@ -7,7 +7,6 @@ import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from random import Random
-from weakref import WeakKeyDictionary
 
 from attrs import define, field
 
@@ -25,7 +24,7 @@ from e2d.e2db.kv.mutexes import Mutexes
 from e2d.e2db.kv.runtime import Blocking, Event, Metadata, Runtime
 from e2d.e2db.kv.settings import Endpoint, Settings, key_segment
 from e2d.rpc import methods
-from e2d.rpc.channel import HANGS_AFTER_FORK, GrpcChannel, open_channel
+from e2d.rpc.channel import GrpcChannel, open_channel
 from e2d.rpc.errors import (
     CallError,
     is_auth_disabled,
@@ -58,9 +57,6 @@ _REFUSALS: Sequence[tuple[str, type[Error], str]] = (
     ("larger than max", TooLarge, _LIMITS),
     ("database space exceeded", Refused, "free space in etcd and disarm its alarm"),
 )
-
-_OPEN: WeakKeyDictionary[Connection, None] = WeakKeyDictionary()
-"""The connections that use gRPC, whose state is that of the whole process."""
 
 
 @define(eq=False)
@@ -123,22 +119,12 @@ class Connection:
     def close(self) -> None:
         """End all calls. Idempotent."""
         self.closed.set()
-        _OPEN.pop(self, None)
         with self._guard:
             channel, self._channel = self._channel, None
         if channel is not None:
             channel.close()
 
     def _open(self, endpoint: Endpoint) -> GrpcChannel:
-        others = (reference() for reference in _OPEN.keyrefs())  # a thread-safe copy
-        if HANGS_AFTER_FORK and any(
-            each is not None and each.is_inherited for each in others
-        ):
-            raise UsageError(
-                "this version of gRPC hangs after a fork with an open connection:"
-                ' close() it before the fork, or start processes with "spawn"'
-            )
-        _OPEN[self] = None
         paths = (self.settings.cert_cert, self.settings.cert_key)
         cert, key = (None if path is None else os.fspath(path) for path in paths)
         try:
