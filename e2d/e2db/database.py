@@ -127,7 +127,7 @@ class Database(Block[Mode]):
 
         :raises e2d.e2db.SchemaError: the table is newer, or has other fields.
         """
-        return self._client.runtime.run(self._table(model, **options))
+        return self._run(self._table(model, **options))
 
     @operation
     async def drop_table(self, name: str) -> None:
@@ -186,7 +186,7 @@ class Database(Block[Mode]):
                 scope.stm = None
             return result
 
-        return self._client.runtime.run(self._scope.run(attempt))
+        return self._run(self._scope.run(attempt))
 
     def lock(
         self,

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 
 from e2d.e2db.coordination.leases import Lease, check_ttl
-from e2d.e2db.errors import CorruptData, Error, UsageError
+from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.ranges import prefixed
-from e2d.e2db.kv.scan import Scan
 from e2d.e2db.kv.scopes import Autocommit, Scope, outside_transaction
 from e2d.e2db.models.values import Json, Value
 from e2d.e2db.operations import Mode, Row, operation
@@ -144,18 +143,12 @@ class Table(Selectable[Row, Mode]):
         if isinstance(row_or_key, Condition):
             raise UsageError("delete() takes a row or a key: write where(...).delete()")
         key = self._state.model.key_of(row_or_key)
-
-        async def delete(rows: Rows) -> bool:
-            try:
-                found = await rows.get(key)
-            except CorruptData:
-                await _delete_unreadable(rows, key)
-                return True
-            if found is not None:
-                rows.delete(*found)
-            return found is not None
-
-        return await with_rows(self._scope, self._state, delete, self._name_of(key))
+        return await with_rows(
+            self._scope,
+            self._state,
+            lambda rows: rows.delete_by_key(key),
+            self._name_of(key),
+        )
 
     @operation
     async def clear(self) -> None:
@@ -218,19 +211,3 @@ class Table(Selectable[Row, Mode]):
         if ttl is not None or not isinstance(lease, Lease):
             raise UsageError("give either ttl in seconds, or a lease of db.lease()")
         return lease.id
-
-
-async def _delete_unreadable(rows: Rows, key: Value) -> None:
-    """Delete a row whose values are not known, so all indexes are searched for it."""
-    stm, layout = rows.stm, rows.layout
-    found = [layout.row_key(key)]
-    row_id = layout.row_id(found[0])
-    scan = Scan(stm, [prefixed(layout.indexes)])
-    stm.scans.pop()  # the row's revision covers its entries
-    while not scan.done:
-        found += [
-            each.key
-            for each in await scan.next_page()
-            if layout.row_id(each.key) == row_id
-        ]
-    stm.writes |= dict.fromkeys(found)

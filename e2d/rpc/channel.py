@@ -17,6 +17,8 @@ from collections.abc import Callable, Sequence
 
 from attrs import define
 
+from e2d.rpc.methods import Metadata
+
 # gRPC's C core writes to standard error, which is e2d's log: silence it.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
@@ -99,7 +101,7 @@ class GrpcChannel:
         method: Method,
         fields: Fields,
         seconds: float,
-        metadata: tuple[tuple[str, str], ...],
+        metadata: Metadata,
         on_reply: OnReply,
     ) -> Callable[[], None]:
         """
@@ -121,7 +123,7 @@ class GrpcChannel:
         method: Method,
         fields: Fields,
         seconds: float,
-        metadata: tuple[tuple[str, str], ...],
+        metadata: Metadata,
     ) -> Reply:
         """
         Make a call, and block until its reply.
@@ -135,9 +137,7 @@ class GrpcChannel:
         except grpc.RpcError as error:
             raise CallError(_status_name(error), error.details() or "") from None
 
-    def stream(
-        self, method: Method, fields: Fields, metadata: tuple[tuple[str, str], ...]
-    ) -> GrpcStream:
+    def stream(self, method: Method, fields: Fields, metadata: Metadata) -> GrpcStream:
         """
         Start a stream. Does not block.
 

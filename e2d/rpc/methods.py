@@ -10,13 +10,16 @@ from typing import Any, TypeAlias
 
 from attrs import field, frozen
 
-__all__ = ["Fields", "Method", "Reply"]
+__all__ = ["Fields", "Metadata", "Method", "Reply"]
 
 Reply: TypeAlias = Any
 """A protobuf message that etcd sent; its fields are those of etcd's ``rpc.proto``."""
 
 Fields: TypeAlias = dict[str, Any]
 """The fields of a message that is sent; a nested message is a mapping, too."""
+
+Metadata: TypeAlias = tuple[tuple[str, str], ...]
+"""The headers of a call, such as the token of a user."""
 
 
 @frozen

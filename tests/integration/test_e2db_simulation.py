@@ -108,7 +108,11 @@ class MutantTests(SynchronousTestCase):
 
     def test_no_range_compare(self):
         """A transaction misses new rows of its queries."""
-        edit = ("kv.scan", "stm.scans.append(self._scanned)", "pass")
+        edit = (
+            "queries.selection",
+            "self._rows.stm.scans.append(scan.scanned)",
+            "pass",
+        )
         self.caught(edit, "queries", "not serializable")
 
     def test_no_depend_on(self):

@@ -21,7 +21,7 @@ from e2d.e2db.errors import (
     UsageError,
 )
 from e2d.e2db.kv.mutexes import Mutexes
-from e2d.e2db.kv.runtime import Blocking, Event, Metadata, Runtime
+from e2d.e2db.kv.runtime import Blocking, Event, Runtime
 from e2d.e2db.kv.settings import Endpoint, Settings, key_segment
 from e2d.rpc import methods
 from e2d.rpc.channel import GrpcChannel, open_channel
@@ -35,7 +35,7 @@ from e2d.rpc.errors import (
     one_line,
     tls_error_in,
 )
-from e2d.rpc.methods import Fields, Method, Reply
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 _ATTEMPTS_IN_TIMEOUT = 3
 """One attempt gets this part of the time, so that a member that hangs is passed by."""

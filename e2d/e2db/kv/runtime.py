@@ -15,18 +15,16 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
 from attrs import define, field, frozen
 
 from e2d.e2db.errors import UsageError
 from e2d.rpc.channel import GrpcChannel
 from e2d.rpc.errors import CallError
-from e2d.rpc.methods import Fields, Method, Reply
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 _R = TypeVar("_R")
-
-Metadata: TypeAlias = tuple[tuple[str, str], ...]
 
 
 @define(eq=False)

@@ -50,7 +50,6 @@ class Scan:
         self._size = min(first_page, FIRST_PAGE_KEYS)
         self._width = stm.client.settings.max_txn_ops
         self._writes = stm.writes.copy() if writes is None else writes
-        stm.scans.append(self._scanned)
 
     @property
     def done(self) -> bool:
@@ -68,7 +67,7 @@ class Scan:
             )
         if not self._writes:
             return page
-        scanned = intersection(self._scanned(), before)
+        scanned = intersection(self.scanned(), before)
         own = [
             each
             for key, each in self._writes.items()
@@ -81,7 +80,8 @@ class Scan:
     def _unread(self) -> Ranges:
         return [(self._left[0][0], self._left[-1][1])] if self._left else []
 
-    def _scanned(self) -> Ranges:
+    def scanned(self) -> Ranges:
+        """The ranges that were read so far."""
         return intersection(self._ranges, complement(self._unread()))
 
     def _in_order(self, entries: list[Entry]) -> list[Entry]:

@@ -12,6 +12,7 @@ from e2d.e2db.kv.settings import key_segment
 from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.model import Field, Model
 from e2d.e2db.models.ordering import TERMINATOR
+from e2d.e2db.models.records import CONVERSION_ERRORS
 from e2d.e2db.models.schema import RowFormat, Schema
 from e2d.e2db.models.values import Json, Value
 
@@ -21,14 +22,7 @@ MAX_COPIED_BYTES = 512
 _MAX_KEY_PART_BYTES = 4096
 """Etcd keeps all keys in memory."""
 
-_DECODING_ERRORS = (
-    ValueError,
-    TypeError,
-    LookupError,
-    ArithmeticError,
-    AttributeError,
-    RecursionError,
-)
+_DECODING_ERRORS = (*CONVERSION_ERRORS, RecursionError)
 
 
 class TableKeys:
@@ -42,6 +36,11 @@ class TableKeys:
         self.migration = self.prefix + b"migration/"
         self.rows = self.prefix + b"rows/"
         self.schema = self.prefix + b"schema"  # next to the rows: one watch sees both
+
+    def of_generation(self, schema: Schema) -> tuple[bytes, bytes]:
+        """The prefixes of a generation's indexes and rows, which sort in that order."""
+        segment = schema.generation.encode() + b"/"
+        return self.indexes + segment, self.rows + segment
 
 
 class EncodedRow(NamedTuple):
@@ -74,8 +73,7 @@ class Layout:
         self.revision = revision
         self.cipher = row_format.cipher
         self._format = row_format
-        self.rows = keys.rows + schema.generation.encode() + b"/"
-        self.indexes = keys.indexes + schema.generation.encode() + b"/"
+        self.indexes, self.rows = keys.of_generation(schema)
         self.prefixes = {model.primary: self.rows} | {
             each: self.indexes + each.name.encode() + b"/" for each in model.indexes
         }

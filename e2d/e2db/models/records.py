@@ -41,7 +41,13 @@ __all__ = ["Declared", "Record", "is_record", "to_json"]
 
 _MAX_NESTED_CLASSES = 64
 
-_REFUSALS = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError)
+CONVERSION_ERRORS = (
+    ValueError,
+    TypeError,
+    LookupError,
+    ArithmeticError,
+    AttributeError,
+)
 """What parsers, converters and validators raise."""
 
 
@@ -122,7 +128,7 @@ class Record:
             return value
         try:
             return attrs.setters.convert(row, attrs.fields_dict(self.kind)[name], value)
-        except _REFUSALS as error:
+        except CONVERSION_ERRORS as error:
             self._refuse(f".{name} is refused by its converter", error, [name])
 
     def enum_members(self) -> dict[str, Json]:
@@ -146,7 +152,7 @@ class Record:
             data = self._load_fields(data)
         try:
             return self.kind(**data) if self._is_plain else self._construct(data)
-        except _REFUSALS as error:
+        except CONVERSION_ERRORS as error:
             self._refuse("() refuses the values of its fields", error, self.fields)
 
     def _load_fields(self, data: Mapping[str, Json]) -> dict[str, Value]:
@@ -155,7 +161,7 @@ class Record:
             try:
                 if name in data:
                     loaded[name] = load(data[name])
-            except _REFUSALS as error:
+            except CONVERSION_ERRORS as error:
                 self._refuse(f".{name} does not fit its type", error, [name])
         return loaded
 
@@ -167,7 +173,9 @@ class Record:
                 f"{start}: {kind}, whose text may have a secret"
             ) from None
         # The validators of attrs add the whole attribute to their text.
-        text = error.args[0] if error.args and type(error) in _REFUSALS else error
+        text = (
+            error.args[0] if error.args and type(error) in CONVERSION_ERRORS else error
+        )
         raise InvalidValue(f"{start}: {' '.join(str(text).split()) or kind}") from error
 
     def _construct(self, data: Mapping[str, Value]) -> Value:

@@ -205,6 +205,7 @@ class Selection:
         )
 
     async def _matching(self, scan: Scan) -> AsyncIterator[Batch]:
+        self._rows.stm.scans.append(scan.scanned)
         is_empty = True
         step = min(_LARGE_ROWS_IN_CALL, self._rows.stm.client.settings.max_txn_ops)
         while not scan.done:

@@ -134,9 +134,9 @@ async def _rewrite_if(
 
 
 def _other_generations(keys: TableKeys, kept: Schema) -> list[Range]:
-    prefixes = (keys.indexes, keys.rows)
-    own = [prefixed(each + kept.generation.encode() + b"/") for each in prefixes]
-    return list(intersection([prefixed(each) for each in prefixes], complement(own)))
+    every = [prefixed(keys.indexes), prefixed(keys.rows)]
+    own = [prefixed(each) for each in keys.of_generation(kept)]
+    return list(intersection(every, complement(own)))
 
 
 class _Rewrite:
@@ -153,7 +153,7 @@ class _Rewrite:
         self._state = state
         self._old = old
         self._old_format = state.row_format(old)
-        self._old_rows = state.keys.rows + old.generation.encode() + b"/"
+        _, self._old_rows = state.keys.of_generation(old)
         self._steps = steps
         new = state.new_schema()
         self._new = Layout(state.keys, state.model, new, 0, state.row_format(new))

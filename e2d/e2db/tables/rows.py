@@ -28,6 +28,7 @@ from e2d.e2db.errors import (
 )
 from e2d.e2db.kv.commits import unchanged_since
 from e2d.e2db.kv.ranges import prefixed, single
+from e2d.e2db.kv.scan import Scan
 from e2d.e2db.kv.scopes import Explicit, Scope
 from e2d.e2db.kv.stm import STM, Entry, Expectation
 from e2d.e2db.models import ordering
@@ -184,6 +185,29 @@ class Rows:
         row_id = self.layout.row_id(entry.key)
         for prefix in (self.layout.rows, *self.layout.index_prefixes(row).values()):
             self.stm.writes[prefix + row_id] = None
+
+    async def delete_by_key(self, key: Value) -> bool:
+        """Remove a row, even a damaged one, and say whether there was one."""
+        try:
+            found = await self.get(key)
+        except CorruptData:
+            await self._delete_unreadable(self.layout.row_key(key))
+            return True
+        if found is not None:
+            self.delete(*found)
+        return found is not None
+
+    async def _delete_unreadable(self, key: bytes) -> None:
+        """Search all indexes for a row's entries. Its revision covers them."""
+        found, row_id = [key], self.layout.row_id(key)
+        scan = Scan(self.stm, [prefixed(self.layout.indexes)])
+        while not scan.done:
+            found += [
+                each.key
+                for each in await scan.next_page()
+                if self.layout.row_id(each.key) == row_id
+            ]
+        self.stm.writes |= dict.fromkeys(found)
 
     async def _verify(self, free: Sequence[Expectation]) -> None:
         """Check that keys are free, and not because their generation was replaced."""
