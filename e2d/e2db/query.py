@@ -7,8 +7,8 @@ from typing import Generic, NoReturn
 
 from attrs import frozen
 
-from e2d.e2db.errors import MultipleFound, NotFound, UsageError
-from e2d.e2db.kv.scopes import Scope, outside_transaction
+from e2d.e2db.errors import Error, MultipleFound, NotFound, UsageError
+from e2d.e2db.kv.scopes import Autocommit, Scope, outside_transaction
 from e2d.e2db.kv.settings import check_count
 from e2d.e2db.models.model import Field
 from e2d.e2db.models.values import Value
@@ -213,7 +213,7 @@ class Query(Selectable[Row, Mode]):
         Delete the rows, and return their number.
 
         Outside a transaction there may be any number. They are deleted in batches, each
-        row only if it still matches.
+        row only if it still matches. A note on an error says how far it came.
         """
         model, deleted = self._state.model, 0
 
@@ -223,12 +223,17 @@ class Query(Selectable[Row, Mode]):
                 self._scope, self._state, lambda rows: self._delete_matching(rows, keys)
             )
 
-        async for batch in self._batches():
-            await in_batches(
-                self._state,
-                (model.primary.value_in(row) for _, row in batch),
-                delete_batch,
+        try:
+            async for batch in self._batches():
+                keys = (model.primary.value_in(row) for _, row in batch)
+                await in_batches(self._state, keys, delete_batch)
+        except Error as error:
+            error.add_note(
+                f"at least {deleted} rows were deleted"
+                if isinstance(self._scope, Autocommit)
+                else "earlier deletions stay in the transaction"
             )
+            raise
         return deleted
 
     async def _delete_matching(self, rows: Rows, keys: Sequence[Value]) -> int:

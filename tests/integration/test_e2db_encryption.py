@@ -7,6 +7,7 @@ import traceback
 from base64 import urlsafe_b64decode
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from threading import Event
 from typing import Annotated
 
@@ -162,6 +163,19 @@ class FieldTests(EncryptionTestsMixin, DatabaseTestCase):
         row = json.loads(value)
         self.etcd.put(key, json.dumps({**row, "email": row["token"]}).encode())
         self.assert_refused(e2db.CorruptData, "changed or moved", self.logins.get, 1)
+
+    def test_forgotten_marker(self) -> None:
+        """The line warns of what a new version would do, which then does it."""
+
+        @dataclass
+        class Plain(Login):
+            token: str = ""
+
+        table = partial(self.connect(keys=[OLD]).table, Plain, name="Login")
+        self.assert_refused(e2db.SchemaError, "stores it as plaintext", table)
+        self.assertNotIn(ANN.token, repr(self.stored(b"")))
+        table(version=2)
+        self.assertIn(ANN.token, repr(self.stored(b"")))
 
     def test_no_key(self) -> None:
         """No table is created without one."""

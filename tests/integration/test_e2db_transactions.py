@@ -70,6 +70,16 @@ class WriteTests(WithAnn):
             (error.__notes__, self.users.count()),
         )
 
+    def test_delete_says_how_far_it_came(self) -> None:
+        """The note of its error has the number of rows that are gone."""
+        self.users.insert_many(User(0, str(n)) for n in range(199))
+        self.etcd.put(max(self.etcd.items(self.prefix + b"tables/User/rows/")), b"{")
+        error = self.assertRaises(e2db.CorruptData, self.users.where().delete)
+        self.assertEqual(
+            (["at least 128 rows were deleted"], 72),
+            (error.__notes__, self.users.count()),
+        )
+
     def test_refusals(self) -> None:
         """They change nothing."""
         update, ann = self.users.update, self.ann

@@ -129,10 +129,16 @@ class Schema:
             if there != here:
                 if name in self.fields and _type_in(there) != _type_in(here):
                     remedy = _step_remedy(version + 1)
+                if self._would_decrypt(name, model):
+                    remedy += ", which stores it as plaintext"
                 raise SchemaError(
                     f'{table}.{name} is "{there}" in etcd'
                     f' and "{here}" in this program: {remedy}'
                 )
+
+    def _would_decrypt(self, name: str, model: Model) -> bool:
+        new = model.fields.get(name)
+        return name in self.secrets() and new is not None and not new.encrypted
 
     def check_stays_encrypted(self, table: str, model: Model, version: int) -> None:
         """Refuse a plain model for an encrypted table; a version could decrypt it."""
