@@ -64,7 +64,7 @@ from e2d.rpc.errors import (
     is_token_refusal,
     tls_error_in,
 )
-from e2d.rpc.methods import Fields, Method, Reply
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 if TYPE_CHECKING:
     from e2d.rpc.channel import GrpcChannel, GrpcStream
@@ -227,7 +227,7 @@ class Connection:
         method: Method,
         fields: Fields,
         read_piece: Callable[[GrpcStream], Reply],
-        metadata: tuple[tuple[str, str], ...] = (),
+        metadata: Metadata = (),
     ) -> PullStream:
         """
         Open a stream.
@@ -267,7 +267,7 @@ class Connection:
         method: Method,
         fields: Fields,
         seconds: float,
-        metadata: tuple[tuple[str, str], ...],
+        metadata: Metadata,
     ) -> Reply:
         channel = await self._open_channel()
 

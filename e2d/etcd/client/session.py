@@ -36,6 +36,7 @@ from e2d.config.document import encoding_of
 from e2d.config.secret import Secret
 from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
+from e2d.rpc.methods import Metadata
 
 __all__ = [
     "SHARED_TOKEN_SECONDS",
@@ -118,7 +119,7 @@ class Session:
         self._sessions.add(self)
 
     @property
-    def metadata(self) -> tuple[tuple[str, str], ...]:
+    def metadata(self) -> Metadata:
         """The gRPC metadata of a call, which has the token."""
         return () if self.token is None else (("token", self.token),)
 
