@@ -7,6 +7,9 @@ make no objects, and the raw reads do not even parse the values. The three take 
 one etcd with its default flags. Aims: inserts and reads by a unique index at 0.7 of the
 raw rate, and 100 rows of a large table by index in twice the time of the raw range.
 
+Rows that are too large for copies in the indexes are measured too. The peers read them
+with one range of the index, and one transaction for the rows.
+
 ``python benchmarks/e2db.py [ROWS]``. The last line is JSON.
 """
 
@@ -29,7 +32,7 @@ from start import argument
 
 from e2d import e2db
 from e2d.e2db.kv.ranges import prefixed
-from e2d.e2db.models.ordering import of_integer
+from e2d.e2db.models.ordering import TERMINATOR, of_integer
 from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
@@ -38,6 +41,7 @@ from e2d.rpc.methods import Fields, Method, Reply
 __all__: list[str] = []
 
 ROWS, FOUND = 1_000_000, 100
+LARGE_ROWS = 20_000
 ROUNDS, CALLS = 30, 100
 
 
@@ -49,6 +53,19 @@ class User:
     email: Annotated[str, e2db.Unique]
     role: Annotated[str, e2db.Index]
     age: Annotated[int, e2db.Index]
+
+
+@dataclass
+class LargeUser(User):
+    """Too large for copies in the indexes."""
+
+    notes: str = "x" * 2000
+
+
+def row_key(entry: bytes) -> bytes:
+    """The key of the row that an entry of e2db's index of ages stands for."""
+    generation, _, rest = entry.partition(b"age/")
+    return generation.replace(b"/index/", b"/rows/") + rest.partition(TERMINATOR)[2]
 
 
 def email(number: int) -> str:
@@ -102,11 +119,15 @@ class Raw:
         )
 
     def find(self, prefix: bytes) -> int:
-        """One range."""
+        """One range, and the rows if it has no copies."""
         reply = self.call(
             methods.RANGE, {"key": prefix, "range_end": prefixed(prefix)[1]}
         )
-        return len([each.value for each in reply.kvs])
+        if reply.kvs[0].value:
+            return len([each.value for each in reply.kvs])
+        gets = [{"request_range": {"key": row_key(each.key)}} for each in reply.kvs]
+        found = self.call(methods.TXN, {"success": gets}).responses
+        return len([each.response_range.kvs[0].value for each in found])
 
 
 class ByHand:
@@ -134,8 +155,13 @@ class ByHand:
         assert json.loads(self._client.get(f"/etcd3/email/{email(number)}")[0])
 
     def find(self, prefix: bytes) -> int:
-        """One range."""
-        return len([json.loads(value) for value, _ in self._client.get_prefix(prefix)])
+        """One range, and the rows if it has no copies."""
+        client = self._client
+        found = list(client.get_prefix(prefix))
+        if not found[0][0]:
+            gets = [client.transactions.get(row_key(each.key)) for _, each in found]
+            found = [row for (row,) in client.transaction([], gets, [])[1]]
+        return len([json.loads(value) for value, _ in found])
 
 
 @contextmanager
@@ -177,7 +203,7 @@ def compare(
             median(ours / theirs for ours, theirs in pairs), 2
         )
     print(
-        f"{title:28}",
+        f"{title:34}",
         *(f"{name} {value:<6}" for name, value in result.items()),
         flush=True,
     )
@@ -185,14 +211,15 @@ def compare(
 
 
 def compare_ranges(
-    db: e2db.Database, raw: Raw, by_hand: ByHand, rows: int
+    db: e2db.Database, raw: Raw, by_hand: ByHand, model: type[User], rows: int
 ) -> dict[str, float]:
     """Fill a table in which each age has 100 rows, and read those of random ages."""
-    users, ages = db.table(User, name="Large"), max(1, rows // FOUND)
+    name = f"Many{model.__name__}s"
+    users, ages = db.table(model, name=name), max(1, rows // FOUND)
     began = perf_counter()
-    users.insert_many(User(0, email(n), "user", n % ages) for n in range(ages * FOUND))
+    users.insert_many(model(0, email(n), "user", n % ages) for n in range(ages * FOUND))
     print(f"insert_many: {ages * FOUND / (perf_counter() - began):.0f} rows a second")
-    table = b"/e2db/default/tables/Large/"
+    table = f"/e2db/default/tables/{name}/".encode()
     schema = json.loads(
         raw.call(methods.RANGE, {"key": table + b"schema"}).kvs[0].value
     )
@@ -203,7 +230,7 @@ def compare_ranges(
         assert find(random.randrange(ages)) == FOUND
 
     return compare(
-        f"{FOUND} of {ages * FOUND} rows, a second",
+        f"{FOUND} of {ages * FOUND} {model.__name__}s, a second",
         {
             "e2db": partial(read, lambda age: len(users.where(users.age == age).all())),
             "raw": partial(read, lambda age: raw.find(index + of_integer(age))),
@@ -233,12 +260,12 @@ def main() -> None:
                 "etcd3": by_hand.read,
             },
         )
-        ranges = compare_ranges(db, raw, by_hand, rows)
+        large = compare_ranges(db, raw, by_hand, LargeUser, min(rows, LARGE_ROWS))
+        ranges = compare_ranges(db, raw, by_hand, User, rows)
     aims = ((inserts, 0.7), (reads, 0.7), (ranges, 0.5))
     met = all(result["e2db/raw"] >= aim for result, aim in aims)
-    print(
-        json.dumps({"inserts": inserts, "reads": reads, "ranges": ranges, "met": met})
-    )
+    results = {"inserts": inserts, "reads": reads, "ranges": ranges, "large": large}
+    print(json.dumps({**results, "met": met}))
 
 
 if __name__ == "__main__":
