@@ -3,6 +3,8 @@
 from dataclasses import dataclass, make_dataclass
 from typing import Annotated, ClassVar
 
+import attrs
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import e2db
@@ -38,3 +40,34 @@ class DeclarationTests(SynchronousTestCase):
         self.assertEqual(["id"], list(Model(Limited).fields))
         error = self.assertRaises(e2db.InvalidModel, Model, Named)
         self.assertIn("put @dataclass before Named", str(error))
+
+    def test_both_decorators(self) -> None:
+        """Neither sees the fields of the other."""
+
+        @attrs.define
+        class Keyed:
+            id: Annotated[int, e2db.PrimaryKey]
+
+        @dataclass
+        class Noted(Keyed):
+            id: Annotated[int, e2db.PrimaryKey]
+            note: str = ""
+
+        error = self.assertRaises(e2db.InvalidModel, Model, Noted)
+        self.assertIn("Noted.note would not be stored", str(error))
+
+    def test_mixin(self) -> None:
+        """One without a decorator may have annotations, but none with a marker."""
+
+        class Cached:
+            hits: int = 0
+            cache: "NotImported"  # noqa: F821 - as if only for type checkers
+
+        class Mailed:
+            email: Annotated[str, e2db.Unique] = ""
+
+        cached = make_dataclass("Row", [], bases=(Base, Cached))
+        self.assertEqual(["id"], list(Model(cached).fields))
+        mailed = make_dataclass("Row", [], bases=(Base, Mailed))
+        error = self.assertRaises(e2db.InvalidModel, Model, mailed)
+        self.assertIn("Mailed.email would not be stored", str(error))

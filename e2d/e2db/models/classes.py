@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import re
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
 
 import attrs
@@ -44,6 +44,7 @@ def parameters_of(kind: type) -> dict[str, str | None]:
                 " write it after the type, as in Annotated[str, e2db.Unique]"
             )
         found[each.name] = getattr(each, "alias", each.name) if each.init else None
+    _check_inherited(kind, found)
     try:
         inspect.signature(kind).bind(**dict.fromkeys(filter(None, found.values())))
     except TypeError as error:
@@ -65,6 +66,30 @@ def _check_decorated(kind: type) -> None:
                     f"{owner.__name__}.{name} is declared in a class without a"
                     f" decorator: put @{decorator} before {owner.__name__}"
                 )
+
+
+def _check_inherited(kind: type, stored: Container[str]) -> None:
+    """A decorator takes fields only from the bases that have the same one."""
+    owners = {
+        name: owner
+        for owner in reversed(kind.__mro__)
+        for name in inspect.get_annotations(owner)
+    }
+    for name, owner in owners.items():
+        if name not in stored and _is_meant_as_field(owner, name):
+            raise InvalidModel(
+                f"{owner.__name__}.{name} would not be stored: declare it as a field,"
+                f" and give {kind.__name__} and its bases the same decorator"
+            )
+
+
+def _is_meant_as_field(owner: type, name: str) -> bool:
+    if "__dataclass_fields__" in vars(owner):
+        return any(each.name == name for each in dataclasses.fields(owner))
+    try:
+        return any(map(as_marker, get_args(_evaluate(owner, name))))
+    except Mismatch:
+        return False
 
 
 def fields_without_default(kind: type) -> set[str]:
