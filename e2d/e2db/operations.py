@@ -65,10 +65,9 @@ class InScope(Connected[Mode]):
         self._scope = scope
 
     def _run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
-        scope = self._scope
-        return super()._run(
-            scope.track(coroutine) if isinstance(scope, Explicit) else coroutine
-        )
+        if isinstance(self._scope, Explicit):
+            self._scope.track(coroutine)
+        return super()._run(coroutine)
 
 
 async def next_batch(batches: AsyncIterator[Sequence[_R]]) -> Sequence[_R] | None:

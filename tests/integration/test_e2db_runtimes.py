@@ -123,6 +123,16 @@ class EventLoopTests(ConcurrentTestCase):
             await forgotten
         self.assertEqual({}, self.etcd.items(self.prefix + b"counters/"))
 
+    async def test_cancelled_read(self, loop, db) -> None:
+        """It has ended, even if it never began, so its transaction commits."""
+        async with db.transaction() as tx:
+            read = tx.counter("a").get()
+            read.cancel()
+            with contextlib.suppress(loop.cancelled):
+                await read
+            await tx.counter("b").add()
+        self.assertEqual(1, await db.counter("b").get())
+
     async def test_many_at_once(self, _loop, db) -> None:
         """Hundreds of inserts get their keys in the order of the calls."""
         users = await db.table(User)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from inspect import CORO_CLOSED, getcoroutinestate
 from typing import Any, TypeAlias, TypeVar
+from weakref import WeakSet
 
-from attrs import define, frozen
+from attrs import define, field, frozen
 
 from e2d.e2db.errors import UsageError
 from e2d.e2db.kv.client import Client
@@ -54,19 +56,11 @@ class Explicit:
 
     client: Client
     stm: STM | None = None
-    _pending: int = 0
+    _operations: WeakSet[Coroutine[Any, Any, Any]] = field(factory=WeakSet, init=False)
 
-    def track(self, operation: Coroutine[Any, Any, _R]) -> Coroutine[Any, Any, _R]:
-        """Count an operation from its call on: a task of asyncio starts only later."""
-
-        async def tracked() -> _R:
-            try:
-                return await operation
-            finally:
-                self._pending -= 1
-
-        self._pending += 1
-        return tracked()
+    def track(self, operation: Coroutine[Any, Any, Any]) -> None:
+        """Know an operation from its call on: a task of asyncio starts only later."""
+        self._operations.add(operation)
 
     async def run(
         self, work: Callable[[STM], Awaitable[_R]], _contended: Hashable = None
@@ -88,7 +82,7 @@ class Explicit:
         """Allow no more operations, and return the transaction for its commit."""
         stm, self.stm = self.stm, None
         assert stm is not None
-        if self._pending:
+        if any(getcoroutinestate(each) != CORO_CLOSED for each in self._operations):
             raise UsageError(
                 "a transaction ended before one of its operations, and was discarded:"
                 " await each of them"
