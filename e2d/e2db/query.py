@@ -231,7 +231,7 @@ class Query(Selectable[Row, Mode]):
             error.add_note(
                 f"at least {deleted} rows were deleted"
                 if isinstance(self._scope, Autocommit)
-                else "earlier deletions stay in the transaction"
+                else "some of the deletions may stay in the transaction"
             )
             raise
         return deleted

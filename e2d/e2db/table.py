@@ -80,7 +80,7 @@ class Table(Selectable[Row, Mode]):
             error.add_note(
                 f"the first {inserted} rows were inserted"
                 if isinstance(self._scope, Autocommit)
-                else "earlier rows stay in the transaction"
+                else "some of the rows may stay in the transaction"
             )
             raise
         return inserted

@@ -169,6 +169,7 @@ class FieldTests(EncryptionTestsMixin, DatabaseTestCase):
 
         @dataclass
         class Plain(Login):
+            email: Annotated[str, e2db.Encrypted]  # an earlier difference
             token: str = ""
 
         table = partial(self.connect(keys=[OLD]).table, Plain, name="Login")

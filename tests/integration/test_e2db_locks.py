@@ -109,6 +109,16 @@ class LockTests(ConnectedTestCase):
         self.assertEqual(1, self.db.counter("a").add())
         self.assertRaises(e2db.LockLost, lock.release)
 
+    def test_inside_transaction(self) -> None:
+        """It ends before the commit, and the line says so."""
+
+        def write() -> None:
+            with self.db.transaction() as tx, self.db.lock("a", ttl=LONG_TTL):
+                tx.counter("a").add()
+
+        self.assert_refused(e2db.LockLost, "released before the commit", write)
+        self.assertEqual(0, self.db.counter("a").get())
+
     def test_error_of_block_is_kept(self) -> None:
         """A release that fails does not hide it."""
         with self.assertRaises(KeyError), self.db.lock("a", ttl=LONG_TTL):

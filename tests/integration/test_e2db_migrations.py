@@ -190,12 +190,28 @@ class MeaningTests(DatabaseTestCase):
             Account(2, "bob@x", 7), table.update(2, email=str.upper, age="7")
         )
 
+    def test_converter_takes_self(self) -> None:
+        """As in the constructor, it sees the new values of the fields before it."""
+        salted = attrs.Converter(lambda text, row: row.salt + text, takes_self=True)
+
+        @attrs.frozen
+        class Account:
+            id: Annotated[int, e2db.PrimaryKey]
+            salt: str
+            digest: str = attrs.field(converter=salted)
+
+        table = self.connect().table(Account)
+        table.insert(Account(1, "old", "x"))
+        self.assertEqual(
+            Account(1, "new", "y"), table.update(1, digest="y", salt="new")
+        )
+
     def test_twice(self) -> None:
         """A value that is not stored is not said to be."""
         users, rows = self.connect().table(User), [User(0, "a"), User(0, "a")]
         self.assert_refused(
             e2db.UniqueViolation,
-            "'a' occurs twice in this transaction",
+            "'a' occurs twice among the rows to write",
             users.insert_many,
             rows,
         )
@@ -258,8 +274,9 @@ class StepTests(MigrationTestCase):
 
     def test_unknown_schema(self) -> None:
         """A later format is told from damage."""
-        self.etcd.put(self.prefix + b"tables/User/schema", b'{"format":2}')
-        self.assert_refused(e2db.SchemaError, "upgrade e2d", self.db.table, User)
+        for later in (b'{"format":2}', b'{"format":1,"views":[]}'):
+            self.etcd.put(self.prefix + b"tables/User/schema", later)
+            self.assert_refused(e2db.SchemaError, "upgrade e2d", self.db.table, User)
         self.etcd.put(self.prefix + b"tables/User/schema", b'{"format":1}')
         self.assert_refused(e2db.CorruptData, "damaged", self.db.table, User)
 

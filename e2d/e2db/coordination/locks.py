@@ -104,7 +104,7 @@ class Lock(Block[Mode]):
     def expectation(self) -> Expectation:
         """For e2db's own use: the condition that it is still held."""
         holder = self._acquired()
-        return Expectation(single(holder.key), holder.token, self._lost)
+        return Expectation(single(holder.key), holder.token, self._not_held)
 
     async def _enter(self) -> None:
         await self._acquire()
@@ -202,6 +202,14 @@ class Lock(Block[Mode]):
                 " acquire()"
             )
         return self._holder
+
+    def _not_held(self) -> LockLost:
+        if self._in_use:
+            return self._lost()
+        return LockLost(
+            f"{self._name} was released before the commit: hold it around the whole"
+            " transaction"
+        )
 
     def _lost(self) -> LockLost:
         return LockLost(

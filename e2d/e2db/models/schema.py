@@ -6,7 +6,7 @@ import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 
-from attrs import asdict, field, frozen
+from attrs import asdict, field, fields_dict, frozen
 from attrs.validators import deep_mapping, instance_of, matches_re
 
 from e2d.e2db.errors import CorruptData, EncryptionError, SchemaError
@@ -91,6 +91,11 @@ class Schema:
                     f"table {table} has format {found!r:.20}, and this e2db knows"
                     f" format {FORMAT}: upgrade e2d"
                 )
+            if unknown := data.keys() - fields_dict(cls).keys():
+                raise SchemaError(
+                    f"the schema of table {table} has {min(unknown)!r:.40}, which this"
+                    " e2db does not know: upgrade e2d"
+                )
             return cls(**data)
         except (ValueError, TypeError, KeyError, RecursionError):
             raise CorruptData(
@@ -122,23 +127,20 @@ class Schema:
         if self.encrypted != model.encrypted:
             raise SchemaError(f"table {table} has encrypted={self.encrypted}: {remedy}")
         declared = _describe(model)
-        for name in {**declared, **self.fields}:
+        exposed = [each for each in self.secrets() if _is_plain(model, each)]
+        for name in (*exposed, *declared, *self.fields):
             there, here = (
                 each.get(name, "missing") for each in (self.fields, declared)
             )
             if there != here:
                 if name in self.fields and _type_in(there) != _type_in(here):
                     remedy = _step_remedy(version + 1)
-                if self._would_decrypt(name, model):
+                if name in exposed:
                     remedy += ", which stores it as plaintext"
                 raise SchemaError(
                     f'{table}.{name} is "{there}" in etcd'
                     f' and "{here}" in this program: {remedy}'
                 )
-
-    def _would_decrypt(self, name: str, model: Model) -> bool:
-        new = model.fields.get(name)
-        return name in self.secrets() and new is not None and not new.encrypted
 
     def check_stays_encrypted(self, table: str, model: Model, version: int) -> None:
         """Refuse a plain model for an encrypted table; a version could decrypt it."""
@@ -156,6 +158,10 @@ class Schema:
                     f"{table}.{path} is {there!r:.100} in etcd and {here!r:.100} in"
                     f" this program: {_step_remedy(version)}"
                 )
+
+
+def _is_plain(model: Model, name: str) -> bool:
+    return name in model.fields and not model.fields[name].encrypted
 
 
 def _step_remedy(version: int) -> str:

@@ -140,9 +140,11 @@ class Rows:
             )
         copy = self.layout.decode(old.entry)  # a function may change what it is given
         values = {name: getattr(copy, name) for name in model.record.fields}
-        for name, change in changes.items():
+        for name in [each for each in values if each in changes]:
+            change = changes[name]
             value = change(values[name]) if callable(change) else change
             values[name] = model.record.convert(copy, name, value)
+            object.__setattr__(copy, name, values[name])  # for later converters
         new = self.layout.encode(model.dump_fields(values))
         if new.id != self.layout.row_id(old.entry.key):
             raise UsageError(
@@ -227,8 +229,9 @@ class Rows:
             ]
             if any(own):
                 raise UniqueViolation(
-                    f"{each.name} {each.show(each.value_in(row))} occurs twice in this"
-                    f" transaction, and must be unique in table {self.state.keys.name}",
+                    f"{each.name} {each.show(each.value_in(row))} occurs twice among"
+                    " the rows to write, and must be unique in table"
+                    f" {self.state.keys.name}",
                     each.name,
                 )
             if not own:
