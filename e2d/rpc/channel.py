@@ -17,8 +17,6 @@ from collections.abc import Callable, Sequence
 
 from attrs import define
 
-from e2d.rpc.methods import Metadata
-
 # gRPC's C core writes to standard error, which is e2d's log: silence it.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
@@ -28,7 +26,7 @@ from grpc.experimental import ChannelOptions
 
 from e2d.rpc.errors import CallError
 from e2d.rpc.messages import message_class
-from e2d.rpc.methods import Fields, Method, Reply
+from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 __all__ = ["GrpcChannel", "GrpcStream", "open_channel"]
 
