@@ -149,6 +149,7 @@ def response(status: int, body: bytes = b"", *headers: str) -> bytes:
 
 
 class _Server(socketserver.ThreadingTCPServer):
+    allow_reuse_address = True  # a free port may have connections in TIME_WAIT
     daemon_threads = True
 
 
