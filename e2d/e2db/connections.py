@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Any, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack
 
 from attrs import fields_dict, frozen
 
@@ -17,6 +17,8 @@ from e2d.e2db.kv.settings import Path, Settings, parse_endpoints
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads
+
+_R = TypeVar("_R")
 
 
 class Options(TypedDict, total=False):
@@ -110,6 +112,18 @@ class _Asyncio(Async):
     _loop: asyncio.AbstractEventLoop
 
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
+        self._check_loop(coroutine)
+        return Async.run(self, coroutine)
+
+    def run_with_undo(
+        self, coroutine: Coroutine[Any, Any, _R], undo: Callable[[_R], None]
+    ) -> object:
+        self._check_loop(coroutine)
+        task = _TaskWithUndo(coroutine, loop=self._loop)
+        task.undo = undo
+        return task
+
+    def _check_loop(self, coroutine: Coroutine[Any, Any, Any]) -> None:
         expected = self._loop if self._loop.is_running() else None
         if self._loop.is_closed() or _running_loop() is not expected:
             coroutine.close()
@@ -117,7 +131,25 @@ class _Asyncio(Async):
                 "this connection belongs to another event loop or thread:"
                 " connect where you use it"
             )
-        return Async.run(self, coroutine)
+
+
+class _TaskWithUndo(asyncio.Task[_R]):
+    """
+    Undoes its work if its waiter misses the result.
+
+    Asyncio wakes the waiter one turn of the loop after the end of a task. A timeout in
+    between cancels only the waiter. Twisted has no such gap.
+    """
+
+    undo: Callable[[_R], None]
+
+    def __await__(self) -> Generator[Any, None, _R]:
+        try:
+            return (yield from super().__await__())
+        except asyncio.CancelledError:
+            if self.done() and not self.cancelled() and self.exception() is None:
+                self.undo(self.result())
+            raise
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

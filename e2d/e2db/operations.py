@@ -16,7 +16,7 @@ from collections.abc import (
     Iterator,
     Sequence,
 )
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, cast, overload
 
 from typing_extensions import TypeVar
@@ -109,6 +109,31 @@ def operation(
         return self._run(method(self, *args, **kwargs))
 
     return cast("_Operation[_P, _R]", run)
+
+
+def operation_with_undo(
+    undo: Callable[[Any, Any], None],
+) -> Callable[
+    [Callable[Concatenate[Any, _P], Coroutine[Any, Any, _R]]], _Operation[_P, _R]
+]:
+    """
+    As `operation`, for one that takes something which its caller must not miss.
+
+    :param undo: a method that gets the result if the caller was cancelled instead.
+    """
+
+    def decorate(
+        method: Callable[Concatenate[Any, _P], Coroutine[Any, Any, _R]],
+    ) -> _Operation[_P, _R]:
+        @wraps(method)
+        def run(self: Connected[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> object:
+            return self._client.runtime.run_with_undo(
+                method(self, *args, **kwargs), partial(undo, self)
+            )
+
+        return cast("_Operation[_P, _R]", run)
+
+    return decorate
 
 
 class Block(Connected[Mode], ABC):

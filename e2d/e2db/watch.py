@@ -18,7 +18,14 @@ from e2d.e2db.kv.scopes import Autocommit
 from e2d.e2db.kv.settings import check_count, check_timeout
 from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.layout import Layout
-from e2d.e2db.operations import Block, Mode, Row, flatten, next_batch, operation
+from e2d.e2db.operations import (
+    Block,
+    Mode,
+    Row,
+    flatten,
+    next_batch,
+    operation_with_undo,
+)
 from e2d.e2db.queries.conditions import All
 from e2d.e2db.queries.selection import Batch, Clauses, Selection
 from e2d.e2db.tables.rows import Rows, with_rows
@@ -85,7 +92,12 @@ class Watch(Block[Mode], Generic[Row, Mode]):
         self._reading = threading.Lock()
         self._closed = False
 
-    @operation
+    def _put_back(self, change: Change[Row] | None) -> None:
+        if change is not None:
+            self._changes.appendleft(change)
+            self.revision = self._delivered_revision()
+
+    @operation_with_undo(_put_back)
     async def next(self, timeout: float | None = None) -> Change[Row] | None:
         """
         Wait for a change. Return None after the timeout, or if the watch is closed.
@@ -133,13 +145,13 @@ class Watch(Block[Mode], Generic[Row, Mode]):
         if self._is_closed():
             return None
         change = self._changes.popleft() if self._changes else None
-        if self._listing is not None:
-            self.revision = 0
-        else:
-            self.revision = (
-                self._changes[0].revision - 1 if self._changes else self._received or 0
-            )
+        self.revision = self._delivered_revision()
         return change
+
+    def _delivered_revision(self) -> int:
+        if self._listing is not None:
+            return 0
+        return self._changes[0].revision - 1 if self._changes else self._received or 0
 
     def _is_closed(self) -> bool:
         return self._closed or self._client.connection.closed.is_set

@@ -254,6 +254,78 @@ async def _outcome(pending) -> type:
         return type(error)
 
 
+class LateCancellationTests(ConcurrentTestCase):
+    """Asyncio cancels a task after the operation that it awaits has succeeded."""
+
+    def on_asyncio(self, test) -> None:
+        """Run a coroutine function, which gets a database."""
+
+        async def connected() -> None:
+            options = {"namespace": self.namespace, "timeout": PATIENCE}
+            async with e2db.connect_asyncio(self.etcd.endpoint, **options) as db:
+                await test(db)
+
+        self.connect()
+        Asyncio().run(connected())
+
+    async def miss_result(self, pending) -> None:
+        """Time out between the end of an operation and its waiter's next step."""
+        waiter = asyncio.current_task()
+        pending.add_done_callback(lambda _: waiter.cancel())
+        try:
+            await pending
+        except asyncio.CancelledError:
+            waiter.uncancel()
+        else:
+            self.fail("it was not cancelled")
+
+    def test_next(self) -> None:
+        """The change is delivered again, and counts as unread until then."""
+
+        async def test(db) -> None:
+            users = await db.table(User)
+            async with users.watch() as watch:
+                ann, _ = [await users.insert(User(0, each)) for each in "ab"]
+                await self.miss_result(watch.next())
+                revision, change = watch.revision, await watch.next()
+                self.assertEqual(ann, change.row)
+                self.assertLess(revision, change.revision)
+
+        self.on_asyncio(test)
+
+    def test_lock(self) -> None:
+        """It is given up, and its object can be used again."""
+
+        async def test(db) -> None:
+            lock = db.lock("a", ttl=LONG_TTL)
+            await self.miss_result(lock.acquire())
+            self.assertFalse(lock.held)
+            async with lock:
+                self.assertEqual(1, self.contenders())
+
+        self.on_asyncio(test)
+
+    def test_lease(self) -> None:
+        """It is not kept alive."""
+
+        async def test(db) -> None:
+            lease = db.lease(LONG_TTL)
+            await self.miss_result(lease.grant())
+            self.assertFalse(lease.alive)
+
+        self.on_asyncio(test)
+
+    def test_shield(self) -> None:
+        """A shielded operation keeps its result."""
+
+        async def test(db) -> None:
+            lock = db.lock("a", ttl=LONG_TTL)
+            await self.miss_result(asyncio.shield(lock.acquire()))
+            self.assertTrue(lock.held)
+
+        self.on_asyncio(test)
+
+
 class BlockingTests(ConcurrentTestCase):
     """Threads and processes."""
 

@@ -12,7 +12,7 @@ from e2d.e2db.errors import Error, UsageError
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.runtime import Event
 from e2d.e2db.kv.settings import check_seconds, check_timeout
-from e2d.e2db.operations import Block, Mode, operation
+from e2d.e2db.operations import Block, Mode, operation, operation_with_undo
 from e2d.rpc import methods
 
 DEFAULT_TTL_SECONDS = 15
@@ -122,7 +122,10 @@ class Lease(Block[Mode]):
         """Whether it was granted, and has been renewed in time."""
         return self._session is not None and self._session.alive
 
-    @operation
+    def _abandon(self, _result: None) -> None:
+        self._started().ended.set()
+
+    @operation_with_undo(_abandon)
     async def grant(self) -> None:
         """Begin it, without a ``with`` block."""
         await self._enter()

@@ -18,7 +18,7 @@ from e2d.e2db.kv.fences import Fence, add_fence
 from e2d.e2db.kv.ranges import prefixed, single
 from e2d.e2db.kv.settings import check_timeout, key_segment
 from e2d.e2db.kv.stm import Expectation
-from e2d.e2db.operations import Block, Connected, Mode, operation
+from e2d.e2db.operations import Block, Connected, Mode, operation, operation_with_undo
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields
 
@@ -78,7 +78,11 @@ class Lock(Block[Mode]):
         """Whether it was acquired, and its lease has been renewed in time."""
         return self._holder is not None and self._holder.session.alive
 
-    @operation
+    def _abandon(self, _result: None) -> None:
+        self._acquired().session.ended.set()
+        self._in_use, self._holder = False, None
+
+    @operation_with_undo(_abandon)
     async def acquire(self) -> None:
         """
         Wait for it, without a ``with`` block. Give it to the transactions that need it.

@@ -63,6 +63,12 @@ class Runtime(ABC):
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> object:
         """Start a coroutine, and return its result or a future of it."""
 
+    def run_with_undo(
+        self, coroutine: Coroutine[Any, Any, _R], _undo: Callable[[_R], None]
+    ) -> object:
+        """As `run`. If a cancellation drops the result, a function gets it instead."""
+        return self.run(coroutine)
+
     @abstractmethod
     async def wait(self, event: Event, seconds: float) -> None:
         """Wait until an event is set, or some seconds have passed; may be infinite."""
