@@ -112,7 +112,7 @@ class Table(Selectable[Row, Mode]):
         self, row: Row, *, ttl: float | None = None, lease: Lease[Mode] | None = None
     ) -> Row:
         """
-        Insert a row, or replace the one with its primary key, whatever that holds.
+        Insert a row, or replace all fields of the one with its primary key.
 
         Without ``ttl`` and ``lease``, a row that is replaced expires as before.
         """

@@ -12,7 +12,14 @@ from typing import Generic, TypeAlias
 
 from attrs import frozen
 
-from e2d.e2db.errors import Compacted, Conflict, Error, Unavailable, UsageError
+from e2d.e2db.errors import (
+    Compacted,
+    Conflict,
+    CorruptData,
+    Error,
+    Unavailable,
+    UsageError,
+)
 from e2d.e2db.kv.events import EventStream
 from e2d.e2db.kv.scopes import Autocommit
 from e2d.e2db.kv.settings import check_count, check_timeout
@@ -249,5 +256,9 @@ class Watch(Block[Mode], Generic[Row, Mode]):
 
     def _matching(self, entry: Entry) -> Row | None:
         assert self._layout is not None
-        row: Row | None = self._layout.decode(entry) if entry.value else None
+        try:
+            row: Row | None = self._layout.decode(entry) if entry.value else None
+        except CorruptData as error:
+            # History can't be mended. A listing raises this only if the row is there.
+            raise Conflict(str(error)) from error
         return row if row is not None and self._condition.matches(row) else None

@@ -102,6 +102,22 @@ class ChangeTests(WatchTestCase):
             self.users.clear()
             self.assert_next(watch, (Deleted, EVE), (Deleted, ANN), (Deleted, BOB))
 
+    def test_damaged_row(self) -> None:
+        """It raises only while it exists, also for a watch that goes on later."""
+        self.users.insert(ANN)
+        (key,) = self.etcd.items(self.prefix + b"tables/User/rows/")
+        with self.users.watch() as watch:
+            self.users.insert(BOB)
+            self.etcd.put(key, b"{")
+            self.assert_next(watch, (Inserted, BOB))
+            later = self.users.watch(after=watch.revision)
+            self.assert_next(watch, RESET)
+            self.assert_refused(e2db.CorruptData, key.decode(), watch.next, PATIENCE)
+            self.users.delete(ANN)
+            self.assert_next(watch, RESET, (Inserted, BOB))
+        with later:
+            self.assert_next(later, RESET, (Inserted, BOB))
+
     def test_drop(self) -> None:
         """The earlier changes come first, and then the error, each time."""
         with self.users.watch() as watch:
