@@ -71,3 +71,13 @@ class DeclarationTests(SynchronousTestCase):
         mailed = make_dataclass("Row", [], bases=(Base, Mailed))
         error = self.assertRaises(e2db.InvalidModel, Model, mailed)
         self.assertIn("Mailed.email would not be stored", str(error))
+
+    def test_mixin_with_optional(self) -> None:
+        """A marker is found inside a union too."""
+
+        class Mailed:
+            email: Annotated[str, e2db.Unique] | None = None
+
+        mailed = make_dataclass("Row", [], bases=(Base, Mailed))
+        error = self.assertRaises(e2db.InvalidModel, Model, mailed)
+        self.assertIn("Mailed.email would not be stored", str(error))

@@ -103,14 +103,25 @@ class EncryptionTestsMixin:
 
     def test_failed_step(self) -> None:
         """Its error does not tell the value."""
-        db, steps = self.connect(keys=[OLD]), {2: lambda row: int(row["token"])}
+        self.assert_tells_nothing("ValueError", lambda row: int(row["token"]))
+
+    def test_failed_call_in_step(self) -> None:
+        """Nor does an error of e2db about another table."""
+        users = self.connect().table(User)
+        users.insert(User(0, ANN.token))
+        self.assert_tells_nothing(
+            "UniqueViolation", lambda row: users.insert(User(0, row["token"]))
+        )
+
+    def assert_tells_nothing(self, kind: str, step) -> None:
+        """The error of a step is named, and not quoted."""
         error = self.assert_refused(
             e2db.MigrationError,
-            "ValueError",
-            db.table,
+            kind,
+            self.connect(keys=[OLD]).table,
             Login,
             version=2,
-            migrations=steps,
+            migrations={2: step},
             encrypted=self.encrypted,
         )
         self.assertNotIn(ANN.token, "".join(traceback.format_exception(error)))

@@ -173,6 +173,19 @@ class MeaningTests(DatabaseTestCase):
             migrations={2: lambda _: {"value": 2}},
         )
 
+    def test_zero_as_automatic_key(self) -> None:
+        """It means a new row, so a save of the stored one would make a second."""
+        db, model = self.connect(), with_value(int)
+        db.table(model).insert(model(1, 0))
+        key = ("id", Annotated[int, e2db.PrimaryKey(auto=True)])
+        automatic = make_dataclass("Item", [("value", int), key])
+        self.assert_refused(
+            e2db.MigrationError, "Item.id is 0", db.table, automatic, version=2
+        )
+        steps = {2: lambda row: {**row, "id": row["id"] + 1}}
+        items = db.table(automatic, version=2, migrations=steps)
+        self.assertEqual([automatic(1, 1)], items.all())
+
     def test_converter(self) -> None:
         """An update applies it before the unique index is checked."""
 

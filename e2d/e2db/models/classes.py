@@ -87,9 +87,13 @@ def _is_meant_as_field(owner: type, name: str) -> bool:
     if "__dataclass_fields__" in vars(owner):
         return any(each.name == name for each in dataclasses.fields(owner))
     try:
-        return any(map(as_marker, get_args(_evaluate(owner, name))))
+        return _has_marker(_evaluate(owner, name))
     except Mismatch:
         return False
+
+
+def _has_marker(hint: Hint) -> bool:
+    return any(as_marker(each) or _has_marker(each) for each in get_args(hint))
 
 
 def fields_without_default(kind: type) -> set[str]:

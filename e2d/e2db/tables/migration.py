@@ -157,6 +157,7 @@ class _Rewrite:
         self._steps = steps
         new = state.new_schema()
         self._new = Layout(state.keys, state.model, new, 0, state.row_format(new))
+        self._has_secrets = bool(self._old_format.cipher or self._new.cipher)
         self._greatest_id = 0
 
     async def run(self) -> None:
@@ -209,16 +210,16 @@ class _Rewrite:
                 entry.key.removeprefix(self._old_rows), entry.value
             )
             for step in self._steps:
-                data = _apply(step, data)
+                data = self._apply(step, data)
             _check_nothing_is_lost(model, data)
             _check_nothing_is_missing(model, data)
             new = self._new.encode(model.dump(model.record.load(data)))
+            self._check_key(new)
         except DropRow:
             return None
         except Exception as error:
             where = entry.key.decode(errors="replace")
-            has_secrets = self._old_format.cipher or self._new.cipher
-            if has_secrets and not isinstance(error, Error | Mismatch):
+            if self._has_secrets and not isinstance(error, Error | Mismatch):
                 # Its text may quote the row.
                 raise self._failure(f"{type(error).__name__}, at {where}") from None
             kind = "" if isinstance(error, UsageError) else f"{type(error).__name__}: "
@@ -227,18 +228,32 @@ class _Rewrite:
             self._greatest_id = max(self._greatest_id, model.primary.value_in(new.row))
         return new, entry.lease
 
+    def _apply(self, step: Migration, data: dict[str, Any]) -> dict[str, Any]:
+        try:
+            result = to_json(step(data))
+        except Error as error:
+            if self._has_secrets:  # the step may have given one to another table
+                raise UsageError(f"{type(error).__name__} in a step") from None
+            raise
+        if not isinstance(result, dict):
+            raise UsageError("a migration must return the row, or raise e2db.DropRow")
+        return result
+
+    def _check_key(self, new: EncodedRow) -> None:
+        """A key that becomes automatic can't be 0: ``save()`` would add a copy."""
+        primary = self._state.model.primary
+        is_changed = self._old.fields.get(primary.name) != primary.describe()
+        if primary.auto and is_changed and primary.value_in(new.row) == 0:
+            raise UsageError(
+                f"{primary.label} is 0, which an automatic key can't be, so a migration"
+                " step must change it"
+            )
+
     def _failure(self, reason: str) -> MigrationError:
         return MigrationError(
             f"table {self._state.keys.name} stays at version {self._old.version}"
             f" ({reason}): mend the migration or the row"
         )
-
-
-def _apply(step: Migration, data: dict[str, Any]) -> dict[str, Any]:
-    result = to_json(step(data))
-    if not isinstance(result, dict):
-        raise UsageError("a migration must return the row, or raise e2db.DropRow")
-    return result
 
 
 def _check_nothing_is_missing(model: Model, data: Mapping[str, Any]) -> None:
