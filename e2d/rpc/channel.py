@@ -28,7 +28,7 @@ from e2d.rpc.errors import CallError
 from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
-__all__ = ["GrpcChannel", "GrpcStream", "open_channel"]
+__all__ = ["SINGLE_THREADED_STREAMS", "GrpcChannel", "GrpcStream", "open_channel"]
 
 _MEBIBYTE = 1024 * 1024
 _OPTIONS = [
@@ -52,10 +52,15 @@ _OPTIONS = [
     # Limit what is received before it is read; gRPC would increase it more and more.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", _MEBIBYTE),
-    # Read messages in the thread that uses them: another thread of gRPC between them
-    # doubles the cost of a stream.
-    (ChannelOptions.SingleThreadedUnaryStream, 1),
 ]
+
+SINGLE_THREADED_STREAMS = (ChannelOptions.SingleThreadedUnaryStream, 1)
+"""
+Read messages in the thread that uses them: another thread of gRPC doubles their cost.
+
+Only for streams that are usually read to their end. gRPC never frees one that is
+cancelled, nor its socket, since no thread takes its last events.
+"""
 
 OnReply = Callable[[str | None, str, Reply], None]
 """Gets the name of the status (None for success), its text, and the reply."""

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import gc
+import os
+import re
 import shutil
 import socket
 import threading
+from pathlib import Path
 
 from e2d import e2db
 from e2d.rpc import methods
@@ -68,6 +72,65 @@ class EndpointTests(ConcurrentTestCase):
         self.socket.listen()
         db = self.connect_to([self.dead, self.etcd.endpoint], timeout=1)
         until("an answer", lambda: not failure_of(db), PATIENCE)
+
+
+def sockets_to(port: int) -> int:
+    """How many TCP connections this process has to a port."""
+    own = {os.path.realpath(each) for each in Path("/proc/self/fd").iterdir()}
+    inodes = set(re.findall(r"socket:\[(\d+)\]", " ".join(own)))
+    rows = [
+        line.split()
+        for table in Path("/proc/self/net").glob("tcp*")
+        for line in table.read_text().splitlines()[1:]
+    ]
+    return sum(row[2].endswith(f":{port:04X}") and row[9] in inodes for row in rows)
+
+
+class SocketTests(ConcurrentTestCase):
+    """A connection keeps no socket that it does not need."""
+
+    def test_ended_streams(self) -> None:
+        """Watches and waits for a lock leave nothing behind in gRPC."""
+        port = self.own_etcd(newest()).etcds.nodes[0].client.port
+        with self.connect_to(self.etcd.endpoint) as db:
+            use_everything(db)
+            with db.lock("a"):
+                self.assertRaises(e2db.LockTimeout, db.lock("a", timeout=0.1).acquire)
+        until("no socket", lambda: sockets_to(port) == 0, PATIENCE)
+
+    def test_outage(self) -> None:
+        """Those of failed attempts are closed, without the garbage collector."""
+        node = self.own_etcd(newest()).etcds.nodes[0]
+        db = self.connect_to(self.etcd.endpoint, timeout=0.3)
+        self.addCleanup(node.thaw)
+        self.addCleanup(gc.enable)
+        gc.disable()
+        node.freeze()
+        errors = [self.assertRaises(e2db.Unavailable, db.table, User) for _ in "ab"]
+        node.thaw()
+        until("an answer", lambda: not failure_of(db), PATIENCE)
+        until("one socket", lambda: sockets_to(node.client.port) == 1, PATIENCE)
+        db.close()
+        until("no socket", lambda: sockets_to(node.client.port) == 0, PATIENCE)
+        errors.clear()  # a program may keep them, with the frames that had a channel
+
+    def test_call_outlasts_its_channel(self) -> None:
+        """A call goes on after another has made the connection leave the member."""
+        node = self.own_etcd(newest()).etcds.nodes[0]
+        client = self.connect_to(self.etcd.endpoint)._client
+
+        def read(timeout: float):
+            call = client.call_once(methods.RANGE, {"key": b"a"}, timeout)
+            return client.runtime.run(call)
+
+        self.addCleanup(node.thaw)
+        node.freeze()
+        patient = in_thread(read, PATIENCE)
+        until("its socket", lambda: sockets_to(node.client.port), PATIENCE)
+        self.assertRaises(e2db.Unavailable, read, 0.01)
+        node.thaw()
+        self.assertEqual(0, patient.result(PATIENCE).count)
+        until("no socket", lambda: sockets_to(node.client.port) == 0, PATIENCE)
 
 
 @on_each_line

@@ -75,7 +75,9 @@ class Connection:
     closed: Event = field(factory=Event, init=False)
     _failures: int = field(default=0, init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
-    _guard: threading.Lock = field(factory=threading.Lock, init=False)
+    _calls: dict[GrpcChannel, int] = field(factory=dict, init=False)
+    # The garbage collector may end a call of a forgotten coroutine at any point.
+    _guard: threading.RLock = field(factory=threading.RLock, init=False)
     _pid: int = field(factory=os.getpid, init=False)
 
     def __str__(self) -> str:
@@ -104,24 +106,52 @@ class Connection:
                 )
             return self._channel
 
+    def check_in_use(self, channel: GrpcChannel) -> None:
+        """Refuse a channel that another thread may have closed."""
+        self.check_open()
+        if channel is not self._channel:
+            raise Unavailable(f"a member of etcd at {self} has just failed: try again")
+
+    def begin_call(self, channel: GrpcChannel) -> None:
+        """Keep a channel open until `end_call`."""
+        with self._guard:
+            self._calls[channel] = self._calls.get(channel, 0) + 1
+
+    def end_call(self, channel: GrpcChannel) -> None:
+        """Close a channel after its last call, if its member was left."""
+        with self._guard:
+            self._calls[channel] -= 1
+            if not self._calls[channel]:
+                del self._calls[channel]
+        self._close_if_unused(channel)
+
     def fail_over(self, failed: GrpcChannel) -> None:
         """
-        Go on to the next member. Other calls on the old channel may still succeed.
+        Go on to the next member.
+
+        Other calls on the old channel may still succeed. Its streams end after them.
         """
         with self._guard:
-            if self._channel is failed:
-                self._channel = None
-                self._failures += 1
-                # A simple token has a Raft index, and etcd waits until it has applied
-                # that (isValidSimpleToken): for ever, if a restore has begun a new log.
-                self.metadata = None
+            if self._channel is not failed or self.closed.is_set:
+                return  # while it closes, calls fail and leases are still revoked
+            self._channel = None
+            self._failures += 1
+            # A simple token has a Raft index, and etcd waits until it has applied that
+            # (isValidSimpleToken): for ever, if a restore has begun a new log.
+            self.metadata = None
+        self._close_if_unused(failed)
 
     def close(self) -> None:
         """End all calls. Idempotent."""
         self.closed.set()
         with self._guard:
-            channel, self._channel = self._channel, None
-        if channel is not None:
+            channels, self._channel = {self._channel, *self._calls}, None
+        for channel in filter(None, channels):
+            channel.close()
+
+    def _close_if_unused(self, channel: GrpcChannel) -> None:
+        """Left to the garbage collector, it would connect to etcd again and stay."""
+        if channel is not self._channel and channel not in self._calls:
             channel.close()
 
     def _open(self, endpoint: Endpoint) -> GrpcChannel:
@@ -198,15 +228,20 @@ class Client:
         """
         channel = channel or self.connection.channel()
         seconds = timeout / _ATTEMPTS_IN_TIMEOUT
+        self.connection.begin_call(channel)
         try:
             if self.settings.user is None:
-                return await self.runtime.call(channel, method, fields, seconds, ())
-            return await self._call_as_user(channel, method, fields, seconds)
+                reply = await self.runtime.call(channel, method, fields, seconds, ())
+            else:
+                reply = await self._call_as_user(channel, method, fields, seconds)
         except CallError as error:
             raise self.failed(channel, error) from None
         except ValueError:  # what gRPC raises if another thread has closed the channel
-            self.connection.check_open()
+            self.connection.check_in_use(channel)
             raise
+        finally:
+            self.connection.end_call(channel)
+        return reply
 
     def failed(self, channel: GrpcChannel, error: CallError) -> Error:
         """The error for a failed call. A member that did not answer is left."""

@@ -162,7 +162,7 @@ class EventStream:
                 methods.WATCH, {"create_request": request}, metadata
             )
         except ValueError:  # another thread has closed the channel
-            client.connection.check_open()
+            client.connection.check_in_use(channel)
             raise
         self._open = (channel, stream)
         if self._closed:

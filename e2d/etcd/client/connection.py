@@ -333,14 +333,20 @@ class Connection:
 
     def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.
-        from e2d.rpc.channel import open_channel  # noqa: PLC0415
+        from e2d.rpc.channel import (  # noqa: PLC0415
+            SINGLE_THREADED_STREAMS,
+            open_channel,
+        )
 
         host, port = address.host, address.port
+        options = [SINGLE_THREADED_STREAMS]  # for snapshots
         if tls is None:
-            return open_channel(host, port)
+            return open_channel(host, port, options=options)
         cert, key = tls.client_certificate()
         name = tls.expected_name(host)
-        return open_channel(host, port, ca=tls.ca, cert=cert, key=key, name=name)
+        return open_channel(
+            host, port, ca=tls.ca, cert=cert, key=key, name=name, options=options
+        )
 
     async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)

@@ -178,6 +178,9 @@ class Process(Runtime):
         self._pause = 20 * self._latency
         raise e2db.Compacted
 
+    def close(self) -> None:
+        """As a channel it has nothing to close."""
+
     async def _travel(self) -> None:
         pause, self._pause = self._pause, 0
         await self.wait(
