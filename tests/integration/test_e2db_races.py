@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from e2d import e2db
+from e2d.rpc import methods
 from tests.integration.concurrency.audit import KEYS
 from tests.integration.concurrency.scheduler import Process, Scheduler
 from tests.integration.databases import DatabaseTestCase, User
@@ -57,6 +58,62 @@ class WaitingTests(DatabaseTestCase):
             self.scheduler.spawn(insert())
         self.scheduler.run()
         self.assertEqual(errors, [e2db.UniqueViolation] * 20)
+
+    def failures_during_migration(self, db) -> list:
+        """Start eight inserts that can't succeed; get each error and its time."""
+        self.etcd.put(self.prefix + b"tables/User/migration/1", b"")
+        failures = []
+
+        async def insert():
+            try:
+                await (await db.table(User)).insert(User(0, "bob"))
+            except e2db.Error as error:
+                failures.append((error, self.scheduler.now))
+
+        for _ in range(8):
+            self.scheduler.spawn(insert())
+        return failures
+
+    def test_queue_during_migration(self):
+        """Calls that wait behind a conflict report that, and no outage."""
+        failures = self.failures_during_migration(self.simulated(0.005, timeout=1))
+        self.scheduler.run()
+        self.assertEqual([type(error) for error, _ in failures], [e2db.Conflict] * 8)
+        self.assertTrue(all("migrated" in str(error) for error, _ in failures))
+
+    def test_queue_beside_other_writes(self):
+        """Each call is tried for its timeout, and not for those before it too."""
+        db = self.simulated(0.005, timeout=1)
+        failures = self.failures_during_migration(db)
+
+        async def count():
+            while len(failures) < 8:
+                await db.counter("a").add()
+                await self.scheduler.sleep(0.2)
+
+        self.scheduler.spawn(count())
+        self.scheduler.run()
+        self.assertEqual([1 <= when < 3 for _, when in failures], [True] * 8)
+
+    def test_late_call_has_its_own_timeout(self):
+        """It does not fail with the call before it."""
+        db = self.simulated(0.005, timeout=1)
+        failures, key = self.failures_during_migration(db), []
+
+        async def insert():
+            await self.scheduler.sleep(0.9)
+            key.append((await (await db.table(User)).insert(User(0, "eve"))).id)
+
+        async def end_migration():
+            while not failures:
+                await self.scheduler.sleep(0.05)
+            migration = self.prefix + b"tables/User/migration/1"
+            self.etcd.call(methods.DELETE_RANGE, key=migration)
+
+        self.scheduler.spawn(insert())
+        self.scheduler.spawn(end_migration())
+        self.scheduler.run()
+        self.assertEqual(self.connect().table(User).get(key[0]).email, "eve")
 
     def test_distant_insert(self):
         """An insert gets a key, though a nearer client inserts without a pause."""

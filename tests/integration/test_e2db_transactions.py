@@ -118,6 +118,20 @@ class WriteTests(WithAnn):
 class TransactionTests(WithAnn):
     """Several operations as one."""
 
+    def test_call_in_function(self) -> None:
+        """One that would wait for the update which calls it is refused."""
+        with self.db.transaction() as tx:
+            users = tx.table(User)
+            self.assert_refused(
+                e2db.UsageError,
+                "function in update()",
+                users.update,
+                self.ann,
+                age=lambda age: age + users.count(),
+            )
+            users.update(self.ann, age=lambda age: age + self.users.count())
+        self.assertEqual(42, self.users.get(1).age)
+
     def test_all_at_once(self) -> None:
         """Others see nothing before the end, and then both tables and the counter."""
         with self.db.transaction() as tx:

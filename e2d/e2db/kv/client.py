@@ -241,6 +241,7 @@ class Client:
             raise
         finally:
             self.connection.end_call(channel)
+        self.mutexes.answers += 1
         return reply
 
     def failed(self, channel: GrpcChannel, error: CallError) -> Error:
@@ -257,6 +258,7 @@ class Client:
                 f"etcd at {self.connection} did not answer ({text}):"
                 " check the address, TLS, and that the cluster has a quorum"
             )
+        self.mutexes.answers += 1
         if is_denial(text) or is_token_refusal(text):
             return Denied(
                 f"{text}: check user and password, and the user's rights"

@@ -9,10 +9,23 @@ from typing import TypeVar
 
 from attrs import define, field
 
-from e2d.e2db.errors import NotFound, Refused, Unavailable, UniqueViolation
-from e2d.e2db.kv.runtime import Event, Runtime
+from e2d.e2db.errors import Conflict, Error, OutcomeUnknown, Unavailable, UsageError
+from e2d.e2db.kv.runtime import Blocking, Event, Runtime
 
 _R = TypeVar("_R")
+
+
+@define(eq=False)
+class _Request:
+    """
+    A place in the queue of a mutex.
+
+    :ivar earlier_failure: with which the work before it has given up.
+    """
+
+    thread: int = field(factory=threading.get_ident)
+    granted: Event = field(factory=Event)
+    earlier_failure: Error | None = None
 
 
 @define(eq=False)
@@ -20,52 +33,65 @@ class Mutexes:
     """
     Named mutexes, each of which is granted in the order of the requests.
 
-    :param timeout: a wait fails if etcd has answered no work for so many seconds.
+    :param timeout: a wait of so many seconds fails if etcd has answered no call in
+        them, or when the work before it gives up. So timeouts don't add up in a queue.
+    :ivar answers: to be raised with each answer of etcd.
     """
 
     _runtime: Runtime
     _timeout: float
-    _queues: dict[Hashable, deque[Event]] = field(factory=dict, init=False)
+    answers: int = field(default=0, init=False)
+    _queues: dict[Hashable, deque[_Request]] = field(factory=dict, init=False)
     _guard: threading.RLock = field(factory=threading.RLock, init=False)
-    _answers: int = field(default=0, init=False)
 
     async def run(self, name: Hashable, work: Callable[[], Awaitable[_R]]) -> _R:
         """
         Do some work after all earlier work of the same name.
 
-        :raises Unavailable: the earlier work makes no progress.
+        :raises Unavailable: the earlier work gets no answer.
+        :raises Conflict: the earlier work has given up with one.
         """
-        granted = Event()
+        request, failure = _Request(), None
         with self._guard:
             queue = self._queues.setdefault(name, deque())
-            queue.append(granted)
-            is_first = len(queue) == 1
+            queue.append(request)
+            first = queue[0]
         try:
-            if not is_first:
-                await self._wait(granted)
-            result = await work()
-        except (NotFound, UniqueViolation, Refused):
-            self._answers += 1
+            if first is not request:
+                await self._wait(request, first)
+            return await work()
+        except (Conflict, Unavailable, OutcomeUnknown) as error:
+            failure = error
             raise
-        else:
-            self._answers += 1
-            return result
         finally:
             with self._guard:
-                queue.remove(granted)
-                if queue:
-                    queue[0].set()
-                else:
+                was_first = queue[0] is request
+                queue.remove(request)
+                if not queue:
                     del self._queues[name]
+                elif was_first:
+                    queue[0].earlier_failure = failure
+                    queue[0].granted.set()
 
-    async def _wait(self, granted: Event) -> None:
-        seen = None
-        while not granted.is_set:
-            if seen == self._answers:
-                raise Unavailable(
-                    f"waited {self._timeout:g} s for an earlier call on this"
-                    " connection: check that etcd is healthy, that no migration runs,"
-                    " and that no function in update() calls e2db"
-                )
-            seen = self._answers
-            await self._runtime.wait(granted, self._timeout)
+    async def _wait(self, request: _Request, first: _Request) -> None:
+        if isinstance(self._runtime, Blocking) and first.thread == request.thread:
+            raise UsageError(
+                "this call would wait for the one that it is part of: a function in"
+                " update() can neither write its row nor use its transaction"
+            )
+        began, seen = self._runtime.now(), None
+        while not request.granted.is_set:
+            if seen == self.answers:
+                raise self._unavailable()
+            seen = self.answers
+            await self._runtime.wait(request.granted, self._timeout)
+        failure = request.earlier_failure
+        if failure is not None and self._runtime.now() - began >= self._timeout:
+            is_conflict = isinstance(failure, Conflict)
+            raise Conflict(str(failure)) if is_conflict else self._unavailable()
+
+    def _unavailable(self) -> Error:
+        return Unavailable(
+            f"waited {self._timeout:g} s for an earlier call on this connection:"
+            " check that etcd is healthy, and that no function in update() waits"
+        )
