@@ -86,6 +86,12 @@ def sockets_to(port: int) -> int:
     return sum(row[2].endswith(f":{port:04X}") and row[9] in inodes for row in rows)
 
 
+def read_once(db: e2db.Database, timeout: float):
+    """Make a single attempt at a read."""
+    call = db._client.call_once(methods.RANGE, {"key": b"a"}, timeout)
+    return db._client.runtime.run(call)
+
+
 class SocketTests(ConcurrentTestCase):
     """A connection keeps no socket that it does not need."""
 
@@ -99,35 +105,29 @@ class SocketTests(ConcurrentTestCase):
         until("no socket", lambda: sockets_to(port) == 0, PATIENCE)
 
     def test_outage(self) -> None:
-        """Those of failed attempts are closed, without the garbage collector."""
+        """That of a member which was left is closed, without the garbage collector."""
         node = self.own_etcd(newest()).etcds.nodes[0]
-        db = self.connect_to(self.etcd.endpoint, timeout=0.3)
+        db = self.connect_to(self.etcd.endpoint)
         self.addCleanup(node.thaw)
         self.addCleanup(gc.enable)
         gc.disable()
+        read_once(db, PATIENCE)
         node.freeze()
-        errors = [self.assertRaises(e2db.Unavailable, db.table, User) for _ in "ab"]
+        self.assertRaises(e2db.Unavailable, read_once, db, 0.01)
         node.thaw()
-        until("an answer", lambda: not failure_of(db), PATIENCE)
+        read_once(db, PATIENCE)
         until("one socket", lambda: sockets_to(node.client.port) == 1, PATIENCE)
-        db.close()
-        until("no socket", lambda: sockets_to(node.client.port) == 0, PATIENCE)
-        errors.clear()  # a program may keep them, with the frames that had a channel
 
     def test_call_outlasts_its_channel(self) -> None:
         """A call goes on after another has made the connection leave the member."""
         node = self.own_etcd(newest()).etcds.nodes[0]
-        client = self.connect_to(self.etcd.endpoint)._client
-
-        def read(timeout: float):
-            call = client.call_once(methods.RANGE, {"key": b"a"}, timeout)
-            return client.runtime.run(call)
-
+        db = self.connect_to(self.etcd.endpoint)
         self.addCleanup(node.thaw)
+        read_once(db, PATIENCE)
         node.freeze()
-        patient = in_thread(read, PATIENCE)
-        until("its socket", lambda: sockets_to(node.client.port), PATIENCE)
-        self.assertRaises(e2db.Unavailable, read, 0.01)
+        patient = in_thread(read_once, db, PATIENCE)
+        until("its call", lambda: db._client.connection._calls, PATIENCE)
+        self.assertRaises(e2db.Unavailable, read_once, db, 0.01)
         node.thaw()
         self.assertEqual(0, patient.result(PATIENCE).count)
         until("no socket", lambda: sockets_to(node.client.port) == 0, PATIENCE)
