@@ -135,21 +135,37 @@ class _Asyncio(Async):
 
 class _TaskWithUndo(asyncio.Task[_R]):
     """
-    Undoes its work if its waiter misses the result.
+    Undoes its work if its waiter misses the result, and then counts as cancelled.
 
     Asyncio wakes the waiter one turn of the loop after the end of a task. A timeout in
     between cancels only the waiter. Twisted has no such gap.
     """
 
     undo: Callable[[_R], None]
+    _is_undone = False
 
     def __await__(self) -> Generator[Any, None, _R]:
         try:
-            return (yield from super().__await__())
+            yield from super().__await__()
         except asyncio.CancelledError:
             if self.done() and not self.cancelled() and self.exception() is None:
                 self.undo(self.result())
+                self._is_undone = True
             raise
+        return self.result()
+
+    def cancelled(self) -> bool:
+        return self._is_undone or super().cancelled()
+
+    def result(self) -> _R:
+        if self._is_undone:
+            raise asyncio.CancelledError
+        return super().result()
+
+    def exception(self) -> BaseException | None:
+        if self._is_undone:
+            raise asyncio.CancelledError
+        return super().exception()
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:

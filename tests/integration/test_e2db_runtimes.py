@@ -305,6 +305,20 @@ class LateCancellationTests(ConcurrentTestCase):
 
         self.on_asyncio(test)
 
+    def test_future_counts_as_cancelled(self) -> None:
+        """A program that looks at it again does not take the lock for its own."""
+
+        async def test(db) -> None:
+            pending = db.lock("a", ttl=LONG_TTL).acquire()
+            await self.miss_result(pending)
+            self.assertTrue(pending.cancelled())
+            for look in (pending.result, pending.exception):
+                self.assertRaises(asyncio.CancelledError, look)
+            with self.assertRaises(asyncio.CancelledError):
+                await pending
+
+        self.on_asyncio(test)
+
     def test_lease(self) -> None:
         """It is not kept alive."""
 
