@@ -13,6 +13,7 @@ makes the channel, and the generated messages.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable, Sequence
 
 from attrs import define
@@ -159,7 +160,8 @@ class GrpcChannel:
 
     def close(self) -> None:
         """End all calls and close the connection. May block for a moment."""
-        self._client.close()
+        if not sys.is_finalizing():  # it would wait for a thread that no longer runs
+            self._client.close()
 
     def _procedure(self, method: Method) -> Reply:
         return self._channel.unary_unary(

@@ -118,6 +118,24 @@ class SocketTests(ConcurrentTestCase):
         read_once(db, PATIENCE)
         until("one socket", lambda: sockets_to(node.client.port) == 1, PATIENCE)
 
+    def test_watch_outlasts_its_channel(self) -> None:
+        """It needs no reset after a compaction. Its socket is closed after it."""
+        node = self.own_etcd(newest()).etcds.nodes[0]
+        db = self.connect_to(self.etcd.endpoint)
+        users = db.table(User)
+        self.addCleanup(node.thaw)
+        with users.watch() as watch:
+            self.assertEqual(users.insert(User(0, "ann")), watch.next(PATIENCE).row)
+            self.etcd.compact()
+            node.freeze()
+            self.assertRaises(e2db.Unavailable, read_once, db, 0.01)
+            node.thaw()
+            users.insert(User(0, "bob"))
+            self.assertIsInstance(watch.next(PATIENCE), e2db.Inserted)
+        read_once(db, PATIENCE)
+        # The other one is the test's own.
+        until("two sockets", lambda: sockets_to(node.client.port) == 2, PATIENCE)
+
     def test_call_outlasts_its_channel(self) -> None:
         """A call goes on after another has made the connection leave the member."""
         node = self.own_etcd(newest()).etcds.nodes[0]
@@ -126,7 +144,8 @@ class SocketTests(ConcurrentTestCase):
         read_once(db, PATIENCE)
         node.freeze()
         patient = in_thread(read_once, db, PATIENCE)
-        until("its call", lambda: db._client.connection._calls, PATIENCE)
+        connection = db._client.connection
+        until("its call", lambda: connection.users_of(connection.channel()), PATIENCE)
         self.assertRaises(e2db.Unavailable, read_once, db, 0.01)
         node.thaw()
         self.assertEqual(0, patient.result(PATIENCE).count)

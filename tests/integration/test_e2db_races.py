@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from e2d import e2db
 from e2d.rpc import methods
+from e2d.rpc.errors import CallError
 from tests.integration.concurrency.audit import KEYS
 from tests.integration.concurrency.scheduler import Process, Scheduler
 from tests.integration.databases import DatabaseTestCase, User
@@ -58,6 +59,54 @@ class WaitingTests(DatabaseTestCase):
             self.scheduler.spawn(insert())
         self.scheduler.run()
         self.assertEqual(errors, [e2db.UniqueViolation] * 20)
+
+    def test_error_of_function(self):
+        """An outage elsewhere fails only the update whose function reports it."""
+        db, errors = self.simulated(0.05, timeout=1), []
+
+        async def update(number):
+            def older(age):
+                if number == 10:
+                    raise e2db.Unavailable("another cluster")
+                return age + 1
+
+            try:
+                await users.update(1, age=older)
+            except e2db.Error as error:
+                errors.append(str(error))
+
+        async def start():
+            nonlocal users
+            users = await db.table(User)
+            for number in range(20):
+                self.scheduler.spawn(update(number))
+
+        users = None
+        self.scheduler.spawn(start())
+        self.scheduler.run()
+        self.assertEqual(errors, ["another cluster"])
+
+    def test_queue_while_only_reads_succeed(self):
+        """Writes that get no answer don't add up their timeouts either."""
+
+        def send(method, fields):
+            if "compare" in fields:
+                raise CallError("UNAVAILABLE", "etcdserver: request timed out")
+            return self.etcd.call(method, **fields)
+
+        process, ends = Process(self.scheduler, send, 0.005), []
+        counter = process.connect(namespace=self.namespace, timeout=1).counter("a")
+
+        async def add():
+            try:
+                await counter.add()
+            except (e2db.OutcomeUnknown, e2db.Unavailable):
+                ends.append(self.scheduler.now)
+
+        for _ in range(8):
+            self.scheduler.spawn(add())
+        self.scheduler.run()
+        self.assertEqual([when < 3 for when in ends], [True] * 8)
 
     def failures_during_migration(self, db) -> list:
         """Start eight inserts that can't succeed; get each error and its time."""

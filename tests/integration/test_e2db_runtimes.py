@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import signal
+import threading
 from functools import wraps
 from unittest import skipIf
 
@@ -379,6 +380,35 @@ class BlockingTests(ConcurrentTestCase):
             asyncio.run(main())
         """)
         self.assert_ends(process, "False\n")
+
+    def test_close_at_exit(self) -> None:
+        """A generator's blocks end after gRPC's thread, and don't wait for it."""
+        process = self.program("""
+            def changes():
+                with e2db.connect(**where) as db, db.table(Note).watch() as watch:
+                    db.table(Note).insert(Note(1))
+                    yield from watch
+
+            suspended = changes()
+            print(next(suspended).row)
+        """)
+        self.assert_ends(process, "Note(id=1)\n")
+
+    def test_functions_wait_for_each_other(self) -> None:
+        """Of two updates whose functions write the other's row, one is refused."""
+        users, both = self.db.table(User), threading.Barrier(2)
+        users.insert_many(User(0, each) for each in "ab")
+
+        def update(own: int, other: int) -> None:
+            def older(age: int) -> int:
+                both.wait(PATIENCE)
+                return age + users.update(other, role="seen").age
+
+            users.update(own, age=older)
+
+        updates = [in_thread(update, 1, 2), in_thread(update, 2, 1)]
+        errors = {type(each.exception(PATIENCE / 2)) for each in updates}
+        self.assertEqual({e2db.UsageError, type(None)}, errors)
 
     def test_interrupt(self) -> None:
         """Ctrl-C ends a wait for a lock, and the connection can still be used."""

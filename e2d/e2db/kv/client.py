@@ -75,9 +75,8 @@ class Connection:
     closed: Event = field(factory=Event, init=False)
     _failures: int = field(default=0, init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
-    _calls: dict[GrpcChannel, int] = field(factory=dict, init=False)
-    # The garbage collector may end a call of a forgotten coroutine at any point.
-    _guard: threading.RLock = field(factory=threading.RLock, init=False)
+    _users: dict[GrpcChannel, set[object]] = field(factory=dict, init=False)
+    _guard: threading.Lock = field(factory=threading.Lock, init=False)
     _pid: int = field(factory=os.getpid, init=False)
 
     def __str__(self) -> str:
@@ -112,46 +111,40 @@ class Connection:
         if channel is not self._channel:
             raise Unavailable(f"a member of etcd at {self} has just failed: try again")
 
-    def begin_call(self, channel: GrpcChannel) -> None:
-        """Keep a channel open until `end_call`."""
-        with self._guard:
-            self._calls[channel] = self._calls.get(channel, 0) + 1
-
-    def end_call(self, channel: GrpcChannel) -> None:
-        """Close a channel after its last call, if its member was left."""
-        with self._guard:
-            self._calls[channel] -= 1
-            if not self._calls[channel]:
-                del self._calls[channel]
-        self._close_if_unused(channel)
+    def users_of(self, channel: GrpcChannel) -> set[object]:
+        """The calls and streams that keep a channel open. Each adds itself."""
+        return self._users.setdefault(channel, set())
 
     def fail_over(self, failed: GrpcChannel) -> None:
         """
-        Go on to the next member.
-
-        Other calls on the old channel may still succeed. Its streams end after them.
+        Go on to the next member. Other calls on the old channel may still succeed.
         """
         with self._guard:
-            if self._channel is not failed or self.closed.is_set:
-                return  # while it closes, calls fail and leases are still revoked
-            self._channel = None
-            self._failures += 1
-            # A simple token has a Raft index, and etcd waits until it has applied that
-            # (isValidSimpleToken): for ever, if a restore has begun a new log.
-            self.metadata = None
-        self._close_if_unused(failed)
+            # While it is being closed, calls fail and leases are still revoked.
+            if self._channel is failed and not self.closed.is_set:
+                self._channel = None
+                self._failures += 1
+                # A simple token has a Raft index, and etcd waits until it has applied
+                # that (isValidSimpleToken): for ever, if a restore has begun a new log.
+                self.metadata = None
+
+    def close_unused(self) -> None:
+        """
+        Close the channels to members that were left, or they would connect again.
+
+        Not for code that the garbage collector runs: it waits for gRPC's thread.
+        """
+        for channel, users in self._users.copy().items():
+            if not users and channel is not self._channel:
+                self._users.pop(channel, None)
+                channel.close()
 
     def close(self) -> None:
         """End all calls. Idempotent."""
         self.closed.set()
         with self._guard:
-            channels, self._channel = {self._channel, *self._calls}, None
+            channels, self._channel = {self._channel, *self._users.copy()}, None
         for channel in filter(None, channels):
-            channel.close()
-
-    def _close_if_unused(self, channel: GrpcChannel) -> None:
-        """Left to the garbage collector, it would connect to etcd again and stay."""
-        if channel is not self._channel and channel not in self._calls:
             channel.close()
 
     def _open(self, endpoint: Endpoint) -> GrpcChannel:
@@ -228,19 +221,22 @@ class Client:
         """
         channel = channel or self.connection.channel()
         seconds = timeout / _ATTEMPTS_IN_TIMEOUT
-        self.connection.begin_call(channel)
+        users, this_call = self.connection.users_of(channel), object()
+        users.add(this_call)
         try:
             if self.settings.user is None:
                 reply = await self.runtime.call(channel, method, fields, seconds, ())
             else:
                 reply = await self._call_as_user(channel, method, fields, seconds)
         except CallError as error:
+            users.discard(this_call)
             raise self.failed(channel, error) from None
         except ValueError:  # what gRPC raises if another thread has closed the channel
             self.connection.check_in_use(channel)
             raise
         finally:
-            self.connection.end_call(channel)
+            users.discard(this_call)
+        self.connection.close_unused()
         self.mutexes.answers += 1
         return reply
 
@@ -249,6 +245,8 @@ class Client:
         text = one_line(error.details)
         if not is_refusal(error.code, text) or is_learner_refusal(text):
             self.connection.fail_over(channel)
+            self.connection.close_unused()
+            self.mutexes.failures += 1
             if reason := tls_error_in(text):
                 return Unavailable(
                     f"TLS with etcd at {self.connection} failed ({reason}): check"

@@ -99,7 +99,9 @@ class EventStream:
     def _disconnect(self) -> None:
         opened, self._open, self._read = self._open, None, None
         if opened is not None and not self._client.connection.is_inherited:
-            opened[1].cancel()
+            channel, stream = opened
+            stream.cancel()
+            self._client.connection.users_of(channel).discard(stream)
 
     async def _receive(self, deadline: float) -> Sequence[Reply]:
         client = self._client
@@ -164,6 +166,7 @@ class EventStream:
         except ValueError:  # another thread has closed the channel
             client.connection.check_in_use(channel)
             raise
+        client.connection.users_of(channel).add(stream)
         self._open = (channel, stream)
         if self._closed:
             self._disconnect()

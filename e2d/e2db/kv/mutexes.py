@@ -36,12 +36,15 @@ class Mutexes:
     :param timeout: a wait of so many seconds fails if etcd has answered no call in
         them, or when the work before it gives up. So timeouts don't add up in a queue.
     :ivar answers: to be raised with each answer of etcd.
+    :ivar failures: to be raised with each call that gets none.
     """
 
     _runtime: Runtime
     _timeout: float
     answers: int = field(default=0, init=False)
+    failures: int = field(default=0, init=False)
     _queues: dict[Hashable, deque[_Request]] = field(factory=dict, init=False)
+    _awaited: dict[int, deque[_Request]] = field(factory=dict, init=False)
     _guard: threading.RLock = field(factory=threading.RLock, init=False)
 
     async def run(self, name: Hashable, work: Callable[[], Awaitable[_R]]) -> _R:
@@ -55,16 +58,18 @@ class Mutexes:
         with self._guard:
             queue = self._queues.setdefault(name, deque())
             queue.append(request)
-            first = queue[0]
+            is_first = len(queue) == 1
         try:
-            if first is not request:
-                await self._wait(request, first)
+            if not is_first:
+                self._refuse_deadlock(request, queue)
+                await self._wait(request)
             return await work()
         except (Conflict, Unavailable, OutcomeUnknown) as error:
             failure = error
             raise
         finally:
             with self._guard:
+                self._awaited.pop(request.thread, None)
                 was_first = queue[0] is request
                 queue.remove(request)
                 if not queue:
@@ -73,22 +78,39 @@ class Mutexes:
                     queue[0].earlier_failure = failure
                     queue[0].granted.set()
 
-    async def _wait(self, request: _Request, first: _Request) -> None:
-        if isinstance(self._runtime, Blocking) and first.thread == request.thread:
-            raise UsageError(
-                "this call would wait for the one that it is part of: a function in"
-                " update() can neither write its row nor use its transaction"
-            )
-        began, seen = self._runtime.now(), None
+    def _refuse_deadlock(self, request: _Request, queue: deque[_Request]) -> None:
+        """Follow the threads that wait for each other. Tasks share one, and don't."""
+        if not isinstance(self._runtime, Blocking):
+            return
+        with self._guard:
+            if queue[0] is request:
+                return
+            holder = queue[0].thread
+            while holder != request.thread:
+                awaited = self._awaited.get(holder)
+                if awaited is None or awaited[0].thread == holder:
+                    self._awaited[request.thread] = queue
+                    return
+                holder = awaited[0].thread
+        raise UsageError(
+            "this call would wait for the one that it is part of: a function in"
+            " update() should neither write nor use its transaction"
+        )
+
+    async def _wait(self, request: _Request) -> None:
+        began, failures, seen = self._runtime.now(), self.failures, None
         while not request.granted.is_set:
             if seen == self.answers:
                 raise self._unavailable()
             seen = self.answers
             await self._runtime.wait(request.granted, self._timeout)
         failure = request.earlier_failure
-        if failure is not None and self._runtime.now() - began >= self._timeout:
-            is_conflict = isinstance(failure, Conflict)
-            raise Conflict(str(failure)) if is_conflict else self._unavailable()
+        if failure is None or self._runtime.now() - began < self._timeout:
+            return
+        if isinstance(failure, Conflict):
+            raise Conflict(str(failure))
+        if self.failures != failures:  # otherwise it is a function's own error
+            raise self._unavailable()
 
     def _unavailable(self) -> Error:
         return Unavailable(
