@@ -181,14 +181,9 @@ class Selectable(InScope[Mode], Generic[Row, Mode]):
         )
 
     async def _list(self, clauses: Clauses) -> list[Row]:
-        async def read(rows: Rows) -> list[Row]:
-            return [
-                row
-                async for batch in Selection(rows, clauses).batches()
-                for _, row in batch
-            ]
-
-        return await with_rows(self._scope, self._state, read)
+        return await with_rows(
+            self._scope, self._state, lambda rows: Selection(rows, clauses).all()
+        )
 
     async def _batches(self) -> AsyncIterator[Batch]:
         """Only the first batch can be tried again: the program has seen no row yet."""

@@ -362,6 +362,17 @@ class QueryTests(DatabaseTestCase):
         self.fill(2)
         self.assertRaises(e2db.MultipleFound, self.users.one)
 
+    def test_unique_value(self) -> None:
+        """The other clauses count too, for a row with a copy in the index or none."""
+        users = self.users
+        for role in ("small", "large" * 200):
+            row = users.insert(User(0, role[:5], role))
+            query = users.where(users.email == row.email)
+            self.assertEqual([row], query.order_by(users.age.desc()).all())
+            self.assertEqual(row, query.where(users.age == 0).one())
+            for empty in (query.where(users.age > 0), query.offset(1), query.limit(0)):
+                self.assertEqual([], empty.all())
+
     def test_delete(self) -> None:
         """Order and limit choose the rows to delete."""
         users, _ = self.fill(200)

@@ -13,6 +13,13 @@ from tests.integration.databases import DatabaseTestCase, User
 class GenerationTests(DatabaseTestCase):
     """Another connection has rotated the key, and this one does not know yet."""
 
+    def test_unique_value_is_found(self):
+        """The old generation's empty index does not count."""
+        users = self.connect(keys=KEYS).table(User, encrypted=True)
+        ann = users.insert(User(0, "ann"))
+        self.connect(keys=KEYS[::-1]).table(User, encrypted=True).rotate_key()
+        self.assertEqual(users.where(users.email == "ann").first(), ann)
+
     def test_own_write_does_not_hide_it(self):
         """A transaction that begins with an insert sees the other rows too."""
         db, seen = self.connect(keys=KEYS), []

@@ -120,6 +120,11 @@ class MutantTests(SynchronousTestCase):
         edit = ("tables.rows", "if entry.mod_revision:", "if False:")
         self.caught(edit, "queries", "not serializable")
 
+    def test_lookup_in_transaction(self):
+        """A transaction reads a unique value past its own writes and its commit."""
+        edit = ("queries.selection", "and not self._rows.explicit", "")
+        self.caught(edit, "queries", "not serializable|no snapshot")
+
     def test_writes_during_migration(self):
         """A write does not wait for a migration."""
         edit = ("tables.state", "not_migrating(self.keys),", "")

@@ -16,7 +16,7 @@ from e2d.e2db.kv.scan import FIRST_PAGE_KEYS, DescendingScan, Scan
 from e2d.e2db.kv.stm import Entry
 from e2d.e2db.models.values import Value
 from e2d.e2db.queries.conditions import All, Order
-from e2d.e2db.queries.planning import choose_access
+from e2d.e2db.queries.planning import Rank, choose_access
 from e2d.e2db.tables.rows import Rows
 
 Batch: TypeAlias = Sequence[tuple[Entry, Value]]
@@ -112,6 +112,12 @@ class Selection:
             if left is not None and (left := left - len(batch)) == 0:
                 return
 
+    async def all(self) -> list[Value]:
+        """The rows in a list."""
+        if self._is_lookup():
+            return await self._look_up()
+        return [row async for batch in self.batches() for _, row in batch]
+
     async def count(self) -> int:
         """
         The number of rows. Etcd counts them if they are those of ranges in an index.
@@ -140,6 +146,29 @@ class Selection:
         cipher, check = self._layout.cipher, self._cursor_check()
         packed = check + position if cipher is None else cipher.encrypt(position, check)
         return urlsafe_b64encode(packed).decode().rstrip("=")
+
+    def _is_lookup(self) -> bool:
+        """Whether it reads one unique value, and no commit depends on that."""
+        access = self._access
+        return (
+            access.rank is Rank.UNIQUE_VALUES
+            and len(access.ranges) == 1
+            and not self._rows.explicit
+        )
+
+    async def _look_up(self) -> list[Value]:
+        """The most common query has at most one row, so it needs no scan or sort."""
+        ((start, end),) = self._access.ranges
+        (result,) = await self._rows.stm.read([{"key": start, "range_end": end}])
+        entries = result.kvs[:]
+        if not entries:
+            await self._rows.check_generation()
+        elif not entries[0].value:
+            entries = await self._with_rows(entries)
+        rows = [self._layout.decode(each) for each in entries]
+        if not self._access.exact:
+            rows = [each for each in rows if self._clauses.condition.matches(each)]
+        return rows[self._clauses.offset : self._wanted]
 
     def _position_in(self, cursor: str) -> bytes:
         cipher, check = self._layout.cipher, self._cursor_check()

@@ -38,6 +38,10 @@ QUERIES = {
         lambda table, n: table.where(table.coins == n).order_by(table.id),
         lambda rows, n: [row for row in rows if row.coins == n],
     ),
+    "unique": (
+        lambda table, n: table.where(table.name == "abc"[n]),
+        lambda rows, n: [row for row in rows if row.name == "abc"[n]],
+    ),
     "range": (
         lambda table, n: table.where(table.coins >= n).order_by(table.id),
         lambda rows, n: [row for row in rows if row.coins >= n],
