@@ -229,7 +229,7 @@ class Client:
             else:
                 reply = await self._call_as_user(channel, method, fields, seconds)
         except CallError as error:
-            users.discard(this_call)
+            users.discard(this_call)  # so that failed() can close the channel
             raise self.failed(channel, error) from None
         except ValueError:  # what gRPC raises if another thread has closed the channel
             self.connection.check_in_use(channel)

@@ -165,10 +165,8 @@ class Selection:
             await self._rows.check_generation()
         elif not entries[0].value:
             entries = await self._with_rows(entries)
-        rows = [self._layout.decode(each) for each in entries]
-        if not self._access.exact:
-            rows = [each for each in rows if self._clauses.condition.matches(each)]
-        return rows[self._clauses.offset : self._wanted]
+        found = self._filter([(each, self._layout.decode(each)) for each in entries])
+        return [row for _, row in found[self._clauses.offset : self._wanted]]
 
     def _position_in(self, cursor: str) -> bytes:
         cipher, check = self._layout.cipher, self._cursor_check()

@@ -242,8 +242,8 @@ class _Rewrite:
     def _check_key(self, new: EncodedRow) -> None:
         """A key that becomes automatic can't be 0: ``save()`` would add a copy."""
         primary = self._state.model.primary
-        is_changed = self._old.fields.get(primary.name) != primary.describe()
-        if primary.auto and is_changed and primary.value_in(new.row) == 0:
+        is_zero = primary.auto and primary.value_in(new.row) == 0
+        if is_zero and self._old.fields.get(primary.name) != primary.describe():
             raise UsageError(
                 f"{primary.label} is 0, which an automatic key can't be, so a migration"
                 " step must change it"
