@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
-import os
-import re
 import shutil
 import socket
 import threading
@@ -76,14 +75,18 @@ class EndpointTests(ConcurrentTestCase):
 
 def sockets_to(port: int) -> int:
     """How many TCP connections this process has to a port."""
-    own = {os.path.realpath(each) for each in Path("/proc/self/fd").iterdir()}
-    inodes = set(re.findall(r"socket:\[(\d+)\]", " ".join(own)))
+    own = set()
+    for each in Path("/proc/self/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+            own.add(each.readlink().name)
     rows = [
         line.split()
         for table in Path("/proc/self/net").glob("tcp*")
         for line in table.read_text().splitlines()[1:]
     ]
-    return sum(row[2].endswith(f":{port:04X}") and row[9] in inodes for row in rows)
+    return sum(
+        row[2].endswith(f":{port:04X}") and f"socket:[{row[9]}]" in own for row in rows
+    )
 
 
 def read_once(db: e2db.Database, timeout: float):

@@ -71,7 +71,7 @@ class WaitingTests(DatabaseTestCase):
         """An outage elsewhere fails only the update whose function reports it."""
         db, errors = self.simulated(0.05, timeout=1), []
 
-        async def update(number):
+        async def update(users, number):
             def older(age):
                 if number == 10:
                     raise e2db.Unavailable("another cluster")
@@ -83,12 +83,10 @@ class WaitingTests(DatabaseTestCase):
                 errors.append(str(error))
 
         async def start():
-            nonlocal users
             users = await db.table(User)
             for number in range(20):
-                self.scheduler.spawn(update(number))
+                self.scheduler.spawn(update(users, number))
 
-        users = None
         self.scheduler.spawn(start())
         self.scheduler.run()
         self.assertEqual(errors, ["another cluster"])
