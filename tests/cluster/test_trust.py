@@ -168,6 +168,20 @@ class RotationTests(SynchronousTestCase):
         ]
         self.assertEqual(counts, [2, 1])
 
+    def test_just_restarted(self) -> None:
+        """A restart is not over while the loop has yet to see the cluster after it."""
+        now = cluster().now
+        situations = [
+            seeing(BOTH, members=None),
+            seeing(None, members=None, since={NoQuorum(): now - 1}),
+            seeing(None, members=None, since={NoQuorum(): now - 10}),
+            seeing(None),
+        ]
+        self.assertEqual(
+            [rotation_of(each, TrustReport()).restarting for each in situations],
+            [True, True, False, False],
+        )
+
     def test_gossip(self) -> None:
         """A report arrives as it was; one that is not understood is left out."""
         order = RotationOrder(serial=1, old=OLD, new=NEW, goal=Stage.OLD)

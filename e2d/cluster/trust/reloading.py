@@ -9,7 +9,12 @@ from e2d.cluster.situation import Situation
 from e2d.model import EtcdRole, Serving, Starting
 from e2d.model.trust import CAFile
 
-__all__ = ["reload_warnings", "reload_without_lock", "wants_reload"]
+__all__ = [
+    "NO_QUORUM_SECONDS",
+    "reload_warnings",
+    "reload_without_lock",
+    "wants_reload",
+]
 
 NO_QUORUM_SECONDS = 10.0
 """Longer than an election, or one request that times out."""

@@ -18,11 +18,14 @@ from collections.abc import Iterator, Mapping
 
 from attrs import evolve, frozen
 
+from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
 from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Situation
+from e2d.cluster.trust.reloading import NO_QUORUM_SECONDS
 from e2d.model import Starting
 from e2d.model.trust import RotationOrder, Stage, TrustReport
 
@@ -206,7 +209,22 @@ def rotation_of(situation: Situation, own: TrustReport) -> Rotation:
         own=own,
         others=others,
         quorum=membership is not None,
-        restarting=restart_under_way(observation)
-        or isinstance(observation.child, Starting),
+        restarting=_may_be_restarting(observation),
         paused=None if paused is None else paused.reason,
+    )
+
+
+def _may_be_restarting(observation: Observation) -> bool:
+    """
+    Whether an etcd is not known to be back from its restart.
+
+    A node reports its CAs as loaded when its etcd starts. The observation may be older
+    than that, or from the election afterwards, when the lock cannot be read.
+    """
+    file, no_quorum = observation.ca_file, observation.lasted(NoQuorum())
+    return (
+        restart_under_way(observation)
+        or isinstance(observation.child, Starting)
+        or (file is not None and not file.report.loaded)
+        or (no_quorum is not None and no_quorum < NO_QUORUM_SECONDS)
     )
