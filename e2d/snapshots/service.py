@@ -139,6 +139,11 @@ class SnapshotService(Service):
             blind=self._taker.cannot_open,
         )
 
+    @property
+    def stalled_seconds(self) -> float:
+        """For how long the store has hung, in all."""
+        return self._taker.stalls.stalled_seconds
+
     async def save_changes(self) -> tuple[LastSnapshot, bool]:
         """See `ISnapshotControl.save_changes`."""
         return await self._run_exclusively(self._save_changes)

@@ -21,7 +21,7 @@ from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d.cluster.drills import DrillSchedule, DrillView
+from e2d.cluster.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
 from e2d.interfaces import (
     EtcdError,
@@ -146,11 +146,14 @@ class DrillService(Service):
             self._cluster = (keys.lineage, keys.generation)
             self._not_before = self._clock.seconds() + schedule.delay
             self._record = self._in_etcd = None
+            self._attempts = 0
         # The loop sees a result some seconds late, and the empty record that the first
         # drill begins with even later. Neither replaces what this node knows.
         if keys.drill != self._in_etcd and keys.drill and keys.drill.ended_at:
             self._record = self._in_etcd = keys.drill
             self._unrecorded = False
+            if not drill_warnings(keys.drill):  # it may have passed on another node
+                self._attempts = 0
 
     def _is_due(self, view: DrillView, schedule: DrillSchedule) -> bool:
         last = view.keys.snapshot
@@ -172,10 +175,17 @@ class DrillService(Service):
             self._newest = view.keys.snapshot
             # This holds for a cancellation, and for a defect.
             self._not_before = began + schedule.retry_seconds(self._attempts + 1)
-            attempts = self._attempts
+            attempts, stalled = self._attempts, self._snapshots.stalled_seconds
             try:
                 await self._conclude(await self._drill(view, before, report))
-            except (DrillSkipped, SnapshotFailed) as error:
+            except SnapshotFailed as error:
+                # As after any snapshot that failed, so an outage leaves no long wait.
+                self._attempts = attempts
+                hung = self._snapshots.stalled_seconds - stalled
+                work = self._clock.seconds() - began - hung
+                self._wait(max(schedule.retry_seconds(), work))
+                await self._skipped(before, _reason(view, error), schedule)
+            except DrillSkipped as error:
                 # What was skipped before any work is cheap to try again.
                 worked = self._attempts > attempts
                 self._wait(schedule.retry_seconds(self._attempts if worked else 1))
@@ -227,7 +237,7 @@ class DrillService(Service):
     async def _skipped(
         self, before: DrillRecord, reason: str, schedule: DrillSchedule
     ) -> None:
-        same = problem_kind(before.skipped or "") == problem_kind(reason)
+        same = _kind(before.skipped or "") == _kind(reason)
         if same and before.ended_at is not None:
             age = (self._wall_clock() - before.ended_at).total_seconds()
             if abs(age) < schedule.interval:
@@ -267,3 +277,9 @@ def _reason(view: DrillView, error: Exception) -> str:
     """One printable line for the record, which names the node."""
     line = f"on {view.member}: {error}".encode("unicode_escape").decode()
     return line[:_MAX_REASON_CHARACTERS]
+
+
+def _kind(reason: str) -> tuple[str, str]:
+    """The node that a `_reason` names, and the rest without its figures."""
+    node, _, problem = reason.partition(": ")
+    return node, problem_kind(problem)

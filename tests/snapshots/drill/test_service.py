@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from attrs import define
+from attrs import define, evolve
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
@@ -15,7 +15,13 @@ from twisted.logger import LogLevel
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.recipients import PublicKey
 from e2d.cluster.drills import DrillSchedule, DrillView
-from e2d.cluster.etcd_keys import LINEAGE, DrillRecord, encode_lineage
+from e2d.cluster.etcd_keys import (
+    DRILL,
+    LINEAGE,
+    DrillRecord,
+    encode_drill,
+    encode_lineage,
+)
 from e2d.interfaces import JobFailed, StoreError
 from e2d.jobs import JobRunner
 from e2d.model import EtcdStatus, JobKind
@@ -26,7 +32,7 @@ from e2d.snapshots.drill.workspace import Workspace, remove_leftovers
 from e2d.snapshots.keys import SnapshotKeys
 from tests.archive.samples import REVISION
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
-from tests.snapshots.test_service import SavingCase
+from tests.snapshots.test_service import DAY, SavingCase
 
 DELAY, PERIOD = 10, 400
 PLENTY = Room(disk_bytes=1 << 40, memory_bytes=1 << 40)
@@ -92,7 +98,7 @@ class DrillCase(SavingCase):
             self.saving.put()
         self.tools, self.jobs = Tools(self.saving), JobRunner(self.saving.clock)
         self.room, self.keys, self.leads = PLENTY, SnapshotKeys(), False
-        self.directory = Path(self.mktemp()).absolute()
+        self.directory, self.member = Path(self.mktemp()).absolute(), "n1"
 
     def run_for(self, seconds: float, every: int | None = None) -> None:
         """Start the services, and let time pass."""
@@ -132,7 +138,10 @@ class DrillCase(SavingCase):
             Deferred.fromCoroutine(self.saving.taker.observe())
         )
         return DrillView(
-            keys=state.keys, leads_others=self.leads, member="n1", database_bytes=1
+            keys=state.keys,
+            leads_others=self.leads,
+            member=self.member,
+            database_bytes=1,
         )
 
     def record(self) -> DrillRecord:
@@ -332,6 +341,14 @@ class SkipTests(DrillCase):
         self.saving.pass_seconds(61)
         self.assertIn("no etcdutl", self.record().skipped)
 
+    def test_another_node(self) -> None:
+        """The warning names the node that skips now, though the reason is the same."""
+        self.tools.installed = False
+        self.run_for(20)
+        self.member = "n2"
+        self.saving.pass_seconds(61)
+        self.assertEqual(self.record().skipped, "on n2: there is no etcdutl")
+
     def test_memory_runs_out(self) -> None:
         """A drill ends when the node's own etcd is about to lack memory."""
         self.tools.lasts = 100
@@ -361,3 +378,63 @@ class SkipTests(DrillCase):
         self.run_for(20)
         self.skipped("another drill runs")
         self.assertTrue(work.exists())
+
+
+class WaitTests(DrillCase):
+    """The wait for the next attempt, with drills and snapshots far apart."""
+
+    drill_interval = 1000
+
+    def make_saving(self) -> Saving:
+        """No regular snapshot notices an outage of the store."""
+        return Saving(interval=DAY)
+
+    def fail_four_times(self) -> None:
+        """Let drills fail until the wait is eight minutes."""
+        self.tools.hash_error = 1
+        self.run_for(440)
+        self.assertEqual(self.drills.report().failures, 4)
+
+    def test_store_is_back(self) -> None:
+        """The warning ends within a minute, however long the store was away."""
+        self.run_for(5)
+        self.store.refusal = StoreError("connection refused")
+        self.saving.pass_seconds(500)
+        self.store.refusal = None
+        self.saving.pass_seconds(61)
+        self.assertIsNone(self.record().skipped)
+
+    def test_store_hung(self) -> None:
+        """The time for which the store hung is not rested again."""
+        self.run_for(5)
+        held: Deferred[None] = Deferred()
+        self.store.delays["append"] = lambda: held
+        self.saving.pass_seconds(180)
+        del self.store.delays["append"]
+        held.errback(StoreError("timed out"))
+        self.saving.pass_seconds(61)
+        self.assertEqual(self.drills.report().passed, 1)
+
+    def test_rest(self) -> None:
+        """A long snapshot that fails is followed by as long a rest."""
+        self.run_for(5)
+        self.saving.etcd.lasts = 200
+        self.store.refused = {"write": StoreError("access denied")}
+        self.saving.pass_seconds(400)
+        self.assertEqual(self.saving.etcd.sent, 2)
+        self.assertFalse(self.service.report().taking)
+
+    def test_passed_elsewhere(self) -> None:
+        """After another node's pass, old failures don't lengthen the wait."""
+        self.fail_four_times()
+        passed = evolve(self.record(), problem=None)
+        self.saving.put(DRILL, encode_drill(passed))
+        self.saving.pass_seconds(1000 + 200)
+        self.assertEqual(self.drills.report().failures, 4 + 3)
+
+    def test_restored(self) -> None:
+        """A restored cluster does not wait for the failures of the old one."""
+        self.fail_four_times()
+        self.saving.put(LINEAGE, encode_lineage(OURS, 2))
+        self.saving.pass_seconds(DELAY + 65)
+        self.assertEqual(self.drills.report().failures, 4 + 2)
