@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import heapq
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -11,7 +10,7 @@ from itertools import islice
 from tempfile import mkstemp
 from typing import BinaryIO, TypeVar
 
-from attrs import define, frozen
+from attrs import define, field, frozen
 
 from zope.interface import implementer
 
@@ -32,6 +31,7 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
+from e2d.snapshots.directory_names import TEMPORARY_SUFFIX, DirectoryNames
 from e2d.snapshots.listing import all_objects
 from e2d.snapshots.thread_reading import read_in_pool
 
@@ -39,9 +39,7 @@ __all__ = ["DirectoryStore"]
 
 _T = TypeVar("_T")
 
-_TEMPORARY = ".tmp"
-
-_LOST_AND_FOUND = "lost+found"
+_LOST_AND_FOUND = "lost+found/"
 """A directory at the top of many file systems, which only root can read."""
 
 _ABANDONED_SECONDS = 24 * 3600.0
@@ -66,6 +64,9 @@ class DirectoryStore:
         ``root`` is a directory beside it that the store makes, and only the parent of
         both must exist. None if there can be no such file.
     :param data_directory: its owner gets what root writes; see `hand_over`.
+    :param for_ticks: whether a new listing may use names from an earlier one. Such a
+        store must not choose a backup to restore: see Note [Large directories] in
+        `e2d.snapshots.directory_names`.
     """
 
     url: str
@@ -73,6 +74,8 @@ class DirectoryStore:
     _original: str | None
     _run_in_pool: RunInPool
     _data_directory: str | None = None
+    _for_ticks: bool = field(default=False, kw_only=True)
+    _names: DirectoryNames = field(factory=DirectoryNames, init=False, eq=False)
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """See `ISnapshotStore.objects`."""
@@ -80,6 +83,8 @@ class DirectoryStore:
 
     async def objects_after(self, name: str, limit: int) -> ObjectPage:
         """List files, except those that are being written."""
+        if not name and not self._for_ticks:
+            self._names.forget()
         found = await self.in_pool("list", lambda: self._files(name, limit + 1))
         return ObjectPage(found[:limit], more=len(found) > limit)
 
@@ -145,18 +150,24 @@ class DirectoryStore:
         directory, base = os.path.split(path)
 
         def create() -> tuple[BinaryIO, str]:
-            _make_directories(directory, self._existing_directory, self._data_directory)
-            descriptor, temporary = mkstemp(_TEMPORARY, f".{base}.", directory)
+            if not os.path.isdir(directory):
+                existing = self._existing_directory
+                _make_directories(directory, existing, self._data_directory)
+                self._names.forget()
+            with self._names.changing(directory):
+                descriptor, temporary = mkstemp(
+                    TEMPORARY_SUFFIX, f".{base}.", directory
+                )
             hand_over(temporary, self._data_directory)
             return open(descriptor, "wb", buffering=0), temporary
 
         file, temporary = await self.in_pool("write", create)
-        return _Upload(self, path, temporary, file)
+        return _Upload(self, self._names, path, temporary, file)
 
     async def remove(self, name: str) -> None:
         """See `ISnapshotStore.remove`."""
         path = self._path(name)
-        await self.in_pool("remove", lambda: remove_file(path))
+        await self.in_pool("remove", lambda: _remove(self._names, path))
 
     def _path(self, name: str) -> str:
         if name == ORIGINAL and self._original is not None:
@@ -171,7 +182,7 @@ class DirectoryStore:
             and not os.path.lexists(self._root)
         ):
             return ()  # the first upload makes it
-        return tuple(islice(_walk(self._root, "", after, limit), limit))
+        return tuple(islice(_walk(self._names, self._root, "", after), limit))
 
     async def in_pool(self, action: str, function: Callable[[], _T]) -> _T:
         """
@@ -224,6 +235,7 @@ class _FileReader:
 @define(eq=False)
 class _Upload:
     _store: DirectoryStore
+    _names: DirectoryNames
     _path: str
     _temporary: str
     _file: BinaryIO
@@ -233,9 +245,14 @@ class _Upload:
         await self._store.in_pool("write", lambda: self._append(piece))
 
     def remove_abandoned(self) -> None:
-        """Remove what killed processes left beside it. Reads the whole directory."""
-        now = os.fstat(self._file.fileno()).st_mtime
-        _remove_abandoned(os.path.dirname(self._path), now - _ABANDONED_SECONDS)
+        """Remove what killed processes left beside it, by the file system's clock."""
+        before = os.fstat(self._file.fileno()).st_mtime - _ABANDONED_SECONDS
+        directory = os.path.dirname(self._path)
+        for name in self._names.temporaries(directory):
+            path = os.path.join(directory, name)
+            with suppress(OSError):  # another node was faster, or another user owns it
+                if os.stat(path).st_mtime < before:
+                    _remove(self._names, path)
 
     def _append(self, piece: bytes) -> None:
         rest = memoryview(piece)
@@ -250,7 +267,8 @@ class _Upload:
         def complete() -> None:
             os.fsync(self._file.fileno())
             self._file.close()
-            os.rename(self._temporary, self._path)
+            with self._names.changing(*os.path.split(self._path)):
+                os.rename(self._temporary, self._path)
             sync_directory(os.path.dirname(self._path))
 
         await self._store.in_pool("write", complete)
@@ -261,7 +279,8 @@ class _Upload:
         def link() -> bool:
             os.fsync(self._file.fileno())
             self._file.close()
-            linked = _link(self._temporary, self._path)
+            with self._names.changing(*os.path.split(self._path)):
+                linked = _link(self._temporary, self._path)
             sync_directory(os.path.dirname(self._path))
             return linked
 
@@ -272,12 +291,17 @@ class _Upload:
 
         def abort() -> None:
             self._file.close()
-            remove_file(self._temporary)
+            _remove(self._names, self._temporary)
 
         try:
             await self._store.in_pool("remove", abort)
         except StoreError:
             return  # listings ignore it
+
+
+def _remove(names: DirectoryNames, path: str) -> None:
+    with suppress(FileNotFoundError), names.changing(os.path.dirname(path)):
+        remove_file(path)
 
 
 def _link(source: str, target: str) -> bool:
@@ -292,24 +316,6 @@ def _link(source: str, target: str) -> bool:
             return False
         os.rename(source, target)
     return True
-
-
-def _is_temporary(name: str) -> bool:
-    return name.startswith(".") and name.endswith(_TEMPORARY)
-
-
-def _remove_abandoned(directory: str, before: float) -> None:
-    """
-    Remove temporary files that killed processes left behind.
-
-    :param before: only remove files that were last written before this time, by the
-        clock of the file system.
-    """
-    for entry in os.scandir(directory):
-        if _is_temporary(entry.name):
-            with suppress(OSError):  # another node was faster, or another user owns it
-                if entry.stat().st_mtime < before:
-                    os.unlink(entry)
 
 
 def _make_directories(path: str, existing: str, data_directory: str | None) -> None:
@@ -328,38 +334,20 @@ def _make_directories(path: str, existing: str, data_directory: str | None) -> N
     sync_directory(parent)
 
 
-def _walk(root: str, folder: str, after: str, batch: int) -> Iterator[StoredObject]:
+def _walk(
+    names: DirectoryNames, directory: str, folder: str, after: str
+) -> Iterator[StoredObject]:
     """
-    The files in and below a folder whose names sort after one, in that order.
+    The files in and below a directory whose names sort after one, in that order.
 
-    A directory cannot be read from a name on. So all its names pass by, but only a
-    batch of them is kept, and only those files are looked at.
-
-    :param folder: "", or relative to the root with a slash at its end.
+    :param folder: the directory's name in the store: "", or with a slash at its end.
     """
-    done = ""
-    while True:
-        names = heapq.nsmallest(batch, _names_in(root, folder, after, done))
-        for name in names:
-            if name.endswith("/"):
-                yield from _walk(root, name, after, batch)
-                continue
-            with suppress(FileNotFoundError):  # another node has just removed it
-                yield StoredObject(name, os.stat(os.path.join(root, name)).st_size)
-        if len(names) < batch:
-            return
-        done = names[-1]
-
-
-def _names_in(root: str, folder: str, after: str, done: str) -> Iterator[str]:
-    """Those after ``done`` that are or hold names after ``after``, in any order."""
-    with os.scandir(os.path.join(root, folder) if folder else root) as entries:
-        for entry in entries:
-            name = folder + entry.name
-            if not entry.is_dir():
-                if name > after and name > done and not _is_temporary(entry.name):
-                    yield name
-            elif name != _LOST_AND_FOUND and not entry.is_symlink():
-                name += "/"
-                if name > done and (name > after or after.startswith(name)):
-                    yield name
+    inside = after.removeprefix(folder) if after.startswith(folder) else ""
+    for each in names.after(directory, inside.partition("/")[0]):
+        name, path = folder + each, os.path.join(directory, each.removesuffix("/"))
+        if not name.endswith("/"):
+            if name > after:
+                with suppress(FileNotFoundError):  # it has been removed since
+                    yield StoredObject(name, os.stat(path).st_size)
+        elif name != _LOST_AND_FOUND and (name > after or after.startswith(name)):
+            yield from _walk(names, path, name, after)

@@ -179,7 +179,7 @@ def backup_parts(
         return None
     _load_library(url)
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
-    store = make_store(configuration, store_pool.run)
+    store = make_store(configuration, store_pool.run, for_ticks=True)
     taker = make_taker(configuration, client, store, pool)
     keys = partial(load_keys, configuration, secrets.token_bytes)
     heartbeats = HeartbeatService(
@@ -227,8 +227,10 @@ def backup_parts(
         pool.run,
         partial(load_keys, configuration, secrets.token_bytes, only_to_open=True),
     )
+    is_directory = url.startswith("file://")
+    searched = make_store(configuration, store_pool.run) if is_directory else store
     store_check = StoreCheck(
-        clock=reactor, store=store, on_change=loop.wake, keys=known_keys
+        clock=reactor, store=searched, on_change=loop.wake, keys=known_keys
     )
     work = WorkDirectory(os.path.abspath(configuration.data_dir))
     claims = StoreClaims(store, known_keys, partial(pool.run, work.given_signatures))
@@ -244,11 +246,15 @@ def backup_parts(
     )
 
 
-def make_store(configuration: Configuration, run_in_pool: RunInPool) -> LazyStore:
+def make_store(
+    configuration: Configuration, run_in_pool: RunInPool, *, for_ticks: bool = False
+) -> LazyStore:
     """
     Make the store of ``snapshot.file``, which must be set.
 
     The store is opened at its first use, so that etcd starts even if the store hangs.
+
+    :param for_ticks: see `DirectoryStore`; other stores ignore it.
     """
     url = configuration.snapshot.file
     assert url is not None
@@ -256,7 +262,13 @@ def make_store(configuration: Configuration, run_in_pool: RunInPool) -> LazyStor
         return LazyStore(
             url,
             run_in_pool,
-            partial(_open_directory_store, url, configuration.data_dir, run_in_pool),
+            partial(
+                _open_directory_store,
+                url,
+                configuration.data_dir,
+                run_in_pool,
+                for_ticks=for_ticks,
+            ),
         )
     if other_scheme(url) is not None:
         return LazyStore(url, run_in_pool, partial(open_plugin, url, run_in_pool))
@@ -278,16 +290,18 @@ def _load_library(url: str) -> None:
 
 
 def _open_directory_store(
-    url: str, data_dir: str, run_in_pool: RunInPool
+    url: str, data_dir: str, run_in_pool: RunInPool, *, for_ticks: bool
 ) -> ISnapshotStore:
     """Blocks."""
     rest = url.removeprefix("file://")
     path = os.path.abspath(rest)
     beside = f"{path}.e2d"
     if rest.endswith("/") or (os.path.isdir(path) and not os.path.isdir(beside)):
-        return DirectoryStore(url, path, None, run_in_pool, data_dir)
+        return DirectoryStore(
+            url, path, None, run_in_pool, data_dir, for_ticks=for_ticks
+        )
     # The original e2d writes its snapshot to a file with the configured name.
-    return DirectoryStore(url, beside, path, run_in_pool, data_dir)
+    return DirectoryStore(url, beside, path, run_in_pool, data_dir, for_ticks=for_ticks)
 
 
 def store_of_file(path: str, run_in_pool: RunInPool) -> ISnapshotStore:

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
+import time
 from pathlib import Path
+from tempfile import mkdtemp
 
 from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from twisted.logger import Logger
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import decode_manifest, heartbeat_path
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.interfaces import RemovalDenied
 from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.fetching import SnapshotFetcher, find_manifest
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
+from e2d.snapshots.maintenance import Pruner
 from e2d.snapshots.survey import StoreSurvey
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER
@@ -30,15 +36,19 @@ MILLION = 500_000
 """Backups, of two objects each."""
 
 
-def cluster_after(backups: int, store: CrowdedStore) -> Saving:
-    """A cluster that has taken so many, which the store has not let it remove."""
-    saving = Saving(store=store)
+def advance(saving: Saving) -> ClusterFolder:
+    """Give a cluster a revision above those of all old backups; returns its folder."""
     saving.founded()
     (cluster,) = saving.world.clusters.values()
     (node,) = cluster.nodes.values()
     node.replica.store.revision = 3 * MILLION
-    folder = evolve(FOLDER, lineage=OURS, generation=1, cluster_id=cluster.cluster_id)
-    store.crowds[folder] = backups
+    return evolve(FOLDER, lineage=OURS, generation=1, cluster_id=cluster.cluster_id)
+
+
+def cluster_after(backups: int, store: CrowdedStore) -> Saving:
+    """A cluster that has taken so many, which the store has not let it remove."""
+    saving = Saving(store=store)
+    store.crowds[advance(saving)] = backups
     store.refused = {"remove": RemovalDenied("403")}
     return saving
 
@@ -226,29 +236,121 @@ class ManifestTests(CrowdedCase):
         self.assertEqual(self.successResultOf(finding), wanted)
 
 
-class DirectoryTests(CrowdedCase):
-    """A real directory."""
+class DirectoryTests(SynchronousTestCase):
+    """A real directory, in which a cluster has left its backups."""
 
-    def check(self, backups: int) -> None:
-        """The newest backup is found, and only a page of files is looked at."""
-        crowded, root = self.run_after(backups), Path(self.mktemp()).absolute()
-        (root / str(self.newest.folder)).mkdir(parents=True)
+    def fill(self, backups: int) -> None:
+        """Make the files, as hard links in memory, and take two more snapshots."""
+        memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None  # noqa: S108 - mkdtemp is safe there
+        root = self.root = Path(mkdtemp(dir=memory))
         self.addCleanup(shutil.rmtree, root)
-        for name in crowded.names_after(""):
-            (root / name).write_bytes(crowded.content.get(name, b""))
-        store = DirectoryStore("file:///x/", str(root), None, at_once)
-        looked_at, stat = [], os.stat
-        self.patch(os, "stat", lambda p, **k: looked_at.append(p) or stat(p, **k))
-        answer, _ = self.successResultOf(StoreSurvey(store, SnapshotKeys()).run())
-        self.assertEqual(answer.newest.source.name, str(self.newest))
-        self.assertLess(len(looked_at), 1020)
+        crowded = CrowdedStore()
+        cluster_after(backups, crowded)
+        (folder,) = crowded.crowds
+        self.folder = root / str(folder)
+        self.folder.mkdir(parents=True)
+        for number, name in enumerate(crowded.names_after("")):
+            if number % 50_000 == 0:  # ext4 allows 65,000 links
+                first = root / name
+                first.write_bytes(b"x")
+            else:
+                os.link(first, f"{root}/{name}")
+        self.passes, scandir = 0, os.scandir
+
+        def counted(path):
+            self.passes += Path(path) == self.folder
+            return scandir(path)
+
+        self.patch(os, "scandir", counted)
+        saving = self.saving = Saving(store=self.open(for_ticks=True), may_prune=False)
+        advance(saving)
+        for each in (saving.heartbeats, saving.service):
+            each.startService()
+            self.addCleanup(each.stopService)
+        saving.pass_seconds(1)
+        self.tick()
+
+    def open(self, **options) -> DirectoryStore:
+        """The store, as another process has it."""
+        return DirectoryStore("file:///x/", str(self.root), None, at_once, **options)
+
+    def tick(self) -> None:
+        """Write, and wait for the snapshot."""
+        self.saving.put()
+        self.saving.pass_seconds(INTERVAL)
+
+    def passes_of(self, title: str, work) -> int:
+        """How often some work reads the folder. Its time goes into trial's log."""
+        self.passes, began = 0, time.process_time()
+        work()
+        Logger().info(
+            "{title}: {passes} passes, {seconds:.3f} s of processor time",
+            title=title,
+            passes=self.passes,
+            seconds=time.process_time() - began,
+        )
+        return self.passes
+
+    def check(self, backups: int, most_passes: int) -> None:
+        """A tick does not read the folder, a search reads it once, and all is found."""
+        self.fill(backups)
+        saving = self.saving
+        self.assertEqual(self.passes_of("tick", self.tick), 0)
+        self.assertEqual(self.passes_of("idle", lambda: saving.pass_seconds(60)), 0)
+        saving.may_prune, unlink = True, os.unlink
+
+        def deny(path):
+            if not str(path).endswith(".tmp"):
+                raise PermissionError(errno.EACCES, "Permission denied")
+            unlink(path)
+
+        denying = self.patch(os, "unlink", deny)
+        self.assertEqual(self.passes_of("tick that may not remove", self.tick), 0)
+        denying.restore()
+        report = saving.service.report()
+        self.assertEqual((report.taken, report.failures), (4, 0))
+        self.assertIsNotNone(report.prune_problem)
+        newest = self.successResultOf(saving.taker.read_state()).last_snapshot.name
+        self.check_cold(newest, backups + 4, most_passes)
+
+    def check_cold(self, newest: str, backups: int, most_passes: int) -> None:
+        """The search of a restore and the commands, each in a store of its own."""
+
+        def search():
+            survey = StoreSurvey(self.open(), SnapshotKeys())
+            answer, _ = self.successResultOf(survey.run())
+            self.assertEqual(answer.newest.source.name, newest)
+
+        self.assertEqual(self.passes_of("search", search), 1)
+
+        def by_version():
+            choosing = SnapshotFetcher(self.open(), SnapshotKeys()).choose(newest[-8:])
+            self.assertEqual(self.successResultOf(choosing).manifest.name, newest)
+
+        async def count():
+            return sum([len(e.snapshots) async for e in all_catalogues(self.open())])
+
+        def listing():
+            self.assertEqual(self.successResultOf(count()), backups)
+
+        def prune():
+            pruner = Pruner(self.open(), self.saving.retention)
+            due = self.successResultOf(
+                pruner.expired(SnapshotName.parse(newest), 10_000)
+            )
+            pruning = self.successResultOf(pruner.remove(due.removed))
+            self.assertEqual([*due.errors, *pruning.errors], [])
+            self.assertGreaterEqual(len(pruning.removed), min(backups - 4, 10_000))
+
+        for work in (by_version, listing, prune):
+            self.assertLessEqual(self.passes_of(work.__name__, work), most_passes)
 
     def test_thousands(self):
-        """With 3000 files."""
-        self.check(1500)
+        """With 4000 files."""
+        self.check(2000, most_passes=2)
 
     def test_million(self):
         """With a million."""
         if not os.environ.get("E2D_LONG"):
             raise SkipTest("it takes minutes: set E2D_LONG")
-        self.check(MILLION)
+        self.check(MILLION, most_passes=21)

@@ -1,0 +1,218 @@
+"""
+Reads the names in directories in order, in bounded memory. All of it blocks.
+
+Note [Large directories]
+------------------------
+A directory cannot be read from a name on, so even its last names cost a pass through
+all. One pass therefore keeps what the next calls will ask for: the first names, the
+last names, and those behind the name that was asked for. They are used for as long as
+the directory's times show no other change than those that this process has reported.
+
+Those times can hide a change: they may be coarse, another node may write in the same
+moment as this one, and some mounted buckets never update them. A hidden name is
+harmless for taking snapshots and removing old ones, and appears with the next pass.
+It is not harmless for a restore, whose search must therefore `DirectoryNames.forget`.
+"""
+
+from __future__ import annotations
+
+import os
+from bisect import bisect_right
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import islice
+from threading import Lock
+
+from attrs import define, field
+
+__all__ = ["TEMPORARY_SUFFIX", "DirectoryNames"]
+
+TEMPORARY_SUFFIX = ".tmp"
+
+_EDGE = 2000
+"""Names kept of each end: two pages. A directory without more is read each time."""
+
+_AHEAD = 50_000
+"""Names kept for a listing that goes on, about 6 MB: 20 passes for a million."""
+
+_NAMES_PER_WRITE = 1000
+"""A directory is read again after one write for so many names in it. That ends what
+its times have hidden, and costs each write the same on average, whatever the size."""
+
+_MIN_WRITES = 100
+"""But not before so many writes, which are about 30 snapshots."""
+
+_Stamp = tuple[int, int, int, int]
+
+
+@define(eq=False)
+class _Run:
+    """
+    The names that follow one, in order and without a gap.
+
+    :ivar is_last: whether the directory has none behind them.
+    """
+
+    after: str
+    names: list[str]
+    is_last: bool
+
+    def covers(self, name: str) -> bool:
+        """Whether it knows what follows a name."""
+        return self.after <= name and (self.is_last or name < self.names[-1])
+
+    def following(self, name: str) -> _Run:
+        """A copy of the part behind a name that it covers."""
+        return _Run(name, self.names[bisect_right(self.names, name) :], self.is_last)
+
+    def add(self, name: str) -> None:
+        """Take in a new name, if it belongs here."""
+        index = bisect_right(self.names, name)
+        is_known = name == (self.names[index - 1] if index else self.after)
+        if self.covers(name) and not is_known:
+            self.names.insert(index, name)
+
+
+@define(eq=False, kw_only=True)
+class _Pass:
+    """
+    What is kept of one pass through a directory.
+
+    :ivar runs: its beginning, its end, and perhaps the part that was asked for.
+    :ivar count: how many names it had.
+    :ivar writes: how many files this process has put there since.
+    """
+
+    stamp: _Stamp
+    runs: list[_Run]
+    temporaries: list[str]
+    count: int
+    writes: int = 0
+
+    def is_valid(self, stamp: _Stamp | None) -> bool:
+        """Whether it may stand for a directory with this stamp."""
+        most = max(_MIN_WRITES, self.count // _NAMES_PER_WRITE)
+        return stamp == self.stamp and self.writes < most
+
+    def following(self, name: str) -> _Run | None:
+        """Some of the names behind one; None if they were not kept."""
+        return next((r.following(name) for r in self.runs if r.covers(name)), None)
+
+
+@define(eq=False)
+class DirectoryNames:
+    """
+    See Note [Large directories]. Several threads may use it.
+
+    The name of a directory has a slash at its end. A file that this process has removed
+    may still be named. The lock is never held during a call that may hang.
+    """
+
+    _passes: dict[str, _Pass] = field(factory=dict, init=False)
+    _changes: int = field(default=0, init=False)
+    _lock: Lock = field(factory=Lock, init=False)
+
+    def after(self, directory: str, name: str) -> Iterator[str]:
+        """The names that sort after one, except temporary files and linked folders."""
+        while True:
+            run = self._following(directory, name)
+            yield from run.names
+            if run.is_last:
+                return
+            name = run.names[-1]
+
+    def temporaries(self, directory: str) -> list[str]:
+        """The names of temporary files."""
+        return (self._kept(directory) or self._read(directory, "")).temporaries
+
+    def forget(self) -> None:
+        """Read each directory again when it is next asked for."""
+        with self._lock:
+            self._changes += 1
+            self._passes.clear()
+
+    @contextmanager
+    def changing(self, directory: str, written: str | None = None) -> Iterator[None]:
+        """
+        Surround one call that changes a directory, so that it need not be read again.
+
+        :param written: the name of a file that is there afterwards.
+        """
+        before = _stamp(directory) if directory in self._passes else None
+        yield
+        after = None if before is None else _stamp(directory)
+        with self._lock:
+            self._changes += 1
+            kept = self._passes.pop(directory, None)
+            if kept is None or after is None or not kept.is_valid(before):
+                return
+            kept.stamp, self._passes[directory] = after, kept
+            if written is not None:
+                kept.writes += 1
+                for run in kept.runs:
+                    run.add(written)
+
+    def _following(self, directory: str, name: str) -> _Run:
+        kept = self._kept(directory)
+        while True:
+            with self._lock:
+                if kept is not None and (run := kept.following(name)) is not None:
+                    return run
+            kept = self._read(directory, name)
+
+    def _kept(self, directory: str) -> _Pass | None:
+        kept = self._passes.get(directory)
+        return kept if kept and kept.is_valid(_stamp(directory)) else None
+
+    def _read(self, directory: str, after: str) -> _Pass:
+        changes = self._changes
+        found = _read(directory, after)
+        with self._lock:
+            self._passes.pop(directory, None)
+            # A pass may miss a file that another thread writes meanwhile.
+            if found.count > _EDGE and changes == self._changes:
+                for other in self._passes.values():
+                    del other.runs[2:]
+                self._passes[directory] = found
+        return found
+
+
+def _stamp(directory: str) -> _Stamp:
+    """To open it makes NFS ask its server: "Close-to-open" in nfs(5)."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        found = os.fstat(descriptor)
+    finally:
+        os.close(descriptor)
+    return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns
+
+
+def _read(directory: str, after: str) -> _Pass:
+    found = _Pass(stamp=_stamp(directory), runs=[], temporaries=[], count=0)
+    first, last, asked = list[str](), list[str](), list[str]()
+    most = _AHEAD if after else _EDGE
+    names = _names_in(directory, found.temporaries)
+    while batch := sorted(islice(names, _AHEAD)):
+        found.count += len(batch)
+        first = sorted(first + batch[:_EDGE])[:_EDGE]
+        last = sorted(last + batch[-_EDGE:])[-_EDGE:]
+        asked = sorted(asked + batch[bisect_right(batch, after) :])[:most]
+    found.runs.append(_Run("", first, is_last=found.count <= _EDGE))
+    if found.count > _EDGE:
+        found.runs.append(_Run(last[0], last[1:], is_last=True))
+        found.runs.append(_Run(after, asked, is_last=len(asked) < most))
+    return found
+
+
+def _names_in(directory: str, temporaries: list[str]) -> Iterator[str]:
+    """In any order. Temporary files go into the list instead."""
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            name = entry.name
+            if entry.is_dir():
+                if not entry.is_symlink():
+                    yield f"{name}/"
+            elif not (name.startswith(".") and name.endswith(TEMPORARY_SUFFIX)):
+                yield name
+            elif len(temporaries) < _EDGE:
+                temporaries.append(name)
