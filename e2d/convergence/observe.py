@@ -175,6 +175,7 @@ class Observer:
         recovery_record, recovery_problem = await self._recovery_record()
         if self._restore_files is None:
             self._restore_files = await self._directory.has_restore_files()
+        store = self._store(self._store_max_age)
         seen = Observation(
             now=self._clock.seconds(),
             now_at=self._wall_clock(),
@@ -216,7 +217,8 @@ class Observer:
             certificates=self._certificates(),
             refuses_plaintext=self._refuses_plaintext(),
             ca_file=self._ca_file(),
-            store=self._store(self._store_max_age),
+            store=None if store and store.is_partial else store,
+            early_claims=store.claims if store and store.is_partial else (),
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
             restore_files=self._restore_files,

@@ -136,6 +136,7 @@ class StoreAnswer:
         of the beginning as is known.
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
     :param watched_for: for how many seconds it has answered without a failure.
+    :param is_partial: the first look has not ended, and has only read these claims.
     """
 
     state: StoreState
@@ -147,5 +148,6 @@ class StoreAnswer:
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)
+    is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)

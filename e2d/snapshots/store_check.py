@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 from attrs import define, evolve, field
 
@@ -117,20 +117,31 @@ class StoreCheck:
         if answer != before:
             self._on_change()
 
+    def _take_early(self, claim: RestoreClaim) -> None:
+        """Let a claim count at once, since the rest of the look may hang."""
+        before = self._answer or StoreAnswer(StoreState.UNCLEAR, is_partial=True)
+        if before.state is StoreState.UNCLEAR and claim not in before.claims:
+            self._answer = _with_claims(before, [claim])
+            self._on_change()
+
     def _log_defect(self, failure: Failure) -> None:
         self._log.failure("The store of snapshots was not asked", failure=failure)
 
     async def _check_store(self) -> StoreAnswer:
         asked_at = self._clock.seconds()
         watch, claims = self._watch, list[RestoreClaim]()
+
+        def take_claim(claim: RestoreClaim) -> None:
+            claims.append(claim)
+            self._take_early(claim)
+
         try:
-            survey = StoreSurvey(self._store, await self._keys(), claims.extend)
+            survey = StoreSurvey(self._store, await self._keys(), take_claim)
             answer, beats = await survey.run()
         except (StoreError, ArchiveError) as error:
             watch.since = None
-            unclear = _unclear(str(error), self._answer)
             # A claim stops an old member, whatever became of the rest of the look.
-            return evolve(unclear, claims=tuple(claims) or unclear.claims)
+            return _with_claims(_unclear(str(error), self._answer), claims)
         watch.update(beats, asked_at, self._clock.seconds())
         assert watch.since is not None
         clusters = (
@@ -148,6 +159,12 @@ class StoreCheck:
             asked_at=asked_at,
             watched_for=max(0.0, asked_at - watch.since),
         )
+
+
+def _with_claims(answer: StoreAnswer, claims: Iterable[RestoreClaim]) -> StoreAnswer:
+    """Add claims to those of an answer, in place of their earlier forms."""
+    known = {(c.generation, c.lineage): c for c in (*answer.claims, *claims)}
+    return evolve(answer, claims=tuple(known[each] for each in sorted(known)))
 
 
 def _unclear(why: str, last: StoreAnswer | None) -> StoreAnswer:

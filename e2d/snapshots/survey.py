@@ -60,12 +60,13 @@ class StoreSurvey:
     """
     One look at a store.
 
-    :param on_claims: called as soon as the claims of restores are read, which is first.
+    :param on_claim: called as soon as the claim of a restore is read. These are read
+        first, the latest one before the others.
     """
 
     _store: ISnapshotStore
     _keys: SnapshotKeys
-    _on_claims: Callable[[tuple[RestoreClaim, ...]], None] = lambda _claims: None
+    _on_claim: Callable[[RestoreClaim], None] = lambda _claim: None
 
     async def run(self) -> tuple[StoreAnswer, Heartbeats]:
         """
@@ -76,7 +77,6 @@ class StoreSurvey:
         outline = await outline_of(self._store)
         sizes = outline.sizes
         claims = await self._claims(sizes)
-        self._on_claims(claims)
         has_original = await self._store.original() is not None
         foundings = sorted(filter(FOUNDING_CLAIM.fullmatch, sizes))
         if len(foundings) == len(sizes) and not has_original:
@@ -130,12 +130,11 @@ class StoreSurvey:
     async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
         found = filter(RESTORE_CLAIM.fullmatch, names)
         latest = sorted(found, key=lambda each: each.rpartition("/")[2])[-MAX_READ:]
-        claims = [
-            decode_restore_claim(
-                each, await read_document(self._store, each), self._keys
-            )
-            for each in latest
-        ]
+        claims: list[RestoreClaim] = []
+        for name in reversed(latest):
+            content = await read_document(self._store, name)
+            claims.insert(0, decode_restore_claim(name, content, self._keys))
+            self._on_claim(claims[0])
         return tuple(claims)
 
     async def _heartbeats(

@@ -223,6 +223,12 @@ class OldMemberTests(SynchronousTestCase):
             step(evolve(failed, started=NOW - 3), POLICY), RestartMember
         )
 
+    def test_early_claim(self):
+        """A claim keeps etcd down after that wait, although the store's look hangs."""
+        claim = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+        seen = evolve(PENDING, data=HOLDS, started=NOW - 3, early_claims=(claim,))
+        self.assertEqual(code(seen, POLICY), Code.REPLACED)
+
     def test_starts_at_once(self):
         """It starts open as soon as the store has answered, or if there is none."""
         seen = evolve(PENDING, data=HOLDS, started=NOW)

@@ -30,7 +30,10 @@ from e2d.model import (
     NodeStatus,
     Pause,
     ProblemKind,
+    RestoreClaim,
     Serving,
+    StoreAnswer,
+    StoreState,
     Unreadable,
 )
 from simulation.contracts.membership import announcement, peer_state
@@ -72,6 +75,14 @@ class DiskTests(NodeCase):
             (STARTED, FOUNDING.lineage, self.disk.node_id),
         )
         self.assertEqual(self.one.observer.node_id(), self.disk.node_id)
+
+    def test_early_claims(self) -> None:
+        """The claims of a look that still runs are seen, and are no answer yet."""
+        claims = (RestoreClaim(lineage=FOUNDING.lineage, generation=2, proposal=None),)
+        answer = StoreAnswer(StoreState.UNCLEAR, claims=claims, is_partial=True)
+        observer = evolve(self.one.observer, store=lambda _max_age: answer)
+        seen = self.successResultOf(observer.observe(None))
+        self.assertEqual((seen.store, seen.early_claims), (None, claims))
 
     def test_unreadable(self) -> None:
         """What cannot be read is not known: not "nothing"."""

@@ -6,10 +6,11 @@ from pathlib import Path
 
 from attrs import evolve
 
+from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import JobFailed, StoreError
-from e2d.model import FoundingClaim, RestoreClaim
+from e2d.model import FoundingClaim, RestoreClaim, StoreState
 from e2d.snapshots.claims import (
     StoreClaims,
     decode_founding_claim,
@@ -84,6 +85,40 @@ class SurveyTests(SynchronousTestCase):
         self.saving.store.refused = {"original": StoreError("503")}
         answer = self.look()
         self.assertEqual((answer.words, answer.claims), ("503", (CLAIM,)))
+
+    def test_hang_after_claims(self):
+        """Claims count, and wake the loop, while the rest of the look still hangs."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        saving, hang, woken = self.saving, Deferred(), []
+        saving.store.delays = {"original": lambda: hang}
+        self.check = StoreCheck(
+            clock=saving.clock, store=saving.store, on_change=lambda: woken.append(1)
+        )
+        answer = self.look()
+        self.assertEqual((answer.state, answer.claims), (StoreState.UNCLEAR, (CLAIM,)))
+        self.assertEqual((answer.is_partial, woken), (True, [1]))
+        hang.callback(None)
+        self.assertEqual(self.look().state, StoreState.HOLDS)
+
+    def test_hang_between_claims(self):
+        """The latest claim is read first, and counts without the earlier ones."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.content[f"{LINEAGE}/000001.json"] = b"{"
+        self.saving.store.delays = {"read": [Deferred(), succeed(None)].pop}
+        self.assertEqual(self.look().claims, (CLAIM,))
+
+    def test_failure_between_claims(self):
+        """The claims of an earlier look are not lost over one that ends early."""
+        self.content[CLAIM_NAME] = (RELEASED / "restore-claim-1.json").read_bytes()
+        self.content[f"{LINEAGE}/000003.json"] = b"{"
+        whole = self.look().claims
+        self.saving.appointed, second = False, Deferred()
+        self.saving.store.delays = {"read": [second, succeed(None)].pop}
+        self.look()
+        self.saving.store.refusal = StoreError("503")
+        second.callback(None)
+        answer = self.check.current_answer()
+        self.assertEqual((answer.words, answer.claims), ("503", whole))
 
     def test_watched(self):
         """A heartbeat stands still only while it is the same and the store answers."""

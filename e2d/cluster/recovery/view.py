@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from hashlib import sha256
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer, own_data, own_lineage
@@ -91,7 +91,10 @@ class RecoveryView:
     @property
     def store(self) -> StoreAnswer:
         """The store's last answer; an unclear one if there is none."""
-        return self._observation.store or _NO_ANSWER
+        observation = self._observation
+        if observation.early_claims:
+            return evolve(_NO_ANSWER, claims=observation.early_claims)
+        return observation.store or _NO_ANSWER
 
     @cached_property
     def is_idle(self) -> bool:
@@ -100,6 +103,7 @@ class RecoveryView:
         return not (
             self.record != _NOTHING.record
             or observation.store
+            or observation.early_claims
             or observation.restore_files
             or observation.jobs
             or self._policy.restores_from_survivors
