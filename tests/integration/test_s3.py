@@ -198,6 +198,10 @@ class S3StoreTests(S3TestCase, StoreContract):
 class RadosGatewayTests(S3TestCase, StoreContract):
     """`S3Store` on Ceph."""
 
+    test_paths = S3StoreTests.test_paths
+    test_search = S3StoreTests.test_search
+    test_folder = S3StoreTests.test_folder
+
     missing = staticmethod(radosgw_missing)
     shared = staticmethod(shared_radosgw)
 
