@@ -6,10 +6,15 @@ import os
 from pathlib import Path
 from random import Random
 
+from attrs import fields
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.snapshots import directory_names
 from e2d.snapshots.directory import DirectoryStore
+from e2d.tap.backups import LoopCallbacks, backup_parts
+from simulation.network.reactor import MemoryDaemonReactor
+from tests.config.loading import loaded
 from tests.snapshots.saved import at_once
 
 
@@ -100,3 +105,16 @@ class LargeDirectoryTests(SynchronousTestCase):
             after = random.choice(sorted(expected))[: random.randrange(8)]
             following = sorted(each for each in expected if each > after)
             self.assertEqual(self.names(self.ticks, after, 5), following[:5])
+
+
+class DaemonTests(SynchronousTestCase):
+    """The stores that a daemon opens."""
+
+    def test_search_apart(self):
+        """Only snapshots use names from earlier listings, and the search does not."""
+        configuration = loaded("snapshot: {file: 'file:///x/'}")
+        loop = LoopCallbacks(**{each.name: bool for each in fields(LoopCallbacks)})
+        reactor = MemoryDaemonReactor()
+        parts = backup_parts(reactor, lambda: configuration, None, None, loop)
+        stores = [e._store._open_store() for e in (parts.snapshots, parts.store_check)]
+        self.assertEqual([each._for_ticks for each in stores], [True, False])
