@@ -10,6 +10,15 @@ Note [Answers that are cut without a flag]
     offers, and by default does not set TC (``trimUDPResponse`` in its agent/dns.go). So
     questions have EDNS, and an answer of three records or more is asked again by TCP.
     If TCP fails, a datagram without TC counts.
+
+Note [Addresses in place of SRV records]
+    Docker's resolver knows addresses, and forwards other questions to servers that may
+    fail for good (``ServeDNS`` in moby's libnetwork/resolver.go). There the addresses
+    have to count as a whole answer, or no cluster of one could ever be created. But a
+    failure does not say that there are no SRV records, which may name other nodes. So
+    addresses count only if SRV has failed at every server, fails again right after the
+    addresses came, and nothing suggests SRV records: neither an earlier answer, nor a
+    truncated one, nor a name in the form of RFC 2782.
 """
 
 from __future__ import annotations
@@ -167,13 +176,24 @@ class DNSRecords:
     async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:  # noqa: ARG002 - no ids
         """See `IDiscovery.discover`."""
         context = self._context
-        *first, last = context.settings.nameservers or await context.run_in_pool(
+        servers = context.settings.nameservers or await context.run_in_pool(
             self._system_servers
         )
-        for server in first:
+        failures: list[DiscoveryFailed] = []
+        for server in servers:
+            try:
+                if (services := await self._services(server)) is not None:
+                    return services
+                return await self._addresses(server)
+            except DiscoveryFailed as failure:
+                failures.append(failure)
+        # See Note [Addresses in place of SRV records].
+        for server in servers:
+            if self._had_services or self._name.startswith("_"):
+                break
             with suppress(DiscoveryFailed):
-                return await self._discover_at(server)
-        return await self._discover_at(last)
+                return await self._addresses_instead(server)
+        raise failures[-1]
 
     def _system_servers(self) -> tuple[Address, ...]:
         lines: list[list[str]] = []
@@ -186,19 +206,9 @@ class DNSRecords:
             Address(each, dns.PORT) for each in hosts[:_MAX_SERVERS] or ["127.0.0.1"]
         )
 
-    async def _discover_at(self, server: Address) -> Sequence[Instance]:
-        if not is_ip(server.host.partition("%")[0]):
-            raise DiscoveryFailed(
-                f"the name server {server} must be given by its address"
-            )
-        try:
-            answer = await self._ask(server, dns.SRV)
-        except DiscoveryFailed:
-            # Docker's resolver knows addresses, and forwards other questions to servers
-            # that may fail (``ServeDNS`` in moby's libnetwork/resolver.go).
-            if self._had_services or not (found := await self._addresses(server)):
-                raise
-            return found
+    async def _services(self, server: Address) -> list[Instance] | None:
+        """The targets of the SRV records; None if the server says there are none."""
+        answer = await self._ask(server, dns.SRV)
         services: list[Any] = [
             each.payload
             for each in answer.answers
@@ -206,14 +216,18 @@ class DNSRecords:
             and not _KUBERNETES_SERVICE.fullmatch(each.name.name)
         ]
         self._had_services = bool(services)
-        if services:
-            return list(_targets(services, self._hosts_in(answer)))
-        if not (found := await self._addresses(server)):
-            raise DiscoveryFailed(
-                f"{server} knows no SRV, A or AAAA record of it; add this node's at"
-                " least, and write discovery.name with its whole domain"
-            )
-        return found
+        return list(_targets(services, self._hosts_in(answer))) if services else None
+
+    async def _addresses_instead(self, server: Address) -> list[Instance]:
+        """The addresses, unless SRV is answered now that the server was reached."""
+        addresses = await self._addresses(server)
+        try:
+            services = await self._services(server)
+        except DiscoveryFailed:
+            if self._had_services:
+                raise
+            return addresses
+        return addresses if services is None else services
 
     async def _addresses(self, server: Address) -> list[Instance]:
         # A machine with both kinds of address gossips on one, and would be waited for.
@@ -224,7 +238,10 @@ class DNSRecords:
             ]
             if hosts:
                 return [Instance(Address(each, self._context.port)) for each in hosts]
-        return []
+        raise DiscoveryFailed(
+            f"{server} knows no SRV, A or AAAA record of it; add this node's at"
+            " least, and write discovery.name with its whole domain"
+        )
 
     def _hosts_in(self, answer: dns.Message) -> dict[bytes, str]:
         """The addresses of targets that the system's resolver may not know."""
@@ -244,6 +261,10 @@ class DNSRecords:
         }
 
     async def _ask(self, server: Address, kind: int) -> dns.Message:
+        if not is_ip(server.host.partition("%")[0]):
+            raise DiscoveryFailed(
+                f"the name server {server} must be given by its address"
+            )
         with self._context.call(
             f"{dns.QUERY_TYPES[kind]} {self._name} at {server}"
         ) as call:
@@ -275,6 +296,10 @@ class DNSRecords:
         if message.rCode in {dns.EFORMAT, dns.ENOTIMP}:  # RFC 6891, 7
             message = await self._ask_by_udp(server, _Query(question))
         if message.trunc:
+            if question.type == dns.SRV:  # so there are some, even if TCP fails
+                self._had_services = not _KUBERNETES_SERVICE.fullmatch(
+                    question.name.name
+                )
             return await self._ask_by_tcp(server, _Query(question))
         if len(message.answers) >= _CONSUL_RECORDS:
             with suppress(TimedOut, OSError):

@@ -286,6 +286,43 @@ class DNSTests(DiscoveryContract, ProviderTestCase):
         self.server.codes = {dns.SRV: dns.ESERVER}
         await self.fails(discovery.discover(), "SERVFAIL")
 
+    async def test_srv_fails_once(self) -> None:
+        """One failure at the first lookup does not make the addresses the answer."""
+        discovery = self.make([FIRST])
+        self.server.records.append(dns.Record_SRV(port=80, target="n1.test"))
+        self.server.codes = {dns.SRV: dns.ESERVER}
+
+        def recover(data: bytes) -> list[bytes]:
+            self.server.codes = {}
+            return [data]
+
+        self.server.mangle = recover
+        self.assertEqual(await self.found(discovery), {Address("n1.test", 80)})
+
+    async def test_srv_from_the_second_server(self) -> None:
+        """It counts, and not the addresses from the first."""
+        first = NameServer(self)
+        first.records = [dns.Record_A(FIRST.host)]
+        first.codes = {dns.SRV: dns.ESERVER}
+        discovery = self.make([], first)
+        self.server.records = [dns.Record_SRV(port=80, target="n1.test")]
+        self.assertEqual(await self.found(discovery), {Address("n1.test", 80)})
+
+    async def test_srv_name(self) -> None:
+        """A name that begins with an underscore is one for SRV records."""
+        discovery = self.make([FIRST], name="_gossip._tcp.etcd.test")
+        self.server.codes = {dns.SRV: dns.ESERVER}
+        await self.fails(discovery.discover(), "SERVFAIL")
+
+    async def test_srv_cut_without_tcp(self) -> None:
+        """The part that came shows that the name has SRV records."""
+        discovery = self.make([FIRST])
+        self.server.has_tcp = False
+        self.server.records += [
+            dns.Record_SRV(port=n, target="n1.test") for n in range(1, 200)
+        ]
+        await self.fails(discovery.discover(), "TCP")
+
     async def test_headless_service(self) -> None:
         """Its name has an SRV record for each port. A named port is taken as it is."""
         name = "etcd.shop.svc.cluster.local"
