@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.docs.pages import blocks
 
@@ -50,13 +50,20 @@ class VolumeTests(SynchronousTestCase):
         """Those of all disks."""
         return {each.name: each.read_bytes() for each in self.directory.glob("?")}
 
-    def start(self) -> subprocess.Popen[str]:
+    def start(self, *wrapper: str) -> subprocess.Popen[str]:
         """Run the script. Its ``sleep`` ends when the test sends a line."""
         files = yaml.safe_load(blocks("cloud", "yaml")[0])["write_files"]
         [script] = [x["content"] for x in files if x["path"] == "/root/find-volume"]
         pattern = f"{self.directory}/by-id/*"
         process = subprocess.Popen(
-            ["sh", "-c", f"sleep() {{ read -r _; }}\n{script}", "sh", pattern],
+            [
+                *wrapper,
+                "sh",
+                "-c",
+                f"sleep() {{ read -r _; }}\n{script}",
+                "sh",
+                pattern,
+            ],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -96,6 +103,18 @@ class VolumeTests(SynchronousTestCase):
         self.disk("1")
         old, before = self.disk("2", label="e2d"), self.contents()
         self.assert_takes(process, old)
+        self.assertTrue(self.contents() == before)
+
+    def test_unreadable_volume(self) -> None:
+        """A disk whose reads fail shows no signature, and is not blank for that."""
+        if not shutil.which("strace", path=PATH):
+            raise SkipTest("needs strace")
+        disk, before = self.disk("1", label="e2d"), self.contents()
+        process = self.start(
+            *("strace", "-DfqqP", str(disk), "-o/dev/null", "-einject=read:error=EIO")
+        )
+        waiting = (line for line in process.stderr if "Waiting for" in line)
+        self.assertIn("blank: none", next(waiting, "it did not wait"))
         self.assertTrue(self.contents() == before)
 
     def test_two_blank_disks(self) -> None:
