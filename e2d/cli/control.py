@@ -227,15 +227,21 @@ def pause(
 @click.option("--json", "as_json", is_flag=True, help="For machines.")
 @daemon_options
 def resume(where: DaemonLocation, *, as_json: bool) -> None:
-    """End a pause; harmless without one."""
-    answer = ask_daemon(where, lambda daemon: daemon.resume())
+    """End this node's pause; harmless without one."""
+    status, answer = ask_daemon(where, _resume)
     if as_json:
         print_json(answer)
         return
     try:
-        click.echo(resumed_text(answer["ended"]))
-    except (KeyError, TypeError):
+        others = status["cluster"].get("paused_nodes", ())  # an older daemon has none
+        click.echo(resumed_text(answer["ended"], others))
+    except (AttributeError, KeyError, TypeError):
         raise NotUnderstood from None
+
+
+async def _resume(daemon: DaemonClient) -> tuple[Document, Document]:
+    """Read the status first, so that its failure cannot hide a pause that has ended."""
+    return await daemon.status(), await daemon.resume()
 
 
 def _pause_request(length: str | None, until: str | None, reason: str) -> Document:

@@ -125,18 +125,22 @@ def decision_lines(decisions: Sequence[Document]) -> list[Line]:
     return lines
 
 
-def resumed_text(pause: Document | None) -> str:
+def resumed_text(pause: Document | None, others: Sequence[str] = ()) -> str:
     """
-    Say in a line which pause ``e2d resume`` ended.
+    Say in a line which pause ``e2d resume`` ended, and which nodes are still paused.
 
     :param pause: ``ended`` of the daemon's answer.
+    :param others: the names of the other nodes that are paused.
     :raises KeyError: it has another form. TypeError means the same.
     """
+    rest = (
+        f"; still paused: {', '.join(others)}; run e2d resume there" if others else ""
+    )
     if pause is None:
-        return "there was no pause"
+        return printable(f"there was no pause{' on this node' if others else ''}{rest}")
     until = "" if pause["until"] == NO_END else f" until {pause['until']}"
     reason = f": {pause['reason']}" if pause["reason"] else ""
-    return printable(f"ended the pause by {pause['by']}{until}{reason}")
+    return printable(f"ended the pause by {pause['by']}{until}{reason}{rest}")
 
 
 def decisions_about(decisions: Sequence[Document], member: str) -> list[Document]:

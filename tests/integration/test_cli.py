@@ -228,6 +228,19 @@ class CommandTests(TestCase):
         ended = await self.ask("resume")
         self.assertEqual((ended.code, ended.out), (0, "there was no pause\n"))
 
+    async def test_resume_while_others_are_paused(self) -> None:
+        """They are named, whether or not this node was paused."""
+        report = self.daemon.current
+        cluster = evolve(report.cluster, paused_nodes=("n2", "n3"))
+        self.daemon.current = evolve(report, cluster=cluster)
+        others = "; still paused: n2, n3; run e2d resume there\n"
+        ended = await self.ask("resume")
+        self.assertEqual(
+            (ended.code, ended.out), (0, f"there was no pause on this node{others}")
+        )
+        await self.ask("pause")
+        self.assertRegex((await self.ask("resume")).out, f"^ended the .*{others}$")
+
     async def test_pause_too_long(self) -> None:
         """What the daemon finds wrong is wrong usage, in its words."""
         ended = await self.ask("pause", "--for", "900d")
