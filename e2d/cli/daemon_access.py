@@ -13,7 +13,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 import click
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from e2d.cli.terminal import WrongUsage, run_with_reactor, warn_of_ignored
 from e2d.cli.text import printable
@@ -57,6 +57,8 @@ class SocketCandidate:
     :param data_dir: the data directory that the daemon must have; None for any.
     :param linked: whether the path comes from a link that some daemon of this user
         made. See Note [Links to control sockets] in `e2d.api.control_socket`.
+    :param asked_for: the absolute path that was given with ``-c`` or ``--socket``; None
+        if neither was. It only changes what is said if no daemon answers.
     """
 
     path: str
@@ -64,6 +66,7 @@ class SocketCandidate:
     owner: int = 0
     data_dir: str | None = None
     linked: bool = False
+    asked_for: str | None = field(default=None, eq=False)
 
 
 def daemon_options(command: F) -> F:
@@ -116,6 +119,12 @@ def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:
 
     :raises WrongUsage: the configuration can't be read.
     """
+    given = where.socket or where.config
+    asked_for = None if given is None else os.path.abspath(given)
+    return [evolve(each, asked_for=asked_for) for each in _candidates(where)]
+
+
+def _candidates(where: DaemonLocation) -> list[SocketCandidate]:
     if where.socket is not None:
         return [SocketCandidate(path=where.socket)]
     data_dir, configured = _read_locations(where.config)

@@ -68,6 +68,10 @@ CONNECTION_ERRORS = (
     DeferredTimeout,
 )
 
+_NOT_FOUND = "is e2d running? say where with -c FILE or --socket PATH"
+_NOT_RUNNING = "e2d is not running, or is still starting; try again, or see its log"
+_LOST = "e2d has stopped or is too busy; see its log"
+
 
 class _NoAnswer(Exception):
     """No daemon of ours answers at a socket; the message says why."""
@@ -75,6 +79,13 @@ class _NoAnswer(Exception):
 
 class _AnotherDaemon(_NoAnswer):
     """A daemon answers at the socket, but with another data directory."""
+
+    def __init__(self, status: Document) -> None:
+        self.config = _node_field(status, "config")
+        super().__init__(
+            f"another daemon, with the configuration {self.config} and the data"
+            f" directory {_node_field(status, 'data_dir')}"
+        )
 
 
 class _NoSuchCommand(click.ClickException):
@@ -271,7 +282,7 @@ class DaemonClient:
         try:
             return await self.ask_once(request, timeout)
         except _NoAnswer as error:
-            raise _unreachable([f"{self.path}: {error}"]) from None
+            raise _unreachable([f"{self.path}: {error}"], _LOST) from None
 
     async def ask_once(
         self, request: Callable[[], Awaitable[IResponse]], timeout: float
@@ -322,18 +333,24 @@ async def find_daemon(
             status = await daemon.probe()
             _check_data_directory(candidate, status)
         except _NoAnswer as error:
-            # A daemon that was killed leaves its link behind: do not mention that.
-            if not candidate.linked or isinstance(error, _AnotherDaemon):
+            if _is_worth_saying(candidate, error):
                 failures.append(f"{candidate.path}: {error}")
             continue
         if not candidate.linked:
             return daemon, status
         found.append((daemon, status))
     if not found:
-        raise _unreachable(failures)
+        is_named = any(each.asked_for for each in candidates)
+        raise _unreachable(failures, _NOT_RUNNING if is_named else _NOT_FOUND)
     if len(found) > 1:
         raise WrongUsage(_several_daemons(found))
     return found[0]
+
+
+def _is_worth_saying(candidate: SocketCandidate, error: _NoAnswer) -> bool:
+    if isinstance(error, _AnotherDaemon):
+        return candidate.asked_for in {None, error.config}
+    return not candidate.linked  # a daemon that was killed leaves its link behind
 
 
 def _several_daemons(found: Sequence[tuple[DaemonClient, Document]]) -> str:
@@ -373,9 +390,7 @@ def _check_data_directory(candidate: SocketCandidate, status: Document) -> None:
     if candidate.data_dir is None:
         return
     if _node_field(status, "data_dir") != printable(candidate.data_dir):
-        raise _AnotherDaemon(
-            f"another daemon, with the configuration {_node_field(status, 'config')}"
-        )
+        raise _AnotherDaemon(status)
 
 
 async def _exchange(
@@ -423,12 +438,7 @@ def _reason(error: Exception) -> str:
     return str(error)
 
 
-def _unreachable(failures: Sequence[str]) -> Unreachable:
-    tried = "; ".join(failures)
-    denied = any("permission denied" in failure for failure in failures)
-    remedy = (
-        "run this as the user that runs e2d, or as root"
-        if denied
-        else "is e2d running? say where with -c FILE or --socket PATH"
-    )
-    return Unreachable(f"no daemon answers ({tried}): {remedy}")
+def _unreachable(failures: Sequence[str], remedy: str) -> Unreachable:
+    if any("permission denied" in failure for failure in failures):
+        remedy = "run this as the user that runs e2d, or as root"
+    return Unreachable(f"no daemon answers ({'; '.join(failures)}): {remedy}")

@@ -369,6 +369,7 @@ class CommandTests(TestCase):
         ended = await self.ask("status")
         self.assertEqual(ended.code, 3)
         self.assertIn(f"({self.socket}: no such file or directory)", ended.err)
+        self.assertNotIn("--socket", ended.err)
 
     async def test_stale(self) -> None:
         """A socket left behind by a killed daemon is replaced by the next one."""

@@ -155,9 +155,15 @@ class FoundTests(DaemonTestCase):
         self.assertEqual(json.loads(done.out)["node"]["data_dir"], str(second.data))
         done = node.e2d("status")
         self.assertEqual(done.code, 3)
-        self.assertIn(
-            f"another daemon, with the configuration {second.config}", done.err
-        )
+        self.assertIn("e2d is not running, or is still starting", done.err)
+        self.assertNotIn(str(second.data), done.err)
+        self.assertNotIn("-c FILE", done.err)
+
+        # The daemon of this very file is mentioned, though the file has changed.
+        second.configure(dataDir=str(second.root / "moved"))
+        done = node.run(*E2D, "status", "-c", str(second.config))
+        self.assertEqual(done.code, 3)
+        self.assertIn(f"the data directory {second.data}", done.err)
 
 
 class NotifySocket:
