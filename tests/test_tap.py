@@ -20,7 +20,12 @@ from e2d.config.configuration import Configuration
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import NodeKeys, name_key
 from e2d.tap import Options
-from e2d.tap.configuration import policy_of, with_reloadable_changes, with_ring_keys
+from e2d.tap.configuration import (
+    policy_of,
+    with_reloadable_changes,
+    with_ring_keys,
+    with_seeds,
+)
 from simulation.network.reactor import MemoryDaemonReactor
 
 HOST = HostFacts(host_ip="10.0.0.9")
@@ -152,6 +157,16 @@ class ReloadTests(SynchronousTestCase):
         running = configured("{}")
         fresh = configured("dataDir: elsewhere\nclientAddr: 10.0.0.1:2399")
         self.assertEqual(with_reloadable_changes(running, fresh), running)
+
+    def test_seeds(self) -> None:
+        """They can be replaced. The first one, and having none, need a restart."""
+        none, old, new = (
+            configured(f"discovery: {{initialPeers: [{each}]}}")
+            for each in ("", "10.0.0.1", "10.0.0.2, 10.0.0.3")
+        )
+        self.assertEqual(with_seeds(old, new), new)
+        self.assertEqual(with_seeds(old, none), old)
+        self.assertEqual(with_seeds(none, new), none)
 
     def test_keys_that_the_ring_has(self) -> None:
         """A key that was rotated in and then written down needs no restart."""

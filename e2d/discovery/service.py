@@ -187,6 +187,10 @@ class DiscoveryService(Service):
             instances={each.value: states.count(each) for each in InstanceState},
         )
 
+    def look_up_now(self) -> None:
+        """Do not wait for the interval, or for the pause after a failure."""
+        self._repeater.wake()
+
     def watch(self, instance_ids: Collection[str]) -> None:
         """Find out soon whether these instances have ended, instead of those before."""
         before, self._watched = (

@@ -40,7 +40,7 @@ from e2d.interfaces import (
 from e2d.snapshots.plugins import has_plugin
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.composition import Composition, CompositionError, DaemonParts
-from e2d.tap.configuration import with_reloadable_changes, with_ring_keys
+from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.log_lines import json_line, line_observer, text_line
 from e2d.tap.reexec import Reexec, own_program
 
@@ -306,13 +306,19 @@ class Daemon(Service):
         running, wanted = self._loaded.configuration, fresh.configuration
         ring_keys = None if self._parts is None else self._parts.gossip_keys()
         with_keys = with_ring_keys(running, wanted, ring_keys)
-        applied = with_reloadable_changes(with_keys, wanted)
+        with_peers = with_seeds(with_keys, wanted)
+        applied = with_reloadable_changes(with_peers, wanted)
         in_force = changed_keys(running, with_keys)
-        at_next_start = changed_keys(with_keys, applied)
+        at_once = changed_keys(with_keys, with_peers)
+        at_next_start = changed_keys(with_peers, applied)
         after_restart = changed_keys(applied, wanted)
-        if (in_force or at_next_start) and self._parts is not None:
+        if (in_force or at_once or at_next_start) and self._parts is not None:
             self._loaded = evolve(fresh, configuration=applied)
             self._composition.use_configuration(self._loaded)
+        if self._parts is not None:
+            self._parts.look_for_peers(applied)
+        if at_once:
+            self._log.info("Reloaded {keys}: in force now", keys=", ".join(at_once))
         if in_force:
             self._log.info(
                 "Reloaded {keys}: it says what is in force already",
@@ -329,7 +335,7 @@ class Daemon(Service):
                 "Not changed while running: {keys}. Restart e2d to apply",
                 keys=", ".join(after_restart),
             )
-        if not (in_force or at_next_start or after_restart):
+        if not (in_force or at_once or at_next_start or after_restart):
             self._log.info("Reloaded: nothing has changed")
         return after_restart
 

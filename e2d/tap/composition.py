@@ -80,6 +80,7 @@ class DaemonParts:
     _etcd: EtcdParts
     _restorer: LazyRestorer
     _backups: BackupParts | None
+    _ring: RingParts | None
 
     @cached_property
     def service(self) -> IService:
@@ -95,6 +96,11 @@ class DaemonParts:
         """Change etcd's settings from its next start on, and e2d's login at once."""
         self._etcd.reconfigure(configuration)
         self._restorer.reconfigure(configuration)
+
+    def look_for_peers(self, configuration: Configuration) -> None:
+        """Contact the seeds of this configuration, and ask discovery, at once."""
+        if self._ring is not None:
+            self._ring.look_for_peers(configuration.discovery.initial_peers)
 
     def reconnect_store(self) -> None:
         """Read the credentials of the snapshot store again."""
@@ -201,7 +207,14 @@ class Composition:
         ]
         gossip_keys = (lambda: None) if ring_parts is None else ring_parts.current_keys
         return DaemonParts(
-            services, gossip_keys, observer, recovery, etcd, restorer, backups
+            services,
+            gossip_keys,
+            observer,
+            recovery,
+            etcd,
+            restorer,
+            backups,
+            ring_parts,
         )
 
     def _make_backups(

@@ -26,6 +26,7 @@ __all__ = [
     "policy_of",
     "with_reloadable_changes",
     "with_ring_keys",
+    "with_seeds",
 ]
 
 MAX_LABEL_LENGTH = 63
@@ -74,6 +75,19 @@ def with_reloadable_changes(
     that e2d itself connects to are not among them.
     """
     return evolve(running, etcd=fresh.etcd, metrics=fresh.metrics)
+
+
+def with_seeds(running: Configuration, fresh: Configuration) -> Configuration:
+    """
+    The running configuration, with the seeds of a changed file.
+
+    The first seed and the removal of the last one need a restart: they decide whether
+    the node gossips, and whether it listens before it creates a cluster.
+    """
+    seeds = fresh.discovery.initial_peers
+    if not (seeds and running.discovery.initial_peers):
+        return running
+    return evolve(running, discovery=evolve(running.discovery, initial_peers=seeds))
 
 
 def with_ring_keys(

@@ -98,6 +98,14 @@ class RingParts:
     keys: RingKeysService
     current_keys: Callable[[], NodeKeys | None]
     derived_keys: DerivedKeys | None
+    _rejoining: RejoinService
+
+    def look_for_peers(self, seeds: tuple[Address, ...]) -> None:
+        """Replace the seeds, and ask them and discovery at once."""
+        self._rejoining.use_seeds(seeds)
+        if self.discovery is not None:
+            self.discovery.look_up_now()
+        self.gossip.unreached_peers_changed()  # which wakes the loop
 
 
 def ring_parts(
@@ -205,6 +213,7 @@ def ring_parts(
         keys,
         lambda: keyring_store.node_keys,
         _derived_keys(configuration, keyring_store, in_pool),
+        rejoining,
     )
 
 

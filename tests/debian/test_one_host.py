@@ -6,6 +6,7 @@ import re
 
 from tests.debian.hosts import APT, DebianTestCase, Host, package
 from tests.debian.manual import commands, follow
+from tests.docs.pages import blocks
 from tests.integration.clusters import long
 
 CONFIG = "/etc/e2d/e2d.yaml"
@@ -67,13 +68,14 @@ class LifeTests(DebianTestCase):
         host.sh(f"echo 'compactionInterval: 7m' >>{CONFIG}")
         host.sh("systemctl reload --no-block e2d")
         host.wait("journalctl -t e2d | grep 'Reloaded compactionInterval'")
-        host.sh("systemctl kill --kill-whom=main --signal=HUP e2d")
+        host.sh(*blocks("systemd", "sh"))
         host.wait("journalctl -t e2d | grep 'Reloaded: nothing has changed'")
         self.assertEqual(host.unit("ActiveState"), "activating")
 
     def unit_is_sound(self, host: Host) -> None:
         """It is understood, confined, and says what ``e2d status`` says."""
         self.assertEqual(host.sh("systemd-analyze verify --man=no e2d.service"), "")
+        self.assertIn("/var/lib/e2d", host.unit("RequiresMountsFor").split())
         verdict = host.sh("systemd-analyze security e2d")
         self.assertLess(float(re.findall(r"e2d.service: ([\d.]+)", verdict)[0]), 3)
         self.assertEqual(host.sh("ps -o user= -C e2d,etcd"), "e2d\ne2d")
@@ -150,6 +152,36 @@ os.system("systemctl stop e2d")'""")
         host.wait("systemctl show e2d | grep ExecMainStatus=2; systemctl is-failed e2d")
         host.sh(f"etcdctl put kept yes; {APT} remove e2d")
         host.wait("! pgrep -x etcd")
+
+    def test_reload_before_the_first_quorum(self) -> None:
+        """The manual's command returns, has the peers read, and does not reach etcd."""
+        host = self.installed()
+        (reload,) = blocks("systemd", "sh")
+        peers = "/etc/e2d/peers"
+        host.write(peers, "10.77.0.98\n")
+        host.sh(f"""
+            sed -i s/CHOOSE/1/ {CONFIG}
+            echo 'discovery: {{type: file, file: {peers}, interval: 1h}}' >>{CONFIG}
+            systemctl start --no-block e2d
+            systemd-run --no-block -u client -p After=e2d.service sleep infinity
+        """)
+        host.wait("e2d status | grep 10.77.0.98")
+        host.sh(f"echo 10.77.0.99 >{peers}")
+        # systemd makes a reload a part of the start, which goes on waiting.
+        host.sh("systemctl reload --no-block e2d")
+        self.assertRegex(host.sh("systemctl list-jobs"), r"e2d.service +start ")
+        host.sh(reload)
+        host.wait("e2d status | grep 10.77.0.99")
+        self.assertEqual(host.unit("ActiveState"), "activating")
+        self.assertRegex(host.sh("systemctl list-jobs"), r"client.service +start +wait")
+
+        host.sh(f"echo 10.77.0.1 >{peers}; {reload}")
+        host.wait("systemctl is-active client")
+        before = (host.unit("MainPID"), host.etcds())
+        host.sh(f"echo 'compactionInterval: 7m' >>{CONFIG}; {reload}")
+        host.wait("journalctl -t e2d | grep 'Reloaded compactionInterval'")
+        host.sh("etcdctl put kept yes")
+        self.assertEqual((host.unit("MainPID"), host.etcds()), before)
 
     def test_volume_not_mounted(self) -> None:
         """No empty cluster is created on the disk below it."""

@@ -17,7 +17,7 @@ from tests.integration.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.integration.etcds import EtcdLine, find_lines
 from tests.integration.lines import number, on_each_line, on_newest_line
 from tests.integration.load import Gateway
-from tests.integration.ports import give_back, take
+from tests.integration.ports import free_ports, give_back, take
 from tests.integration.watching import get, is_running, loads, until
 from tests.tarballs import extract
 
@@ -192,6 +192,39 @@ class NotifySocket:
     def close(self) -> None:
         """Hear no more."""
         self._socket.close()
+
+
+@on_newest_line
+class PeerReloadTests(DaemonTestCase):
+    """SIGHUP before the first quorum."""
+
+    def test_other_peers(self, etcd: EtcdLine) -> None:
+        """The node waits for the seeds and the discovered peers of the new files."""
+        own, *peers = (f"127.0.0.1:{port}" for port in free_ports(5))
+        node = self.daemon(etcd, gossipAddr=own)
+        listed = node.root / "peers"
+
+        def name(seed: str, discovered: str) -> None:
+            listed.write_text(f"{discovered}\n")
+            provider = {"type": "file", "file": str(listed), "interval": "1h"}
+            node.configure(discovery={"initialPeers": [seed], **provider})
+
+        def waits_for(*wanted: str) -> None:
+            node.wait_status(
+                f"it waits for {wanted}",
+                lambda status: (
+                    wanted
+                    == tuple(each for each in peers if each in str(status["plan"]))
+                ),
+            )
+
+        name(*peers[:2])
+        node.start()
+        waits_for(*peers[:2])
+        name(*peers[2:])
+        node.send(signal.SIGHUP)
+        waits_for(*peers[2:])
+        self.assertNotIn("Restart e2d", node.log())
 
 
 @on_newest_line

@@ -101,6 +101,11 @@ class RejoinService(Service):
         """Start a round now, because discovery found other addresses."""
         self._repeater.wake()
 
+    def use_seeds(self, seeds: tuple[Address, ...]) -> None:
+        """Replace the configured addresses, and start a round now."""
+        self._seeds = seeds
+        self._repeater.wake()
+
     def exchange_ended(self, to: PeerAddress, problem: str | None) -> None:
         """
         Handle the result of a push/pull.
