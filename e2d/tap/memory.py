@@ -1,0 +1,28 @@
+"""
+Keeps the daemon's memory from growing with its threads.
+
+Note [One arena]
+----------------
+The GNU C library gives each thread an arena of its own, up to eight for each core, and
+memory that is freed in one is of no use to another. An arena keeps about 3 MB once its
+thread has handled a snapshot. The pools hand that work to any of their threads, so the
+daemon would grow for hours. Its threads mostly take turns at the interpreter's lock, so
+they lose nothing by sharing one arena.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+
+__all__ = ["share_one_arena"]
+
+_M_ARENA_MAX = -8
+"""From ``<malloc.h>``; see ``man 3 mallopt``."""
+
+
+def share_one_arena() -> None:
+    """Call it before any thread starts. ``MALLOC_ARENA_MAX`` takes precedence."""
+    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # not every C library has it
+    if mallopt is not None and "MALLOC_ARENA_MAX" not in os.environ:
+        mallopt(_M_ARENA_MAX, 1)
