@@ -32,6 +32,7 @@ from botocore.parsers import ResponseParserError
 
 from zope.interface import implementer
 
+from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.config.sections.snapshot import Snapshots
 from e2d.files import RunInPool
 from e2d.interfaces import (
@@ -230,6 +231,7 @@ class S3Store:
     _notices: BucketNotices
     _client: Client | None = field(default=None, init=False)
     _connecting: Lock = field(factory=Lock, init=False)
+    _has_tried_condition: bool = field(default=False, init=False)
 
     async def objects(self) -> tuple[StoredObject, ...]:
         """See `ISnapshotStore.objects`."""
@@ -269,12 +271,16 @@ class S3Store:
 
     async def write(self, name: str, content: bytes) -> None:
         """See `ISnapshotStore.write`."""
-        await self.ask(
-            f"write {name}",
-            lambda client: client.put_object(
-                **self._request_key(name), Body=content, ContentMD5=content_md5(content)
-            ),
-        )
+        request = self._put_request(name, content)
+        await self.ask(f"write {name}", lambda client: client.put_object(**request))
+        if name.endswith(f"/{HEARTBEAT_NAME}") and not self._has_tried_condition:
+            # Only a store that ignores the condition accepts the same write again. That
+            # cannot harm a heartbeat, which is replaced all the time.
+            self._has_tried_condition = True
+            with suppress(StoreError):
+                put = await self.ask(f"write {name}", partial(_put_if_absent, request))
+                if put is not _Put.EXISTS:
+                    self._notices.note_no_conditions()
 
     async def create(self, name: str, content: bytes) -> bool:
         """Write with ``If-None-Match: *``. Look first, since some servers ignore it."""
@@ -282,18 +288,13 @@ class S3Store:
         try:
             await self.ask(f"read {name}", lambda client: client.head_object(**key))
         except ObjectMissing:
-            request = {**key, "Body": content, "ContentMD5": content_md5(content)}
+            request = self._put_request(name, content)
         else:
             return False
-        put = partial(self.ask, f"write {name}", partial(_put_if_absent, request))
-        outcome = await put()
-        if outcome is not _Put.WRITTEN:
-            self._notices.note_conditions(honoured=outcome is _Put.EXISTS)
-        elif not self._notices.knows_conditions:
-            # Only a store that ignores the condition accepts the same write again.
-            with suppress(StoreError):
-                self._notices.note_conditions(honoured=await put() is _Put.EXISTS)
-        return outcome is not _Put.EXISTS
+        put = await self.ask(f"write {name}", partial(_put_if_absent, request))
+        if put is _Put.WRITTEN_WITHOUT_CONDITION:
+            self._notices.note_no_conditions()
+        return put is not _Put.EXISTS
 
     async def upload(self, name: str, expected_bytes: int) -> IUpload:
         """Begin a multipart upload."""
@@ -348,11 +349,12 @@ class S3Store:
         Lend the client, and drop it after a failure.
 
         Old credentials or a wrong region show as many different errors, so any counts.
+        A denied removal does not: a bucket that is to keep everything denies each one.
         """
         try:
             with as_store_error(self.url, action):
                 yield self._get_client()
-        except ObjectMissing:
+        except (ObjectMissing, RemovalDenied):
             raise
         except StoreError:
             self.reconnect()
@@ -364,6 +366,10 @@ class S3Store:
             if client is None:
                 client = self._client = self._connect()
             return client
+
+    def _put_request(self, name: str, content: bytes) -> dict[str, Any]:
+        key = self._request_key(name)
+        return {**key, "Body": content, "ContentMD5": content_md5(content)}
 
     def _request_key(self, name: str) -> dict[str, Any]:
         key = f"{self._location.prefix}{name}"

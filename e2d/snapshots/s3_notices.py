@@ -19,13 +19,12 @@ class BucketNotices:
 
     :param url: the store's, as configured.
     :param prefix: the beginning of its keys.
-    :ivar knows_conditions: whether it is known if the store has conditional writes.
     """
 
     _url: str
     _prefix: str
     _log: Logger = field(factory=Logger)
-    knows_conditions: bool = field(default=False, init=False)
+    _lacks_conditions: bool = field(default=False, init=False)
     _is_versioned: bool = field(default=False, init=False)
 
     def note_removal(self, answer: Mapping[str, object]) -> None:
@@ -56,13 +55,13 @@ class BucketNotices:
             rule=json.dumps(rule),
         )
 
-    def note_conditions(self, *, honoured: bool) -> None:
-        """:param honoured: whether the store has obeyed ``If-None-Match``."""
-        if not (honoured or self.knows_conditions):
+    def note_no_conditions(self) -> None:
+        """Note that the store has refused or ignored ``If-None-Match``."""
+        if not self._lacks_conditions:
             self._log.warn(
                 "{url}: the store has no conditional writes. Backups work, but it"
                 " cannot stop two separated groups of nodes from creating or restoring"
                 " a cluster at the same moment",
                 url=self._url,
             )
-        self.knows_conditions = True
+        self._lacks_conditions = True

@@ -55,6 +55,9 @@ def open_session(
     )
     if not region and is_instance:
         region = _instance_region(core)
+    if region:
+        # The role of a profile or of a web identity is assumed in the session's region.
+        core.set_config_variable("region", region)
     if options.s3.role is None:
         return session, region or None
     fetcher = AssumeRoleCredentialFetcher(

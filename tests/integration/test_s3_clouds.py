@@ -11,6 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
+from botocore.config import Config
 from botocore.loaders import create_loader
 
 from twisted.logger import formatEvent, globalLogPublisher
@@ -18,6 +19,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import StoreError
 from e2d.snapshots.s3_client import S3Location, S3Timeouts, connect
+from e2d.snapshots.s3_session import open_session
 from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
@@ -153,6 +155,27 @@ class RegionTests(SynchronousTestCase):
             self.endpoint("us-west-2-lax-1a"), "https://s3.us-west-2.amazonaws.com"
         )
 
+    def test_role_of_a_profile(self) -> None:
+        """It is assumed in the store's region: China does not know the global STS."""
+        path, asked = Path(self.mktemp()), []
+        write_keys(path, KEY_ID)
+        with path.open("a") as file:
+            file.write(f"[e2d]\nrole_arn={ROLE}\nsource_profile=default\n")
+        more = {"AWS_SHARED_CREDENTIALS_FILE": str(path), "AWS_PROFILE": "e2d"}
+        self.patch(os, "environ", {**Instance(self, "").environment, **more})
+        options = loaded("snapshot: {file: 's3://backups/'}").snapshot
+        session, _ = open_session(
+            options.file, "cn-north-1", options, Config(), create_loader()
+        )
+
+        def note(request: Any, **_: object) -> None:  # noqa: ANN401 - of botocore
+            asked.append(request.url)
+            raise StoreError("it is not sent")
+
+        session.events.register("before-send", note)
+        self.assertRaises(StoreError, session.get_credentials().get_frozen_credentials)
+        self.assertEqual(asked, ["https://sts.cn-north-1.amazonaws.com.cn/"])
+
     def test_no_zone(self) -> None:
         """An answer that names no zone of Amazon's leaves the global endpoint."""
         self.assertEqual(self.endpoint("<html>"), "https://s3.amazonaws.com")
@@ -281,10 +304,11 @@ class NoticeTests(ProxiedTestCase):
     """What is said once about a bucket."""
 
     async def churn(self) -> None:
-        """Create and remove two objects."""
+        """Create and remove two objects, and write a heartbeat after each."""
         for name in ["a", "b"]:
             self.assertTrue(await self.store.create(name, b"x"))
             await self.store.remove(name)
+            await self.store.write("folder/head.json", name.encode())
 
     @driven
     async def test_ordinary(self) -> None:
@@ -332,10 +356,26 @@ class NoticeTests(ProxiedTestCase):
 
     @driven
     async def test_trial_denied(self) -> None:
-        """A claim holds even if the write that tries the condition is denied."""
-        self.proxy.faults = {"write": iter([forward, refuse(403, "AccessDenied")])}
+        """A heartbeat counts even if the write that tries the condition is denied."""
+        faults = [forward, forward, refuse(403, "AccessDenied")]
+        self.proxy.faults = {"write": iter(faults)}
         await self.churn()
-        self.assertEqual(self.logged, [])
+        self.assertEqual((self.logged, self.proxy.seen.count("write")), ([], 5))
+
+    @driven
+    async def test_claim_written_once(self) -> None:
+        """A second write could replace what another node has written meanwhile."""
+        self.proxy.faults = {"write": repeat(ignore_condition)}
+        self.assertTrue(await self.store.create("a", b"x"))
+        self.assertEqual(self.proxy.seen, ["size", "write"])
+
+    @driven
+    async def test_removal_denied(self) -> None:
+        """That is no reason to look for credentials again."""
+        self.proxy.faults = {"remove": repeat(refuse(403, "AccessDenied"))}
+        await refusal(self.store.remove("a"))
+        self.patch(os, "environ", {**os.environ, **NO_KEYS})
+        self.assertEqual(await self.store.objects(), ())
 
 
 @on_newest_line
