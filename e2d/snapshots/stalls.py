@@ -9,8 +9,10 @@ closed when the store has not taken a piece for some seconds.
 
 The call of the store is still awaited: its thread cannot be stopped, and another
 attempt would only hang in one more. If the call succeeds after all, the store may
-merely be slow. The snapshot then begins again with a longer limit. After each snapshot
-the limit follows the longest call, so it is short again as soon as the store is fast.
+merely be slow. The snapshot then begins again with a longer limit. That limit ends with
+the snapshot: a store that was slow an hour ago may hang now. So a store that stays slow
+costs up to three short attempts for each snapshot. A copy on the local disk would avoid
+them, but could fill the disk that etcd needs.
 """
 
 from __future__ import annotations
@@ -53,7 +55,7 @@ class StallWatch:
     _log: Logger = field(factory=Logger)
     limit: float = field(init=False)
     stalled_seconds: float = field(default=0.0, init=False)
-    _longest: float = field(default=0.0, init=False)
+    _has_warned: bool = field(default=False, init=False)
     _stalled_since: list[float] = field(factory=list, init=False)
     _repeats: RepeatFilter = field(init=False)
 
@@ -76,35 +78,43 @@ class StallWatch:
 
         :param on_stall: called when it has taken `limit` seconds.
         """
+        result = await self.time(call, on_stall)
+        if self._has_warned and not self._stalled_since:
+            self._has_warned = False
+            self._log.info("{url} answers again", url=self._url)
+        return result
+
+    async def time(
+        self, call: Awaitable[_T], on_stall: Callable[[], object] = lambda: None
+    ) -> _T:
+        """Like `wait`, for a call that also returns if the store did not answer."""
         began = self._clock.seconds()
 
         def stall() -> None:
             self._stalled_since.append(began)
             on_stall()
             if self._repeats.is_new("hangs"):
+                self._has_warned = True
                 self._log.warn("{problem}", problem=self.problem)
 
         timer = self._clock.callLater(self.limit, stall)
         try:
             return await call
         finally:
-            lasted = self._clock.seconds() - began
             if timer.active():
                 timer.cancel()
-                self._longest = max(self._longest, lasted)
             else:
                 self._stalled_since.remove(began)
-                self.stalled_seconds += lasted
+                self.stalled_seconds += self._clock.seconds() - began
 
     def extend(self) -> bool:
         """Make the limit longer; False if it is the longest already."""
         before, self.limit = self.limit, min(self.limit * _GROWTH, _MAX_LIMIT_SECONDS)
         return self.limit > before
 
-    def settle(self) -> None:
-        """Set the limit by the calls that were in time since the last `settle`."""
-        self.limit = min(max(self._min_limit, 2 * self._longest), _MAX_LIMIT_SECONDS)
-        self._longest = 0.0
+    def reset(self) -> None:
+        """Go back to the shortest limit."""
+        self.limit = self._min_limit
 
 
 @implementer(IUpload)
@@ -130,4 +140,4 @@ class WatchedUpload:
 
     async def abort(self) -> None:
         """See `IUpload.abort`."""
-        await self._watch.wait(self._upload.abort())
+        await self._watch.time(self._upload.abort())

@@ -364,7 +364,7 @@ class SnapshotTaker:
         try:
             packing, wrapped = await self._upload(name, state, keys, progress)
         finally:
-            self.stalls.settle()
+            self.stalls.reset()
         manifest = Manifest(
             name=str(name),
             cluster_name=self._settings.cluster_name,

@@ -81,23 +81,44 @@ class StallTests(SavingCase):
         self.assertEqual(self.service.report().taken, 2)
 
     def test_slow(self) -> None:
-        """A slow store gets its snapshots, and later ones at the first attempt."""
+        """A slow store gets its snapshots, each at the third attempt."""
         self.slow_down(50)
         self.saving.pass_seconds(3600)
         self.assertEqual((self.service.report().taken, self.etcd.sent), (2, 4))
         self.saving.put()
         self.saving.pass_seconds(3600)
-        self.assertEqual((self.service.report().taken, self.etcd.sent), (3, 5))
+        self.assertEqual((self.service.report().taken, self.etcd.sent), (3, 7))
         self.assertEqual(self.said(LogLevel.error), [])
 
-    def test_fast_again(self) -> None:
-        """One fast snapshot ends the patience with a store that was slow."""
-        self.slow_down(50)
+    def test_hangs_after_a_slow_spell(self) -> None:
+        """The stream is closed after five seconds, however slow the last one was."""
+        self.slow_down(100)
         self.saving.pass_seconds(3600)
-        self.store.delays.clear()
+        self.assertEqual(self.service.report().taken, 2)
+        self.store.delays["append"] = Deferred
         self.saving.put()
+        while not self.etcd.open_streams:
+            self.saving.pass_seconds(1)
+        self.saving.pass_seconds(5)
+        self.assertEqual(self.etcd.open_streams, 0)
+
+    def test_answers_again(self) -> None:
+        """The log says so once."""
+        self.hang("append").callback(None)
+        self.saving.put()
+        self.saving.pass_seconds(2 * INTERVAL)
+        self.assertEqual(self.said(LogLevel.info), ["memory:// answers again"])
+
+    def test_timeout_is_no_answer(self) -> None:
+        """Only a call that succeeds shows that the store is back."""
+        held = self.hang("append")
+        self.store.refusal = StoreError("timed out")
+        held.errback(self.store.refusal)
         self.saving.pass_seconds(INTERVAL)
-        self.assertEqual(self.saving.taker.stalls.limit, 5)
+        self.assertEqual(self.said(LogLevel.info), [])
+        self.store.refusal = None
+        self.saving.pass_seconds(INTERVAL)
+        self.assertIn("memory:// answers again", self.said(LogLevel.info))
 
     def test_too_slow(self) -> None:
         """The attempts end, and the failure says why."""
