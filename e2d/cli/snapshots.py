@@ -118,9 +118,7 @@ def save(config: str | None, *, as_json: bool) -> None:
             taker = make_taker(configuration, client, store, pool)
             state = await taker.read_state()
             with progress_bar("saving", state.status.db_size_bytes) as progress:
-                taken = await taker.take(state, progress)
-            await taker.check_found(taken.name)
-            return taken
+                return await taker.take(state, progress)
         finally:
             await client.close()
 

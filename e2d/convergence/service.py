@@ -405,12 +405,13 @@ class ConvergenceService(Service):
     def _snapshot_warnings(self, snapshots: SnapshotReport | None) -> Sequence[str]:
         if snapshots is None or self._observation is None:
             return ()
-        if snapshots.problem is not None:
-            return (f"no snapshot was taken: {snapshots.problem}",)
-        late = snapshots_are_late(self._observation, snapshots.interval)
-        blind = _CANNOT_RESTORE if snapshots.blind else None
         why = snapshots.prune_problem
         unpruned = why and f"old snapshots were not removed: {why}"
+        if snapshots.problem is not None:
+            failed = f"no snapshot was taken: {snapshots.problem}"
+            return tuple(filter(None, (failed, unpruned)))
+        late = snapshots_are_late(self._observation, snapshots.interval)
+        blind = _CANNOT_RESTORE if snapshots.blind else None
         return tuple(filter(None, (late, blind, unpruned)))
 
     def _size_warnings(self) -> Sequence[str]:

@@ -20,10 +20,11 @@ from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import MemberRef
 from e2d.services import Repeater
 from e2d.snapshots.claims import mark_as_used
+from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.stalls import StallWatch
-from e2d.snapshots.taking import ClusterState, NotReady
+from e2d.snapshots.taking import NotReady
 
 __all__ = ["HeartbeatService", "HeartbeatWriter", "heartbeat_interval"]
 

@@ -17,10 +17,10 @@ from contextlib import suppress
 
 from attrs import define, evolve, field, frozen
 
-from e2d.archive.catalogue import StoredSnapshot
+from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest, decode_manifest, encode_manifest
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.documents import read_document
@@ -28,7 +28,7 @@ from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import all_catalogues, backups_after, named_by_heartbeat
 
-__all__ = ["Pruner", "Pruning", "Rekeyer"]
+__all__ = ["Pruner", "Pruning", "PruningTrouble", "Rekeyer", "remove_unfinished"]
 
 _MAX_FAILURES = 3
 """Failures after which the rest of a page waits for the next time."""
@@ -58,6 +58,34 @@ class Pruning:
         """The error that matters most; None if there was none."""
         errors = sorted(self.errors, key=lambda each: isinstance(each, RemovalDenied))
         return str(errors[0]) if errors else None
+
+
+@define(eq=False)
+class PruningTrouble:
+    """
+    Sums attempts up. Each sees a part, so only a whole pass without errors ends it.
+
+    :ivar problem: the last error; None if the trouble has ended.
+    :ivar warning: the same, but None if the store has denied all removals, as one does
+        that is to keep everything.
+    """
+
+    problem: str | None = None
+    warning: str | None = None
+    _has_removed: bool = field(default=False, init=False)
+    _pass_has_failed: bool = field(default=False, init=False)
+
+    def note(self, pruning: Pruning) -> None:
+        """Take the next attempt into account."""
+        self._has_removed |= bool(pruning.removed)
+        if pruning.errors:
+            self.problem, self._pass_has_failed = pruning.problem, True
+            keeps_all = pruning.is_forbidden and not self._has_removed
+            self.warning = None if keeps_all else self.problem
+        if pruning.is_finished:
+            if not self._pass_has_failed:
+                self.problem, self.warning, self._has_removed = None, None, False
+            self._pass_has_failed = False
 
 
 @define(eq=False)
@@ -92,7 +120,8 @@ class Pruner:
         """
         Remove the expired backups and abandoned uploads in the next page of a cluster.
 
-        :param newest: the cluster's newest backup.
+        :param newest: the cluster's newest good backup, from which the policy counts.
+            Newer ones stay, and make no older one expire.
         """
         if not self._sweep.after.startswith(f"{newest.folder}/"):
             self._sweep = _Sweep(f"{newest.folder}/")
@@ -148,8 +177,9 @@ class Pruner:
         except StoreError as error:
             return Pruning(errors=[error])
         known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
-        known |= {each.name: each for each in (*sweep.kept, *page.snapshots)}
-        page = evolve(page, snapshots=tuple(known.values()))
+        listed = (*sweep.kept, *page.snapshots)
+        known |= {each.name: each for each in listed if each.name <= newest}
+        page = evolve(page, snapshots=tuple(known.values()), unfinished=_halves(page))
         old = {each.name for each in expired_snapshots(page, folder, self._policy)}
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
@@ -180,6 +210,34 @@ class Pruner:
                 await self._store.remove(each)
 
 
+def _halves(page: Catalogue) -> tuple[SnapshotName, ...]:
+    """The snapshots without a manifest, and the manifests without a snapshot."""
+    manifests = (
+        SnapshotName.parse(each.removesuffix(MANIFEST_SUFFIX))
+        for each in page.unknown
+        if each.endswith(MANIFEST_SUFFIX)
+    )
+    return (*page.unfinished, *filter(None, manifests))
+
+
+async def _exists(store: ISnapshotStore, name: str) -> bool:
+    try:
+        await store.read(name, lambda reader: reader.read(1))
+    except ObjectMissing:
+        return False
+    return True
+
+
+async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
+    """
+    Remove a snapshot, unless its manifest was written and only the answer was lost.
+
+    :raises StoreError: the store refused, or did not answer.
+    """
+    if not await _exists(store, name.manifest):
+        await store.remove(name.snapshot)
+
+
 @define(eq=False)
 class _Spared:
     """
@@ -206,14 +264,13 @@ class _Spared:
         """
         Whether a backup stays.
 
-        :param is_complete: whether its manifest was listed.
+        :param is_complete: whether both of its objects were listed.
         :raises StoreError: its manifest could not be read, so it has to stay.
         """
         if not is_complete:
-            with suppress(ObjectMissing):
-                await read_document(self._store, name.manifest)
-                return True  # the listing was incomplete
-            return False
+            # The listing may have been incomplete.
+            has_manifest = await _exists(self._store, name.manifest)
+            return has_manifest and await _exists(self._store, name.snapshot)
         if str(name) == self._named or await self._is_for_drills(name):
             self.names.add(name)
         return name in self.names

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, TypeVar
 
@@ -24,9 +25,15 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.services import Repeater
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.cluster_state import ClusterState
+from e2d.snapshots.maintenance import Pruner, PruningTrouble
 from e2d.snapshots.repeats import RepeatFilter
-from e2d.snapshots.taking import ClusterState, NotReady, SnapshotTaker, TakenSnapshot
+from e2d.snapshots.taking import (
+    NotFound,
+    NotReady,
+    SnapshotTaker,
+    TakenSnapshot,
+)
 from e2d.status.report import SnapshotReport
 
 __all__ = ["SnapshotService"]
@@ -89,10 +96,8 @@ class SnapshotService(Service):
     _unready_since: float | None = field(default=None, init=False)
     _taking: bool = field(default=False, init=False)
     _problem: str | None = field(default=None, init=False)
-    _prune_problem: str | None = field(default=None, init=False)
-    _prune_forbidden: bool = field(default=False, init=False)
+    _trouble: PruningTrouble = field(factory=PruningTrouble, init=False)
     _unpruned: SnapshotName | None = field(default=None, init=False)
-    _unfound: SnapshotName | None = field(default=None, init=False)
     _taken: int = field(default=0, init=False)
     _failures: int = field(default=0, init=False)
     _last_seconds: float | None = field(default=None, init=False)
@@ -135,7 +140,7 @@ class SnapshotService(Service):
             failures=self._failures,
             problem=self._taker.stalls.problem or self._problem,
             last_seconds=self._last_seconds,
-            prune_problem=None if self._prune_forbidden else self._prune_problem,
+            prune_problem=self._trouble.warning,
             blind=self._taker.cannot_open,
         )
 
@@ -154,6 +159,7 @@ class SnapshotService(Service):
         if (
             last is None
             or state.changed
+            or state.unfound is not None
             or not await self._taker.is_stored(last, state)
         ):
             return (await self._take(state)).record, True
@@ -206,7 +212,7 @@ class SnapshotService(Service):
     async def _turn(self) -> float:
         if not self._is_responsible():
             self._problem = self._unready_since = None
-            self._prune_problem = self._unpruned = self._unfound = None
+            self._trouble, self._unpruned = PruningTrouble(), None
             return POLL_SECONDS
         self._rest_seconds = 0.0
         try:
@@ -215,7 +221,12 @@ class SnapshotService(Service):
             if not self.running or self._is_still_starting(error):
                 return POLL_SECONDS
             self._failed(str(error))
-            return max(min(RETRY_SECONDS, self._interval), self._rest_seconds)
+            pause = max(min(RETRY_SECONDS, self._interval), self._rest_seconds)
+            retry_at = self._clock.seconds() + pause
+            if not isinstance(error, NotReady):
+                with suppress(SnapshotFailed):  # the status has a failure already
+                    await self._run_exclusively(self._prune_from_last_good)
+            return max(0.0, retry_at - self._clock.seconds())
         except Exception:
             self._failures += 1
             self._problem = "a defect of e2d's, or of a store's: its log has more"
@@ -242,7 +253,8 @@ class SnapshotService(Service):
         state = await self._taker.read_state()
         wait = await self._seconds_until_due(state)
         if wait > 0:
-            await self._check_found()
+            if state.unfound is not None:
+                raise SnapshotFailed(state.unfound)
             self._problem = None
             await self._prune()
             return wait
@@ -272,24 +284,18 @@ class SnapshotService(Service):
         self._taking = True
         try:
             taken = await self._taker.take(state, self._on_progress)
+        except NotFound:
+            await self._on_taken()  # see Note [Recorded when found] in `taking`
+            raise
         finally:
             self._taking = False
             lasted = self._clock.seconds() - began
             # etcd gets as much rest as it had work. It had none while the store hung.
             self._rest_seconds = max(0.0, lasted - (stalls.stalled_seconds - stalled))
-        # The heartbeat names even a snapshot that is not listed, so that no restore
-        # takes an older one in its place.
         await self._on_taken()
-        self._unfound, self._unpruned = taken.name, None
-        await self._check_found()
+        self._unpruned = taken.name if taken.is_newest else None
         self._succeeded(taken, lasted)
         return taken
-
-    async def _check_found(self) -> None:
-        """:raises SnapshotFailed: a restore would not find the last snapshot."""
-        if (name := self._unfound) is not None:
-            is_newest = await self._taker.check_found(name)
-            self._unfound, self._unpruned = None, name if is_newest else None
 
     def _on_progress(self, _done: int) -> None:
         if self._hang_timer is not None and self._hang_timer.active():
@@ -299,16 +305,22 @@ class SnapshotService(Service):
         # A thread that hangs can't be stopped. The failure makes other nodes take over.
         self._failed(f"{self._url} has not answered for {HANG_SECONDS:.0f} s")
 
+    async def _prune_from_last_good(self) -> None:
+        """Remove old snapshots although new ones fail, since the store may be full."""
+        self._unpruned = None
+        if self._may_prune():
+            self._unpruned = await self._taker.last_good(await self._taker.observe())
+            await self._prune()
+
     async def _prune(self) -> None:
         """Remove some old snapshots, if there may be any since the last new one."""
         if self._unpruned is None or not self._may_prune():
             return
-        pruning = await self._pruner.prune(self._unpruned)
-        problem = pruning.problem
-        if problem is not None and self._prune_problem is None:
-            self._log.warn("Old snapshots stay: {problem}", problem=problem)
-        self._prune_problem, self._prune_forbidden = problem, pruning.is_forbidden
-        if pruning.is_forbidden or (pruning.is_finished and problem is None):
+        pruning, trouble = await self._pruner.prune(self._unpruned), self._trouble
+        if pruning.problem is not None and trouble.problem is None:
+            self._log.warn("Old snapshots stay: {problem}", problem=pruning.problem)
+        trouble.note(pruning)
+        if trouble.warning is None and (pruning.is_forbidden or pruning.is_finished):
             self._unpruned = None
 
     def _succeeded(self, taken: TakenSnapshot, lasted: float) -> None:

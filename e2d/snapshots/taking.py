@@ -16,6 +16,12 @@ then look like the oldest ones of the old cluster, and be removed. So before its
 snapshot, a node lists the store. If the listing shows that the cluster was restored, it
 increases the generation.
 
+Note [Recorded when found]
+--------------------------
+All nodes report the time of the last snapshot from its record in etcd. So the record is
+only written once the search of a restore has found the snapshot. Until then only this
+node knows it, and names it in the heartbeat, so that no restore takes an older one.
+
 Note [Hash for a drill]
 -----------------------
 The revision of a snapshot is known at its end, so the member hashes its keys then. But
@@ -26,8 +32,7 @@ snapshot holds at least. That hash is stored if the compact revision has moved s
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 
@@ -35,6 +40,7 @@ from attrs import define, evolve, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
     KeyHash,
@@ -70,16 +76,18 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.model import EtcdMember, EtcdStatus, Revision, format_id
+from e2d.model import EtcdStatus, Revision, format_id
+from e2d.snapshots.cluster_state import ClusterState, digest_of_members
 from e2d.snapshots.copying import StreamCopy
 from e2d.snapshots.key_hash import hash_keys
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import backups_after, catalogue_in
+from e2d.snapshots.maintenance import remove_unfinished
 from e2d.snapshots.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.store_wrappers import RateLimitedUpload
 
 __all__ = [
-    "ClusterState",
+    "NotFound",
     "NotReady",
     "SnapshotFailed",
     "SnapshotSettings",
@@ -107,6 +115,10 @@ class NotReady(SnapshotFailed):
     """
 
 
+class NotFound(SnapshotFailed):
+    """The store has accepted a snapshot, but the search of a restore has failed."""
+
+
 @frozen(kw_only=True)
 class SnapshotSettings:
     """
@@ -123,62 +135,34 @@ class SnapshotSettings:
 
 
 @frozen(kw_only=True)
-class ClusterState:
-    """
-    The state of a cluster right before a snapshot.
-
-    :param folder: where the cluster's snapshots are in the store.
-    :param status: the status of the member that sends the snapshot.
-    :param keys: what e2d keeps in etcd.
-    :param revision: etcd's revision, from a linearizable read.
-    :param recorded_at: the revision at which the last snapshot was recorded in etcd; 0
-        if there was none.
-    :param members_digest: a hash of members and users, whose changes do not increase
-        the revision.
-    :param key_hash: at ``revision``, if the snapshot is for a drill.
-    """
-
-    folder: ClusterFolder
-    status: EtcdStatus
-    members: Sequence[EtcdMember]
-    keys: ClusterKeys
-    revision: Revision
-    recorded_at: int
-    members_digest: str
-    key_hash: KeyHash | None = None
-
-    @property
-    def last_snapshot(self) -> LastSnapshot | None:
-        """The last snapshot of this cluster, not of one that it was restored from."""
-        last = self.keys.snapshot
-        if last is None or not last.name.startswith(f"{self.folder}/"):
-            return None
-        return last
-
-    @property
-    def changed(self) -> bool:
-        """Whether anything has changed since the last snapshot."""
-        last = self.last_snapshot
-        if last is None or last.state != self.members_digest:
-            return True
-        # Recording the last snapshot in etcd was a write, too.
-        own_writes = int(self.recorded_at > last.revision) + self.keys.drill_writes
-        return last.revision < self.revision - own_writes
-
-
-@frozen(kw_only=True)
 class TakenSnapshot:
     """
     A backup that was written to the store.
 
     :param record: what is kept in etcd about it.
     :param unrecorded: why the record could not be written to etcd; None if it was.
+    :param is_newest: whether the store lists no newer backup of the cluster.
     """
 
     name: SnapshotName
     manifest: Manifest
     record: LastSnapshot
     unrecorded: str | None = None
+    is_newest: bool = False
+
+
+@define(eq=False)
+class _Unrecorded:
+    """
+    A snapshot that etcd has no record of yet: see Note [Recorded when found].
+
+    :param recorded_at: the revision of the record that it is to replace.
+    :ivar unfound: as in `ClusterState`.
+    """
+
+    taken: TakenSnapshot
+    recorded_at: int
+    unfound: str | None = "the search for the last snapshot has not ended"
 
 
 @define(eq=False, kw_only=True)
@@ -204,7 +188,7 @@ class SnapshotTaker:
     _nonce: Callable[[int], bytes]
     cannot_open: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
-    _unrecorded: tuple[LastSnapshot, int] | None = field(default=None, init=False)
+    _unrecorded: _Unrecorded | None = field(default=None, init=False)
     _checked_folder: ClusterFolder | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -217,7 +201,9 @@ class SnapshotTaker:
         :raises NotReady: etcd does not answer, or the cluster has no lineage yet.
         :raises SnapshotFailed: etcd refuses, or the store fails.
         """
-        await self._retry_record()
+        if self._unrecorded is not None:
+            with suppress(SnapshotFailed, EtcdError):
+                await self._record(self._unrecorded)
         return await self.observe()
 
     async def observe(self) -> ClusterState:
@@ -258,16 +244,18 @@ class SnapshotTaker:
         users = await self._client.auth_revision()
         recorded = [each for each in page.items if each.key == SNAPSHOT]
         keys = read_keys((item.key, item.value) for item in page.items)
-        if self._unrecorded is not None:
-            keys = evolve(keys, snapshot=self._unrecorded[0])
+        recorded_at, unfound = recorded[0].mod_revision if recorded else 0, None
+        if (own := self._unrecorded) is not None and recorded_at <= own.recorded_at:
+            keys, unfound = evolve(keys, snapshot=own.taken.record), own.unfound
         return ClusterState(
             folder=_folder(keys, status),
             status=status,
             members=members,
             keys=keys,
             revision=page.revision,
-            recorded_at=recorded[0].mod_revision if recorded else 0,
-            members_digest=_members_digest(members, users),
+            recorded_at=recorded_at,
+            unfound=unfound,
+            members_digest=digest_of_members(members, users),
         )
 
     async def with_hash(self, state: ClusterState) -> ClusterState:
@@ -308,19 +296,40 @@ class SnapshotTaker:
             (str(each.name), each.stored_bytes) for each in catalogue.snapshots
         ]
 
-    async def check_found(self, name: SnapshotName) -> bool:
+    async def last_good(self, state: ClusterState) -> SnapshotName | None:
         """
-        Search the store as a restore does, for a snapshot that was just taken.
+        The newest backup that was taken without a failure, and is still in the store.
 
+        :return: None if there is none, or the cluster may have been restored by hand.
+        :raises SnapshotFailed: the store did not answer.
+        """
+        if (last := state.last_snapshot) is None:
+            return None
+        catalogue, folder = await self._search(), state.folder
+        if catalogue.generation_of(folder, state.revision) != folder.generation:
+            return None
+        good = (
+            each.name
+            for each in catalogue.snapshots
+            if str(each.name) < last.name
+            or (str(each.name), each.stored_bytes) == (last.name, last.stored_bytes)
+        )
+        return max((each for each in good if each.folder == folder), default=None)
+
+    async def _search(self) -> Catalogue:
+        """Search the store as a restore does."""
+        try:
+            return await self.stalls.wait(catalogue_in(self._store))
+        except StoreError as error:
+            raise SnapshotFailed(str(error)) from None
+
+    async def _check_found(self, name: SnapshotName) -> bool:
+        """
         :return: whether it is its cluster's newest. If not, the cluster may have been
             restored by hand, and `read_state` checks that again.
         :raises SnapshotFailed: the search ends at an older one or none, or fails.
         """
-        try:
-            catalogue = await self.stalls.wait(catalogue_in(self._store))
-        except StoreError as error:
-            raise SnapshotFailed(str(error)) from None
-        newest = catalogue.newest_in(name.folder)
+        newest = (await self._search()).newest_in(name.folder)
         if newest is None or newest < name:
             raise SnapshotFailed(
                 f"{self._store.url} accepted snapshot {name.version} but does not list"
@@ -340,20 +349,19 @@ class SnapshotTaker:
 
         :param state: what `read_state` has just returned.
         :param progress: called with the number of bytes that etcd has sent so far.
-        :raises SnapshotFailed: it failed. At most an unfinished upload is left in the
-            store, which does not count as a backup.
+        :raises SnapshotFailed: it failed, or a restore would not find it.
         """
         try:
             taken = await self._take(state, progress)
         except (EtcdError, StoreError, ArchiveError) as error:
             raise SnapshotFailed(str(error)) from None
+        own = self._unrecorded = _Unrecorded(taken, state.recorded_at)
         try:
-            await self._record(taken.record, state.recorded_at)
+            await self._record(own)
         except EtcdError as error:
             # The backup still counts: an etcd without free space needs it most.
-            self._unrecorded = (taken.record, state.recorded_at)
-            return evolve(taken, unrecorded=str(error))
-        return taken
+            return evolve(own.taken, unrecorded=str(error))
+        return own.taken
 
     async def _take(
         self, state: ClusterState, progress: Callable[[int], None]
@@ -380,9 +388,7 @@ class SnapshotTaker:
             keys=wrapped,
             key_hash=await self._final_hash(state.key_hash, packing.revision),
         )
-        written = encode_manifest(manifest, keys.signing_key)
-        # The manifest comes last, since it makes the backup complete.
-        await self.stalls.wait(self._store.write(name.manifest, written))
+        await self._finish(name, encode_manifest(manifest, keys.signing_key))
         record = LastSnapshot(
             name=str(name),
             revision=manifest.revision,
@@ -394,6 +400,16 @@ class SnapshotTaker:
         )
         return TakenSnapshot(name=name, manifest=manifest, record=record)
 
+    async def _finish(self, name: SnapshotName, manifest: bytes) -> None:
+        """Write the manifest, which comes last since it makes the backup complete."""
+        try:
+            await self.stalls.wait(self._store.write(name.manifest, manifest))
+        except StoreError:
+            # Retention leaves it until there is a newer backup, which needs the space.
+            with suppress(StoreError):
+                await self.stalls.wait(remove_unfinished(self._store, name))
+            raise
+
     def _name(self, state: ClusterState) -> SnapshotName:
         return SnapshotName(
             folder=state.folder,
@@ -402,26 +418,25 @@ class SnapshotTaker:
             version=self._nonce(_VERSION_BYTES).hex(),
         )
 
-    async def _record(self, record: LastSnapshot, recorded_at: int) -> None:
+    async def _record(self, own: _Unrecorded) -> None:
         """
-        Record a snapshot in etcd, for all nodes to see.
+        Record a snapshot in etcd for all nodes, unless another node was faster.
 
-        :param recorded_at: if another node has recorded one since this revision, do
-            nothing.
+        :raises NotFound: see Note [Recorded when found].
         """
+        if own.unfound is not None:
+            try:
+                is_newest = await self._check_found(own.taken.name)
+            except SnapshotFailed as error:
+                own.unfound = str(error)
+                raise NotFound(own.unfound) from None
+            own.taken, own.unfound = evolve(own.taken, is_newest=is_newest), None
         as_seen = Compare(
-            SNAPSHOT, CompareTarget.MOD_REVISION, CompareResult.EQUAL, recorded_at
+            SNAPSHOT, CompareTarget.MOD_REVISION, CompareResult.EQUAL, own.recorded_at
         )
-        await self._client.transact(
-            [as_seen], [Put(SNAPSHOT, encode_snapshot(record))], []
-        )
+        put = Put(SNAPSHOT, encode_snapshot(own.taken.record))
+        await self._client.transact([as_seen], [put], [])
         self._unrecorded = None
-
-    async def _retry_record(self) -> None:
-        """Record the last snapshot in etcd if that failed before."""
-        if self._unrecorded is not None:
-            with suppress(EtcdError):
-                await self._record(*self._unrecorded)
 
     async def _upload(
         self,
@@ -480,13 +495,3 @@ def _stages(settings: SnapshotSettings) -> tuple[PackingStage, ...]:
             return (zstd(),)
         case Compression.GZIP:
             return (gzip(),)
-
-
-def _members_digest(members: Sequence[EtcdMember], users: int | None) -> str:
-    """
-    Hash what can change without a new revision of etcd.
-
-    :param users: the revision of users and roles; None if etcd does not say.
-    """
-    known = sorted((each.member_id, each.name, *each.peer_urls) for each in members)
-    return hashlib.sha256(repr((known, users)).encode()).hexdigest()[:16]

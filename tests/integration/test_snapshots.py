@@ -8,12 +8,14 @@ import json
 import os
 import shutil
 import signal
+from itertools import repeat
 
 from twisted.trial.unittest import SkipTest
 
 from tests.integration.daemon import E2D, Daemon, DaemonTestCase
 from tests.integration.etcds import EtcdLine
 from tests.integration.lines import newest, on_each_line
+from tests.integration.s3_proxy import FaultyProxy, answer
 from tests.integration.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.integration.watching import until
 from tests.snapshots.released import REVISIONS, unpack
@@ -75,6 +77,22 @@ class BucketTests(SavingTestCase):
         url = f"s3://{server.bucket()}/backups/"
         node.configure(snapshot={"file": url, "s3": server.keys()})
         self.and_back(node)
+        self.check_unlisted(node, url)
+
+    def check_unlisted(self, node: Daemon, url: str) -> None:
+        """A snapshot that a restore would not find fails, and is not recorded."""
+        server = shared_s3()
+        proxy = FaultyProxy.to(server.endpoint)
+        self.addCleanup(proxy.stop)
+        nothing = b"<ListBucketResult><Name>b</Name></ListBucketResult>"
+        proxy.faults = {"list": repeat(answer(200, nothing))}
+        keys = {**server.keys(), "endpoint": proxy.endpoint}
+        node.configure(snapshot={"file": url, "s3": keys})
+        before = node.etcdctl("get", "/.e2d/snapshot").out
+        saved = node.e2d("snapshot", "save")
+        self.assertEqual((saved.code, saved.out), (1, ""))
+        self.assertIn("a restore would not find it", saved.err)
+        self.assertEqual(node.etcdctl("get", "/.e2d/snapshot").out, before)
 
 
 def _restorer(etcd: EtcdLine) -> tuple[str, ...]:

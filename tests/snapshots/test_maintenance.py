@@ -102,12 +102,17 @@ class TroubleTests(SynchronousTestCase):
         self.check_left()
 
     def test_halves(self):
-        """A snapshot without a manifest is removed; a manifest alone is passed over."""
+        """A snapshot without a manifest is removed, and so is a manifest alone."""
         del self.store.content[self.names[3].manifest]
         del self.store.content[self.names[5].snapshot]
         self.assertIsNone(self.prune().problem)
-        del self.store.content[self.names[5].manifest]
         self.check_left()
+
+    def test_snapshot_not_listed(self):
+        """A listing that lacks a snapshot does not make its manifest an orphan."""
+        self.store.unlisted = {self.names[3].snapshot}
+        self.prune()
+        self.check_left(self.names[3])
 
     def test_manifest_not_listed(self):
         """A listing that lacks a manifest does not make its snapshot an orphan."""

@@ -7,15 +7,14 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.etcd_keys import PREFIX, RANGE_END, LastSnapshot, read_keys
 from e2d.interfaces import (
     ISnapshotControl,
-    ObjectMissing,
     ObjectPage,
-    RemovalDenied,
     SnapshotFailed,
     StoreError,
 )
+from e2d.snapshots.listing import named_by_heartbeat
 from tests.snapshots.saved import INTERVAL, OURS, Saving
 
 DAY = 24 * 3600.0
@@ -333,87 +332,35 @@ class ListingTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         self.assertIsNone(self.service.report().problem)
 
+    def recorded(self) -> str:
+        """The snapshot whose time the status and the metric of each node show."""
+        page = self.successResultOf(self.saving.etcd.page(PREFIX, RANGE_END, 99, None))
+        return read_keys((each.key, each.value) for each in page.items).snapshot.name
+
+    def test_recorded_when_found(self) -> None:
+        """Until it is found, only the heartbeat names it, which warns a restore."""
+        self.saving.heartbeats.startService()
+        self.addCleanup(self.saving.heartbeats.stopService)
+        self.service.startService()
+        self.addCleanup(self.service.stopService)
+        self.saving.pass_seconds(0)
+        self.hide()
+        self.saving.put()
+        self.saving.pass_seconds(2 * INTERVAL)
+        first, *_, last = self.saving.names()
+        self.assertEqual(self.recorded(), str(first))
+        named = self.successResultOf(named_by_heartbeat(self.store, last.folder))
+        self.assertEqual(named, str(last))
+        self.hiding.restore()
+        self.saving.pass_seconds(INTERVAL)
+        self.assertEqual(self.recorded(), str(last))
+        self.assertIsNone(self.service.report().problem)
+
     def test_not_listed_on_demand(self) -> None:
         """Who asked for it is told so."""
         self.start()
         self.hide()
         self.failureResultOf(self.service.save(), SnapshotFailed)
-
-
-class PruningTests(SavingCase):
-    """Old snapshots are removed; these tests keep the two newest."""
-
-    def take(self, count: int) -> None:
-        """Take so many snapshots."""
-        for _ in range(count):
-            self.saving.put()
-            self.saving.pass_seconds(INTERVAL)
-
-    def test_after_success(self) -> None:
-        """Old snapshots are removed after each new one."""
-        self.start()
-        self.take(3)
-        self.assertEqual(self.saving.ages(), [2 * INTERVAL, 3 * INTERVAL])
-
-    def test_paused(self) -> None:
-        """No snapshots are removed while e2d is paused."""
-        self.saving.may_prune = False
-        self.start()
-        self.take(3)
-        self.assertEqual(len(self.saving.names()), 4)
-
-    def test_failed(self) -> None:
-        """No snapshots are removed after a failure."""
-        self.start()
-        self.take(1)
-        self.saving.may_prune = False
-        self.take(1)
-        self.saving.may_prune = True
-        self.store.refused = {"complete": StoreError("the disk is full")}
-        self.take(2)
-        self.assertEqual(len(self.saving.names()), 3)
-
-    def test_refused(self) -> None:
-        """A store that forbids removals is no failure, and reported once."""
-        self.store.refused = {"remove": StoreError("objects are locked")}
-        self.start()
-        self.take(4)
-        self.assertEqual(len(self.saving.names()), 5)
-        self.assertEqual(self.said(LogLevel.error), [])
-        line = "Old snapshots stay: objects are locked"
-        self.assertEqual(self.said(LogLevel.warn), [line])
-
-    def test_warning(self) -> None:
-        """A failure is in the status, and leaves it also if nothing is written."""
-        self.store.refused = {"remove": StoreError("500")}
-        self.start()
-        self.take(3)
-        self.assertEqual(self.service.report().prune_problem, "500")
-        self.store.refused = {}
-        self.saving.pass_seconds(INTERVAL)
-        self.assertIsNone(self.service.report().prune_problem)
-        self.assertEqual(len(self.saving.names()), 2)
-
-    def test_forbidden(self) -> None:
-        """A store that is to keep everything is no warning, and is seldom asked."""
-        self.store.refused = {"remove": RemovalDenied("403")}
-        self.start()
-        self.take(20)
-        self.store.calls.clear()
-        self.take(1)
-        self.assertLessEqual(self.store.calls.count("remove"), 3)
-        self.assertIsNone(self.service.report().prune_problem)
-        self.assertEqual(self.said(LogLevel.warn), ["Old snapshots stay: 403"])
-        self.store.refused = {}
-        self.take(2)
-        self.assertEqual(len(self.saving.names()), 2)
-
-    def test_gone_already(self) -> None:
-        """It is no failure if a store says that it has no such object to remove."""
-        self.store.refused = {"remove": ObjectMissing("404")}
-        self.start()
-        self.take(3)
-        self.assertEqual(self.said(LogLevel.warn), [])
 
 
 class RestoredTests(SavingCase):

@@ -1,0 +1,71 @@
+"""What is known of a cluster before a snapshot, and whether it has changed."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from e2d.archive.manifest import KeyHash
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.etcd_keys import ClusterKeys, LastSnapshot
+from e2d.model import EtcdMember, EtcdStatus, Revision
+
+__all__ = ["ClusterState", "digest_of_members"]
+
+
+@frozen(kw_only=True)
+class ClusterState:
+    """
+    The state of a cluster right before a snapshot.
+
+    :param folder: where the cluster's snapshots are in the store.
+    :param status: the status of the member that sends the snapshot.
+    :param keys: what e2d keeps in etcd.
+    :param revision: etcd's revision, from a linearizable read.
+    :param recorded_at: the revision at which the last snapshot was recorded in etcd; 0
+        if there was none.
+    :param members_digest: a hash of members and users, whose changes do not increase
+        the revision.
+    :param key_hash: at ``revision``, if the snapshot is for a drill.
+    :param unfound: why a restore would not find the last snapshot; None if it would.
+    """
+
+    folder: ClusterFolder
+    status: EtcdStatus
+    members: Sequence[EtcdMember]
+    keys: ClusterKeys
+    revision: Revision
+    recorded_at: int
+    members_digest: str
+    key_hash: KeyHash | None = None
+    unfound: str | None = None
+
+    @property
+    def last_snapshot(self) -> LastSnapshot | None:
+        """The last snapshot of this cluster, not of one that it was restored from."""
+        last = self.keys.snapshot
+        if last is None or not last.name.startswith(f"{self.folder}/"):
+            return None
+        return last
+
+    @property
+    def changed(self) -> bool:
+        """Whether anything has changed since the last snapshot."""
+        last = self.last_snapshot
+        if last is None or last.state != self.members_digest:
+            return True
+        # Recording the last snapshot in etcd was a write, too.
+        own_writes = int(self.recorded_at > last.revision) + self.keys.drill_writes
+        return last.revision < self.revision - own_writes
+
+
+def digest_of_members(members: Sequence[EtcdMember], users: int | None) -> str:
+    """
+    Hash what can change without a new revision of etcd.
+
+    :param users: the revision of users and roles; None if etcd does not say.
+    """
+    known = sorted((each.member_id, each.name, *each.peer_urls) for each in members)
+    return hashlib.sha256(repr((known, users)).encode()).hexdigest()[:16]
