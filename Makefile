@@ -15,16 +15,16 @@ pip := $(bin)/python -m pip install -q --disable-pip-version-check
 
 # Everything under tests/ but those that start real processes.
 units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
-	tests/integration/__init__.py tests/clusters/__init__.py tests/debian/__init__.py,\
+	$(patsubst %,tests/%/__init__.py,debian harness integration system),\
 	$(wildcard tests/*/__init__.py))) \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
 # The few integration tests that `make test` runs: one real process of a kind.
-SMOKE := tests.integration.test_smoke tests.integration.test_readme
+SMOKE := tests.integration.daemon.test_smoke tests.integration.daemon.test_readme
 # Those that only wait for the timers of gossip or etcd.
-IDLE := $(addprefix tests.integration.test_,ring_failures ring_membership ring_interop \
-	peers learners)
-integration := $(filter-out $(SMOKE) $(IDLE),$(patsubst tests/integration/%.py,\
-	tests.integration.%,$(wildcard tests/integration/test_*.py)))
+IDLE := $(addprefix tests.integration.gossip.test_ring_,failures membership interop) \
+	$(addprefix tests.integration.etcd.test_,peers learners)
+integration := $(filter-out $(SMOKE) $(IDLE),\
+	$(subst /,.,$(basename $(wildcard tests/integration/*/test_*.py))))
 benchmarks := $(wildcard benchmarks/*.py)
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
@@ -46,7 +46,7 @@ test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(bin)/python scripts/run-tests --jobs $(JOBS) $(integration) \
-		--in-turn tests.clusters $(addprefix --idle ,$(IDLE))
+		--in-turn tests.system $(addprefix --idle ,$(IDLE))
 
 test-long: $(VENV)/.installed-test  ## every test, at its full length (an hour or more)
 	@scripts/fetch-radosgw || test -z "$$CI"

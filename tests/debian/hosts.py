@@ -15,9 +15,9 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.environments import Outcome, must, run, source_copy, workshop
-from tests.integration.machines import Machine, Network
-from tests.integration.watching import until
+from tests.harness.environments import Outcome, must, run, source_copy, workshop
+from tests.harness.machines import Machine, Network
+from tests.harness.watching import until
 from tests.packaging.tree import ROOT
 
 DEBIAN = ROOT / "build/debian/root"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.debian.hosts import SHARED, DebianTestCase, builder, package
-from tests.integration.clusters import long
+from tests.harness.clusters import long
 from tests.packaging.tree import ROOT
 
 
@@ -50,14 +50,14 @@ class LibraryTests(DebianTestCase):
         self.assert_pass(
             "api", "archive", "cli", "config", "convergence", "discovery", "etcd",
             "gossip", "pki", "snapshots",
-            "integration.test_etcd_client", "integration.test_drill",
-            "clusters.test_issued_certificates", "clusters.test_snapshots",
+            "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
+            "system.test_issued_certificates", "system.test_snapshots",
         )  # fmt: skip
 
     def test_e2db(self) -> None:
         """All tests of e2db pass with them."""
-        on_etcd = sorted(ROOT.glob("tests/integration/test_e2db_*.py"))
-        self.assert_pass("e2db", *(f"integration.{each.stem}" for each in on_etcd))
+        on_etcd = sorted(ROOT.glob("tests/integration/e2db/test_*.py"))
+        self.assert_pass("e2db", *(f"integration.e2db.{each.stem}" for each in on_etcd))
 
     def assert_pass(self, *modules: str) -> None:
         """Run tests on a machine that has the package."""

@@ -7,8 +7,8 @@ from twisted.trial.unittest import SkipTest
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, builder
 from tests.debian.manual import configuration, follow
-from tests.integration.clusters import long
-from tests.integration.environments import run, workshop
+from tests.harness.clusters import long
+from tests.harness.environments import run, workshop
 from tests.packaging.tree import ROOT
 
 

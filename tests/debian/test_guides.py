@@ -9,9 +9,9 @@ import yaml
 
 from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
-from tests.integration.clusters import long
-from tests.integration.manual import Reader, Shell
-from tests.integration.s3_server import CREDENTIALS, s3_missing, start_s3
+from tests.harness.clusters import long
+from tests.harness.manual import Reader, Shell
+from tests.harness.s3_server import CREDENTIALS, s3_missing, start_s3
 
 NUMBERS = (15, 16, 17)
 

@@ -7,7 +7,7 @@ import re
 from tests.debian.hosts import APT, DebianTestCase, Host, package
 from tests.debian.manual import commands, follow
 from tests.docs.pages import blocks
-from tests.integration.clusters import long
+from tests.harness.clusters import long
 
 CONFIG = "/etc/e2d/e2d.yaml"
 GET = "etcdctl get kept --print-value-only"

@@ -1,4 +1,4 @@
-"""A quarantined fake etcd, as tests/integration/test_quarantine.py shows a real one."""
+"""A quarantined fake etcd, like the real one in `tests.integration.etcd`."""
 
 from __future__ import annotations
 

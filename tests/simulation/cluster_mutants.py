@@ -30,7 +30,7 @@ metadata is changed in place
     A node that changes its metadata keeps the incarnation:
     ``tests/simulation/mutants.py``.
 
-``tests.gossip.test_configured_keys`` and ``tests.pki`` see to it that there is not one key for
+``tests.gossip.keys.test_configured`` and ``tests.pki`` see to it that there is not one key for
 everything. The other defects are about stored data: ``tests.archive``,
 ``tests.snapshots``.
 

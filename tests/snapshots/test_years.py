@@ -16,7 +16,7 @@ from e2d.snapshots import heartbeats, service
 from e2d.snapshots.drill import service as drills
 from e2d.snapshots.drill.room import Room
 from e2d.snapshots.fetching import SnapshotFetcher
-from tests.integration.trends import Sample, growth, table
+from tests.harness.trends import Sample, growth, table
 from tests.snapshots.drill.test_service import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 

@@ -1,0 +1,38 @@
+"""What ``docs/architecture.rst`` names is in the tree."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+ROOT = Path(__file__).parents[2]
+PAGE = (ROOT / "docs" / "architecture.rst").read_text()
+LITERALS = frozenset(" ".join(each.split()) for each in re.findall(r"``(.+?)``", PAGE))
+OURS = re.compile(r"[A-Z]\w+(\.\w+)?|[a-z]+(_[a-z]+)+|_[a-z_]+")
+"""Classes, their methods, constants and functions: not keys, such as ``evictAfter``."""
+
+
+def exists(path: str) -> bool:
+    """Whether a file or directory is there, or below ``e2d``."""
+    return (ROOT / path).exists() or (ROOT / "e2d" / path).exists()
+
+
+class ArchitecturePageTests(SynchronousTestCase):
+    """A newcomer finds what the page sends him to."""
+
+    def test_paths(self) -> None:
+        """Every file and directory exists."""
+        paths = {each for each in LITERALS if re.fullmatch(r"[\w./-]+/[\w./-]*", each)}
+        self.assertIn("cluster/planning.py", paths)
+        self.assertEqual([], sorted(path for path in paths if not exists(path)))
+
+    def test_names(self) -> None:
+        """Every class, function and constant is defined in the package."""
+        sources = [path.read_text() for path in (ROOT / "e2d").rglob("*.py")]
+        words = set(re.findall(r"\w+", "\n".join(sources)))
+        names = {each for each in LITERALS if OURS.fullmatch(each)}
+        self.assertIn("ConditionTimers", names)
+        missing = {name for name in names if not words.issuperset(name.split("."))}
+        self.assertEqual(set(), missing)

@@ -1,0 +1,110 @@
+"""Which test follows the advice of which page of the runbook, to its good end."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+ROOT = Path(__file__).parents[2]
+
+ADVICE = "integration.daemon.test_advice"
+ANEW = "system.test_made_anew"
+BY_HAND = "integration.snapshots.test_restore_by_hand.WithDaemonTests"
+
+FOLLOWED = {
+    "E2D-H01": f"{ADVICE}.DataTests.test_damaged",
+    "E2D-H02": f"{ADVICE}.DataTests.test_not_understood",
+    "E2D-H03": f"{ADVICE}.DataTests.test_begun_anew",
+    "E2D-H04": f"{ADVICE}.DataTests.test_begun_anew",
+    "E2D-H06": f"{ADVICE}.ConfigurationTests.test_discovery_of_another_kind",
+    "E2D-H07": f"{ADVICE}.ConfigurationTests.test_a_store",
+    "E2D-H08": "system.test_losses.EvictionTests.test_rejoin",
+    "E2D-H09": f"{ADVICE}.ConfigurationTests.test_a_snapshot_is_required",
+    "E2D-H10": f"{ADVICE}.DataTests.test_vanished_for_good",
+    "E2D-H11": "system.test_remedies.DamagedTests.test_a_new_seat",
+    "E2D-H12": "integration.daemon.test_addresses.ChangedAddressTests.test_clients",
+    "E2D-H13": "system.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-H14": f"{ANEW}.TwoClustersTests.test_one_has_old_data",
+    "E2D-H15": f"{ANEW}.FoundingTests.test_one_after_the_other",
+    "E2D-H16": f"{ANEW}.FoundingTests.test_one_after_the_other",
+    "E2D-H17": f"{ANEW}.FoundingTests.test_one_after_the_other",
+    "E2D-H18": f"{ANEW}.TwoClustersTests.test_one_has_old_data",
+    "E2D-H19": "system.test_set_back.NeededTests.test_needed",
+    "E2D-H20": "system.test_operators.WishTests.test_keys_that_nobody_understands",
+    "E2D-H21": "system.test_operators.AddressTests.test_all_addresses_change",
+    "E2D-H22": "integration.etcd.test_upgrades.AloneTests.test_way_back",
+    "E2D-H23": f"{ADVICE}.ConfigurationTests.test_snapshots_and_no_data",
+    "E2D-H24": f"{BY_HAND}.test_newest_is_damaged",
+    "E2D-H25": "system.test_old_nodes.AfterwardsTests"
+    ".test_majority_and_the_new_is_kept",
+    "E2D-H26": "system.test_old_machines.NotStoppedTests.test_keep_the_new",
+    "E2D-W01": "system.test_losses.ColdStartTests.test_stopped",
+    "E2D-W03": f"{ADVICE}.DataTests.test_damaged",
+    "E2D-W04": f"{ADVICE}.DataTests.test_no_answer",
+    "E2D-W05": "system.test_losses.ColdStartTests.test_crashed",
+    "E2D-W06": f"{ADVICE}.DataTests.test_begun_anew",
+    "E2D-W07": "integration.daemon.test_daemon.PauseTests"
+    ".test_observing_founds_nothing_until_resumed",
+    "E2D-W09": "integration.daemon.test_surroundings.DataTests.test_disk_that_fills_up",
+    "E2D-W11": "integration.daemon.test_remedies.DeniedTests.test_log_in",
+    "E2D-W12": "integration.daemon.test_remedies.FullTests.test_make_room",
+    "E2D-W14": f"{ADVICE}.ConfigurationTests.test_a_seed_that_is_gone",
+    "E2D-W15": f"{ADVICE}.ConfigurationTests.test_a_name_that_another_has",
+    "E2D-W16": f"{ADVICE}.ConfigurationTests.test_a_name_that_another_has",
+    "E2D-W17": "integration.daemon.test_daemon.TakeoverTests"
+    ".test_takes_over_from_the_original",
+    "E2D-W18": f"{ANEW}.FoundingTests.test_one_after_the_other",
+    "E2D-W20": "system.test_operators.WishTests.test_replace_and_remove",
+    "E2D-W21": "system.test_operators.WishTests.test_one_becomes_three",
+    "E2D-W23": f"{BY_HAND}.test_now",
+    "E2D-W24": f"{BY_HAND}.test_stopped",
+    "E2D-W25": "system.test_survivors.ByHandTests.test_one_is_left",
+    "E2D-W26": "system.test_rolling_restart.TroubleTests.test_does_not_come_back",
+    "E2D-W27": "system.test_ca_rotation.TroubleTests.test_leaves_only",
+    "E2D-W28": "system.test_ca_rotation.ChangedFileTests.test_broken_then_renewed",
+    "E2D-W30": "system.test_certificates.CertificateTests"
+    ".test_a_node_at_another_address",
+    "E2D-W31": "system.test_tls_migration.MigrationTests.test_under_load",
+}
+"""The test that does what the page says, below ``tests``."""
+
+NOTHING_TO_TYPE = {
+    "E2D-W02": "it ends by itself, or the machine is repaired",
+    "E2D-W08": "it ends by itself, or the disk is repaired",
+    "E2D-W10": "a defect of e2d is reported",
+    "E2D-W13": "it ends by itself, or the disk or the network is too slow",
+    "E2D-W19": "it ends by itself, or what the members say is done: other pages",
+    "E2D-W32": "it ends by itself within seconds",
+    "E2D-W45": "the disk is repaired, or a defect of e2d is reported",
+    "E2D-W22": "an address, a firewall or a certificate is mended",
+}
+
+
+def exists(name: str) -> bool:
+    """Whether there is a test of that name."""
+    *module, case, method = name.split(".")
+    source = ROOT.joinpath("tests", *module).with_suffix(".py")
+    return any(
+        isinstance(part, ast.FunctionDef) and part.name == method
+        for each in ast.parse(source.read_text()).body
+        if isinstance(each, ast.ClassDef) and each.name == case
+        for part in each.body
+    )
+
+
+class RunbookTests(SynchronousTestCase):
+    """Advice that nobody has tried does not help at night."""
+
+    def test_every_page(self) -> None:
+        """A new page needs a test that follows it, and an entry in ``FOLLOWED``."""
+        pages = {page.stem for page in ROOT.glob("docs/runbook/E2D-*.rst")}
+        known = [*FOLLOWED, *NOTHING_TO_TYPE]
+        self.assertEqual(len(known), len(set(known)))
+        self.assertEqual(set(known) ^ pages, set())
+
+    def test_the_tests_exist(self) -> None:
+        """A test that was renamed or removed is missed."""
+        missing = {name for name in FOLLOWED.values() if not exists(name)}
+        self.assertEqual(missing, set())

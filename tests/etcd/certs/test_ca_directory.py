@@ -1,0 +1,189 @@
+"""The files of a rotation of the CA, and the backups that depend on them."""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from attrs import evolve
+
+from twisted.internet.defer import succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.recipients import unwrap_key
+from e2d.config import HostFacts, load
+from e2d.etcd.certs.ca_directory import CADirectory, first_defect
+from e2d.etcd.certs.leaves import leaves_of
+from e2d.etcd.certs.pem_files import CertificateError
+from e2d.etcd.certs.rotator import CARotator
+from e2d.model.trust import RotationOrder, Stage
+from e2d.pki.issuing import certificate_pem, make_authority
+from e2d.pki.keys import KEY_TYPES, key_pem
+from e2d.snapshots.keys import load_keys
+from tests.cluster.builders import SERVING
+from tests.etcd.on_disk import at_once
+
+NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
+RELEASED = Path(__file__).parents[2] / "fixtures/released/rotation-1.json"
+
+
+def make_files(pki: Path) -> CADirectory:
+    """A new CA with the leaves of a node."""
+    pki.mkdir(exist_ok=True)
+    ca = make_authority(KEY_TYPES["p256"](), timedelta(1000), NOW)
+    (pki / "ca.crt").write_bytes(certificate_pem(ca.certificate))
+    (pki / "ca.key").write_bytes(key_pem(ca.key))
+    text = f"caCert: {pki}/ca.crt\ncaKey: {pki}/ca.key\n"
+    text += f"snapshot: {{file: 'file://{pki}/store/', encryption: true}}"
+    configuration = load(
+        text, source="test", host=HostFacts(host_ip="127.0.0.1")
+    ).configuration
+    for leaf in leaves_of(configuration, None):
+        leaf.issue(ca, NOW)
+    return CADirectory(configuration)
+
+
+class DirectoryTests(SynchronousTestCase):
+    """`CADirectory`."""
+
+    def setUp(self) -> None:
+        """A node that has the next CA."""
+        self.pki = Path(self.mktemp()).absolute()
+        self.files = make_files(self.pki)
+        self.order = self.next_order()
+
+    def next_order(self) -> RotationOrder:
+        """Put a new CA there."""
+        (old,), (new,) = self.files.trusted(), make_files(self.pki / "next").trusted()
+        return RotationOrder(serial=1, old=old, new=new, goal=Stage.DROP)
+
+    def go(self, *stages: int) -> None:
+        """Enter stages; the files work in each."""
+        for stage in map(Stage, stages):
+            self.files.enter(stage, self.order, NOW)
+            self.files.prepare(self.order, NOW)
+            self.assertEqual(self.files.stage(self.order), stage)
+            self.assertIsNone(first_defect(self.files.configuration, NOW))
+
+    def test_backups(self) -> None:
+        """Each stage opens and trusts what any has written; the original did not."""
+        keys = [load_keys(self.files.configuration, secrets.token_bytes)]
+        for stage in (1, 2, 3):
+            self.go(stage)
+            keys.append(load_keys(self.files.configuration, secrets.token_bytes))
+        self.files.finish(self.order)
+        self.assertEqual(keys[2].recipients[0].name, f"key {self.order.new}")
+        self.order = self.next_order()
+        self.go(1, 2, 3)
+        for reader in (*keys, load_keys(self.files.configuration, secrets.token_bytes)):
+            for writer in keys:
+                wrapped = [each.wrap(bytes(32)) for each in writer.recipients]
+                self.assertEqual(
+                    unwrap_key(wrapped, reader.opening_keys.keys), bytes(32)
+                )
+                self.assertIn(writer.signing_key, reader.trusted_keys)
+
+    def test_abort(self) -> None:
+        """The old CA comes back, and the new key is kept for what it has sealed."""
+        self.go(1, 2, 3, 2, 1, 0)
+        self.assertEqual(self.files.issuer(), self.order.old)
+        self.assertTrue((self.pki / "aside" / self.order.new / "ca.key").exists())
+
+    def test_undone(self) -> None:
+        """After the end, both CAs come from ``aside``, with or without ``caKey``."""
+        with_key = self.files.configuration
+        for configuration in (with_key, evolve(with_key, ca_key=None)):
+            self.files = CADirectory(configuration)
+            self.go(1, 2, 3)
+            self.files.finish(self.order)
+            following = evolve(self.next_order(), serial=2)
+            self.order = evolve(self.order, goal=Stage.TRUST)
+            self.go(2, 1)
+            self.assertEqual(self.files.issuer(), self.order.old)
+            self.order = evolve(self.order, goal=Stage.DROP)
+            self.go(2, 3)
+            self.order = following
+
+    def test_no_way_back(self) -> None:
+        """The missing file is named before anything is ordered."""
+        self.go(1, 2, 3)
+        (self.pki / "aside" / self.order.old / "ca.key").unlink()
+        error = self.assertRaises(
+            CertificateError, self.files.check_way_back, self.order, NOW
+        )
+        self.assertIn(f"aside/{self.order.old}/ca.key does not exist", str(error))
+
+    def test_killed_between_key_and_certificate(self) -> None:
+        """Without the CA's key, the pair is completed, and the old one stays whole."""
+        self.files = CADirectory(evolve(self.files.configuration, ca_key=None))
+        old = (self.pki / "peer.crt").read_bytes()
+        self.go(1, 2)
+        (self.pki / "peer.crt").write_bytes(old)
+        self.go(2, 1, 0)
+        self.assertEqual((self.pki / "peer.crt").read_bytes(), old)
+
+    def test_bundle_by_hand(self) -> None:
+        """The order in a person's file skips no stage, and a third CA stays."""
+        (third,) = make_files(self.pki / "third").trusted()
+        parts = [
+            (self.pki / each / "ca.crt").read_text() for each in ("next", "third", "")
+        ]
+        (self.pki / "ca.crt").write_text("".join(parts))
+        self.files.adopt(self.order)
+        self.assertEqual(self.files.stage(self.order), Stage.TRUST)
+        self.go(2, 3)
+        self.assertEqual(list(self.files.trusted()), [self.order.new, third])
+
+    def test_another_ca(self) -> None:
+        """A node that has made its own next CA is told which one it needs."""
+        make_files(self.pki / "next")
+        error = self.assertRaises(CertificateError, self.files.prepare, self.order, NOW)
+        self.assertIn(f"put the files of the CA {self.order.new} there", str(error))
+
+    def test_link(self) -> None:
+        """Files of another tool are refused before anything changes."""
+        (self.pki / "peer.crt").symlink_to(
+            (self.pki / "peer.crt").rename(self.pki / "x")
+        )
+        error = self.assertRaises(CertificateError, self.files.next_ca, NOW)
+        self.assertIn("not a link", str(error))
+
+    def test_released(self) -> None:
+        """The first format of the record is read, and written the same."""
+        shutil.copy(RELEASED, self.pki / "rotation.json")
+        order, finished = self.files.record()
+        assert order is not None
+        self.assertEqual((order.goal, finished), (Stage.ISSUE, False))
+        self.files.adopt(order)
+        self.assertEqual((self.pki / "rotation.json").read_text(), RELEASED.read_text())
+
+    def test_started_by_an_older_version(self) -> None:
+        """An etcd whose CAs are not known is restarted only for a rotation."""
+        clock = Clock()
+        rotator = CARotator(
+            clock=clock,
+            files=self.files,
+            run_in_pool=at_once,
+            utc_now=lambda: NOW,
+            situation=lambda: None,
+            wake=lambda: None,
+            child=lambda: SERVING,
+            started_with=lambda: None,
+            accept_keys=lambda _: succeed(None),
+            use_key=lambda: succeed(None),
+        )
+        rotator.startService()
+        clock.advance(0)
+        before = rotator.ca_file()
+        self.files.adopt(self.order)
+        self.go(1)
+        clock.advance(3)
+        self.assertEqual(
+            [each and each.report.loaded for each in (before, rotator.ca_file())],
+            [True, False],
+        )
+        self.successResultOf(rotator.stopService())
+        self.assertEqual(clock.getDelayedCalls(), [])

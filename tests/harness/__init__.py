@@ -1,0 +1,1 @@
+"""What tests with real processes share: daemons, etcds, peers, stores, networks."""

@@ -1,0 +1,1 @@
+"""One daemon and its commands, as real processes."""

@@ -1,0 +1,159 @@
+"""Real signals reach commands while a daemon holds back its answer."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import tempfile
+import threading
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingUnixStreamServer
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.harness.daemon import E2D
+from tests.harness.watching import PATIENCE
+
+STATUS = {"node": {"config": "/e2d.yaml"}, "snapshots": {"store": "file:///b/"}}
+ORDER = {
+    "action": "survivors",
+    "preview": [],
+    "refusal": None,
+    "premise": "p",
+    "order_id": "a1",
+    "serial": 1,
+    "after_generation": 0,
+}
+
+
+class SlowDaemon(ThreadingUnixStreamServer):
+    """
+    Has one answer for each path, and knows no others, as an older daemon.
+
+    :param held: the path whose answer waits for ``release``.
+    :ivar posted: the bodies of the commands so far, by path.
+    """
+
+    daemon_threads = True
+
+    def __init__(self, socket: str, held: str, answers: dict[str, Any]) -> None:
+        super().__init__(socket, _Request)
+        self.held, self.answers = held, {"/status": STATUS, **answers}
+        self.posted: dict[str, bytes] = {}
+        self.reached, self.release = threading.Event(), threading.Event()
+
+    def handle_error(self, *_request: object) -> None:
+        """A command that has left gets no answer."""
+
+
+class _Request(BaseHTTPRequestHandler):
+    server: SlowDaemon
+
+    def do_POST(self) -> None:
+        length = int(self.headers.get("content-length", 0))
+        self.server.posted[self.path] = self.rfile.read(length)
+        if self.path == self.server.held:
+            self.server.reached.set()
+            self.server.release.wait()
+        self.do_GET()
+
+    def do_GET(self) -> None:
+        answer = self.server.answers.get(self.path)
+        body = json.dumps(answer or {}).encode()
+        self.send_response_only(404 if answer is None else 200)
+        self.send_header("content-length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+class InFlightTests(SynchronousTestCase):
+    """Ctrl-C comes after a request was sent, and before its answer."""
+
+    def interrupt(self, line: str, held: str, answers: dict[str, Any]) -> None:
+        """Run a command until that request is held, and interrupt it."""
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        socket = f"{directory.name}/socket"
+        self.daemon = SlowDaemon(socket, held, answers)
+        threading.Thread(target=self.daemon.serve_forever, args=(0.05,)).start()
+        for end in (self.daemon.server_close, self.daemon.shutdown):
+            self.addCleanup(end)
+        self.addCleanup(self.daemon.release.set)
+        self.command = subprocess.Popen(
+            ["env", "--default-signal", *E2D, *line.split(), "--socket", socket],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        self.addCleanup(self.command.__exit__, None, None, None)
+        self.addCleanup(self.command.kill)
+        self.assertTrue(self.daemon.reached.wait(PATIENCE))
+        self.command.send_signal(signal.SIGINT)
+
+    def await_waiting(self) -> None:
+        """The command says that it waits for the answer."""
+        assert self.command.stdout is not None
+        self.assertTrue(any("Ctrl-C again" in line for line in self.command.stdout))
+
+    def rest(self, code: int) -> str:
+        """What it prints until it ends, with this code."""
+        assert self.command.stdout is not None
+        printed = self.command.stdout.read()
+        self.assertEqual(self.command.wait(PATIENCE), code, printed)
+        self.assertNotIn("Traceback", printed)
+        return printed
+
+    def answered(self, code: int) -> str:
+        """The same once the daemon answers."""
+        self.await_waiting()
+        self.daemon.release.set()
+        return self.rest(code)
+
+    def test_before_the_order(self) -> None:
+        """During the snapshot that comes first, no order follows."""
+        self.interrupt("member remove n2 --yes", "/snapshot", {})
+        self.assertIn("Aborted!", self.rest(1))
+        self.assertEqual(list(self.daemon.posted), ["/snapshot"])
+
+    def test_too_late(self) -> None:
+        """A request that cannot be withdrawn has its usual result."""
+        answers = {"/member/remove": {"message": "n2 is removed"}}
+        self.interrupt("member remove n2 --yes", "/member/remove", answers)
+        self.assertRegex(self.answered(0), "too late to interrupt.*\nn2 is removed")
+
+    def test_withdrawn(self) -> None:
+        """The order is withdrawn by the id in its answer."""
+        answers = {"/recover/preview": ORDER, "/recover": ORDER}
+        answers["/recover/withdraw"] = {"outcome": "withdrawn"}
+        self.interrupt("recover --yes", "/recover", answers)
+        self.assertIn("Interrupted: the order is withdrawn", self.answered(1))
+        self.assertEqual(
+            json.loads(self.daemon.posted["/recover/withdraw"]),
+            {"order_id": "a1", "serial": 1, "after_generation": 0},
+        )
+
+    def test_older_daemon(self) -> None:
+        """It cannot withdraw an order, and the command says how to stop it."""
+        answers = {"/recover/preview": ORDER, "/recover": ORDER}
+        self.interrupt("recover --yes", "/recover", answers)
+        self.assertIn("may still be carried out; e2d recover --stop", self.answered(1))
+
+    def test_rotation(self) -> None:
+        """A step goes on."""
+        step = {"step": "trust", "old": "a", "new": "b", "nodes": ["n1"]}
+        answers = {"/certs/rotate/preview": step, "/certs/rotate": step}
+        self.interrupt("certs rotate trust --yes", "/certs/rotate", answers)
+        self.assertRegex(self.answered(1), "still carried out.* --abort")
+
+    def test_twice(self) -> None:
+        """A second Ctrl-C leaves, and a key that only the command has is not lost."""
+        self.interrupt("gossip keys rotate --generate", "/gossip/keys/rotate", {})
+        self.await_waiting()
+        self.command.send_signal(signal.SIGINT)
+        printed = self.rest(1)
+        self.assertIn("may still carry out the order", printed)
+        key = json.loads(self.daemon.posted["/gossip/keys/rotate"])["key"]
+        self.assertIn(key, printed)

@@ -1,0 +1,1 @@
+"""The providers of discovery on real sockets."""

@@ -1,0 +1,1 @@
+"""e2db on real etcds."""

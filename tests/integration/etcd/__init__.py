@@ -1,0 +1,1 @@
+"""e2d's clients and supervisor with real etcds."""

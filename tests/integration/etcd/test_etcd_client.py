@@ -1,0 +1,282 @@
+"""The etcd client on real etcds of all release lines that this machine has."""
+
+from __future__ import annotations
+
+import gc
+
+from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.python.threadpool import ThreadPool
+from twisted.trial.unittest import TestCase
+
+from e2d.etcd.client.etcd_client import ClientTLS, EtcdClient, Login, Timeouts
+from e2d.interfaces import EtcdRefused, EtcdUnavailable
+from simulation.contracts.driving import driven
+from simulation.contracts.etcd_client import EtcdClientContract
+from tests.harness.etcds import EtcdLine, Etcds, Node, find_lines, shared
+from tests.harness.watching import loads
+
+
+class ClientTestCase(TestCase):
+    """A pool of threads, and clients that are closed when a test ends."""
+
+    line = EtcdLine("", None)
+    timeout = 120
+
+    def setUp(self) -> None:
+        """Start the pool."""
+        self.pool = ThreadPool(0, 8)
+        self.pool.start()
+        self.clients: list[EtcdClient] = []
+
+    async def _close(self) -> None:
+        for client in self.clients:
+            await client.close()
+        if not self.pool.joined:
+            self.pool.stop()
+
+    def tearDown(self) -> Deferred[None]:
+        """Close the clients, then the pool."""
+        return Deferred.fromCoroutine(self._close())
+
+    def drive(self, done: Deferred[None]) -> object:
+        """Trial waits for it."""
+        return done
+
+    async def settle(self, seconds: float) -> None:
+        """Wait."""
+        await deferLater(reactor, seconds)
+
+    def connect(
+        self,
+        node: Node,
+        tls: ClientTLS | None = None,
+        login: Login | None = None,
+        timeouts: Timeouts | None = None,
+    ) -> EtcdClient:
+        """A client of a node."""
+        client = EtcdClient(
+            reactor, self.pool, node.client, tls=tls, login=login, timeouts=timeouts
+        )
+        self.clients.append(client)
+        return client
+
+    async def serving(self, client: EtcdClient) -> None:
+        """Wait until a member answers with quorum."""
+        for _ in range(1000):
+            try:
+                await client.members()
+            except (EtcdRefused, EtcdUnavailable):
+                await self.settle(0.02)
+            else:
+                return
+        raise self.failureException("etcd did not serve within 20 s")
+
+
+def _files(etcds: Etcds, name: str) -> ClientTLS:
+    assert etcds.security is not None
+    leaf = getattr(etcds.security, name)
+    return ClientTLS(
+        ca=str(etcds.security.authority.ca), cert=str(leaf.cert), key=str(leaf.key)
+    )
+
+
+class PlainContract(ClientTestCase, EtcdClientContract):
+    """The contract, in plain text."""
+
+    def setUp(self) -> Deferred[None]:
+        """A client of the shared etcd."""
+        super().setUp()
+        return Deferred.fromCoroutine(self._begin())
+
+    async def _begin(self) -> None:
+        self.client = self.connect(shared("", self.line, 1).nodes[0])
+        await self.serving(self.client)
+
+
+class TLSContract(PlainContract):
+    """The contract, both sides with certificates."""
+
+    async def _begin(self) -> None:
+        etcds = shared("", self.line, 1, secure=True)
+        self.client = self.connect(etcds.nodes[0], _files(etcds, "root"))
+        await self.serving(self.client)
+
+
+def _with_auth(line: EtcdLine) -> Etcds:
+    return shared("auth", line, 1, secure=True)
+
+
+class AuthContract(PlainContract):
+    """The contract, with etcd's own users: root logs in by password."""
+
+    async def _begin(self) -> None:
+        etcds = _with_auth(self.line)
+        by_name = _files(etcds, "root")
+        first = self.connect(etcds.nodes[0], by_name)
+        await self.serving(first)
+        if not (etcds.directory / "auth").exists():
+            etcds.etcdctl("user", "add", "root:secret")
+            etcds.etcdctl("user", "add", "nobody:nothing")
+            etcds.etcdctl("user", "grant-role", "root", "root")
+            etcds.etcdctl("auth", "enable")
+            (etcds.directory / "auth").touch()
+        login = Login("root", str(etcds.directory / "password"))
+        self.client = self.connect(etcds.nodes[0], _files(etcds, "nobody"), login)
+
+    @driven
+    async def test_certificate_names_the_user(self) -> None:
+        """A certificate of root's needs no password; another's is denied."""
+        etcds = _with_auth(self.line)
+        root = self.connect(etcds.nodes[0], _files(etcds, "root"))
+        await root.put(b"by-certificate", b"", None)
+        nobody = self.connect(etcds.nodes[0], _files(etcds, "nobody"))
+        code, _ = await self.refusal_of(nobody.put(b"by-certificate", b"", None))
+        self.assertEqual(code, "PERMISSION_DENIED")
+        with self.assertRaises(EtcdRefused):
+            await nobody.watch(b"by-certificate", None, None)
+
+    @driven
+    async def test_expired_token_is_renewed(self) -> None:
+        """A token that the member has forgotten costs no failed call."""
+        await self.client.put(b"token", b"1", None)
+        (node,) = _with_auth(self.line).nodes
+        node.kill()
+        node.start()
+        await self.serving(self.client)
+        await self.client.put(b"token", b"2", None)
+
+    @driven
+    async def test_wrong_password_refused(self) -> None:
+        """A wrong password is said so, not waited on."""
+        etcds = _with_auth(self.line)
+        (etcds.directory / "wrong").write_text("wrong")
+        login = Login("root", str(etcds.directory / "wrong"))
+        client = self.connect(etcds.nodes[0], _files(etcds, "nobody"), login)
+        code, _ = await self.refusal_of(client.get(b"key"))
+        self.assertEqual(code, "INVALID_ARGUMENT")
+
+
+def _grpc_operations() -> int:
+    """How many batches of operations gRPC has started, and not freed."""
+    gc.collect()
+    return sum(type(each).__name__ == "_BatchOperationTag" for each in gc.get_objects())
+
+
+class Behaviour(ClientTestCase):
+    """What only a real etcd shows: connections, processes, quorum."""
+
+    def setUp(self) -> None:
+        """Clusters of this test alone."""
+        super().setUp()
+        self.etcds = Etcds(self.line)
+        self.addCleanup(self.etcds.close)
+
+    @driven
+    async def test_made_before_etcd_listens(self) -> None:
+        """A client that is older than its etcd works as soon as etcd does."""
+        self.etcds.found(1)
+        (node,) = self.etcds.nodes
+        node.kill()
+        client = self.connect(node)
+        with self.assertRaises(EtcdUnavailable):
+            await client.status()
+        node.start()
+        await self.serving(client)
+
+    @driven
+    async def test_loads_grpc_late(self) -> None:
+        """Naming the client loads nothing of gRPC: commands start faster."""
+        self.assertFalse(loads("e2d.etcd.client.etcd_client", "grpc"))
+
+    @driven
+    async def test_frozen_etcd(self) -> None:
+        """A frozen etcd is unavailable after the deadline; a call can be cancelled."""
+        self.etcds.found(1)
+        (node,) = self.etcds.nodes
+        client = self.connect(node, timeouts=Timeouts(request=1.0))
+        await self.serving(client)
+        node.freeze()
+        cancelled = Deferred.fromCoroutine(client.get(b"key"))
+        cancelled.cancel()
+        self.failureResultOf(cancelled)
+        with self.assertRaises(EtcdUnavailable):
+            await client.get(b"key")
+        node.thaw()
+        await self.serving(client)
+
+    @driven
+    async def test_watch_ends_with_the_connection(self) -> None:
+        """A watch whose member died says so; it does not go on silently."""
+        self.etcds.found(1)
+        (node,) = self.etcds.nodes
+        client = self.connect(node)
+        await self.serving(client)
+        watch = await client.watch(b"key", None, None)
+        node.kill()
+        with self.assertRaises(EtcdUnavailable):
+            await watch.next()
+
+    @driven
+    async def test_no_list_without_quorum(self) -> None:
+        """One of three proves nothing, and still says what it remembers."""
+        self.etcds.found(3)
+        first, second, third = self.etcds.nodes
+        client = self.connect(first, timeouts=Timeouts(request=2.0))
+        await self.serving(client)
+        second.kill()
+        third.kill()
+        with self.assertRaises(EtcdUnavailable):
+            await client.members()
+        self.assertEqual(len(await client.members_serializable()), 3)
+        await client.status()
+
+    @driven
+    async def test_closed_snapshots_are_freed(self) -> None:
+        """Nothing of a snapshot that is closed halfway stays in gRPC."""
+        self.etcds.found(1)
+        client = self.connect(self.etcds.nodes[0])
+        await self.serving(client)
+        for number in range(4):
+            await client.put(b"%d" % number, bytes(1_000_000), None)
+        before = _grpc_operations()
+        for _ in range(10):
+            source = await client.snapshot()
+            await source.read()
+            await source.close()
+        await self._close()
+        self.assertLessEqual(_grpc_operations(), before)
+
+    @driven
+    async def test_snapshot_breaks_off(self) -> None:
+        """A snapshot that etcd's death cuts short is an error, not an end."""
+        self.etcds.found(1)
+        (node,) = self.etcds.nodes
+        client = self.connect(node)
+        await self.serving(client)
+        for number in range(48):
+            await client.put(b"%d" % number, bytes(1_000_000), None)
+        source = await client.snapshot()
+        await source.read()
+        node.kill()
+        with self.assertRaises(EtcdUnavailable):
+            while await source.read():
+                pass
+
+
+for _line in find_lines().values():
+    for _case in (PlainContract, TLSContract, AuthContract, Behaviour):
+        _name = f"{_case.__name__}Tests_{_line.suffix}"
+        globals()[_name] = type(
+            _name,
+            (_case,),
+            {
+                "__module__": __name__,
+                "__doc__": f"{_case.__doc__} etcd {_line.name}.",
+                "line": _line,
+                "skip": _line.missing,
+            },
+        )
+# Bases are not test cases of their own.
+del ClientTestCase, PlainContract, TLSContract, AuthContract, Behaviour, _case

@@ -1,0 +1,132 @@
+"""A client that speaks JSON to an etcd with TLS is served, or refused at once."""
+
+from __future__ import annotations
+
+import ssl
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+
+from e2d.pki.issuing import SERVER_AUTH
+from simulation.certificates import TestAuthority
+from tests.harness.clusters import long
+from tests.harness.daemon import E2D, Daemon, DaemonTestCase
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import on_newest_line
+from tests.harness.load import Gateway, GatewayError
+
+RESTART = "run e2d restart"
+
+
+@on_newest_line
+class GatewayTests(DaemonTestCase):
+    """One node."""
+
+    def setUp(self) -> None:
+        """A CA, and a client's certificate."""
+        self.pki = Path(self.mktemp()).absolute()
+        self.pki.mkdir()
+        now = datetime.now(UTC)  # noqa: TID251 - real etcds look at the real date
+        self.authority = TestAuthority.make(self.pki, now)
+        self.authority.issue("shop")
+
+    def node(self, etcd: EtcdLine, **keys) -> Daemon:
+        """A node that serves. It has the CA's key unless it has certificates."""
+        if not (self.pki / "server.crt").exists():
+            keys["caKey"] = str(self.authority.write_key())
+        ca, gossip = str(self.authority.ca), {"insecure": True}
+        return self.serving(etcd, caCert=ca, gossip=gossip, EtcdLogLevel="warn", **keys)
+
+    def issue(self, **server) -> None:
+        """Make the node's certificates as an operator would."""
+        self.authority.issue("peer")
+        self.authority.issue("server", **server)
+
+    def connect(self, node: Daemon, name: str = "shop") -> closing[Gateway]:
+        """A client with a certificate."""
+        tls = ssl.create_default_context(cafile=self.authority.ca)
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        tls.load_cert_chain(self.pki / f"{name}.crt", self.pki / f"{name}.key")
+        return closing(Gateway(node.client, tls=tls))
+
+    def assert_served(self, node: Daemon) -> None:
+        """A write succeeds, and nothing asks for a restart."""
+        with self.connect(node) as client:
+            self.assertGreater(client.put("colour", "blue"), 1)
+        self.assertNotIn("restart", str(node.status()["warnings"]))
+
+    def assert_refused(self, node: Daemon) -> None:
+        """Etcd knows no such path, and has not tried to dial itself."""
+        with self.connect(node) as client, self.assertRaisesRegex(GatewayError, "^404"):
+            client.put("colour", "blue")
+        self.assertNotIn("key usage", (node.data / "e2d/etcd.log").read_text())
+
+    def adopt(self, node: Daemon, **keys) -> None:
+        """Replace e2d by one with other keys; etcd keeps running."""
+        pid = node.etcd_pid()
+        node.kill()
+        node.configure(**keys)
+        node.serve()
+        self.assertEqual(node.etcd_pid(), pid)
+
+    def restart(self, node: Daemon) -> None:
+        """Follow the advice."""
+        node.wait_status("the advice", lambda each: RESTART in str(each["warnings"]))
+        done = node.e2d("restart", "--yes")
+        self.assertEqual(done.code, 0, done)
+
+    def test_switched_on(self, etcd: EtcdLine) -> None:
+        """It is off by default; the key alone switches it on."""
+        node = self.node(etcd)
+        self.assert_refused(node)
+        self.adopt(node, certs={"jsonGateway": True})
+        self.restart(node)
+        self.assert_served(node)
+
+    @long
+    def test_operators_certificate(self, etcd: EtcdLine) -> None:
+        """One that is good for a client needs no key in the configuration."""
+        self.issue()
+        self.assert_served(self.node(etcd))
+
+    @long
+    def test_unfit_certificate(self, etcd: EtcdLine) -> None:
+        """Without the CA's key, the status says how to get the gateway."""
+        self.issue(usages=[SERVER_AUTH])
+        node = self.node(etcd, certs={"jsonGateway": True})
+        self.assert_refused(node)
+        self.issue()
+        self.restart(node)
+        self.assert_served(node)
+
+    @long
+    def test_left_on(self, etcd: EtcdLine) -> None:
+        """An etcd with a gateway that cannot work is adopted without a word."""
+        self.issue()
+        node = self.node(etcd)
+        self.issue(usages=[SERVER_AUTH])
+        self.adopt(node)
+        self.assertNotIn("restart", str(node.status()["warnings"]))
+
+    @long
+    def test_with_passwords(self, etcd: EtcdLine) -> None:
+        """Etcd refuses a certificate with a common name; e2d makes one without."""
+        node = self.node(etcd, certs={"jsonGateway": True, "clientCommonName": "root"})
+        files = {"cacert": "ca.crt", "cert": "client.crt", "key": "client.key"}
+        tls = [f"--{flag}={self.pki / name}" for flag, name in files.items()]
+        for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+            done = node.run(
+                etcd.binary("etcdctl"),
+                f"--endpoints=https://127.0.0.1:{node.client}",
+                *tls,
+                *words.split(),
+            )
+            self.assertEqual(done.code, 0, done)
+        out = ("--cert-dir", str(self.pki), "--out-dir", str(self.pki / "out"))
+        made = node.run(*E2D, "certs", "generate", "client", *out, "--client-cn", "")
+        self.assertEqual(made.code, 0, made)
+        login = {"path": "/v3/auth/authenticate", "name": "root", "password": "pw"}
+        with self.connect(node) as named, self.assertRaisesRegex(GatewayError, "^400"):
+            named.call(**login)
+        with self.connect(node, "out/client") as nameless:
+            self.assertIn("token", nameless.call(**login))

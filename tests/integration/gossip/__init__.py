@@ -1,0 +1,1 @@
+"""Gossip on real sockets, with real peers of memberlist."""

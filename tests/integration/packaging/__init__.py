@@ -1,0 +1,1 @@
+"""Packages, scripts and what else is shipped beside the code."""

@@ -1,0 +1,1 @@
+"""Backups, restores and drills with real etcds and stores."""

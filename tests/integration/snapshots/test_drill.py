@@ -1,0 +1,223 @@
+"""
+Real daemons that drill, and drills by hand.
+
+To repeat a failed run, set ``E2D_SEED`` to the seed that it printed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import random
+import time
+from pathlib import Path
+from typing import Any
+
+from e2d.archive.bbolt_layout import parse_meta
+from tests.harness.clusters import long
+from tests.harness.daemon import Daemon, DaemonTestCase
+from tests.harness.etcds import EtcdLine, Etcds
+from tests.harness.lines import newest, on_newest_line
+from tests.harness.load import Gateway, Load
+from tests.harness.watching import until
+from tests.snapshots.released import unpack
+
+KILLS = 50 if "E2D_LONG" in os.environ else 2
+
+ONCE = {"delay": "1s"}
+AGAIN_AND_AGAIN = {"delay": "1s", "interval": "1s"}
+
+
+def with_store(node: Daemon, drill: dict[str, Any], **more: object) -> Path:
+    """Configure a store and drills."""
+    store = node.root / "store"
+    store.mkdir(exist_ok=True)
+    node.configure(snapshot={"file": f"file://{store}/", "drill": drill, **more})
+    return store
+
+
+def passed(node: Daemon, count: int = 1) -> dict[str, Any]:
+    """Wait until so many drills have passed since the start; none may fail."""
+
+    def enough(status: dict[str, Any]) -> bool:
+        drill = status["snapshots"]["drill"]
+        assert drill["problem"] is None, drill
+        return drill["passed"] >= count
+
+    return node.wait_status("a drill has passed", enough, 180)["snapshots"]["drill"]
+
+
+@on_newest_line
+class DrillTests(DaemonTestCase):
+    """One member, which drills since it has no follower."""
+
+    def test_passes(self, etcd: EtcdLine) -> None:
+        """A pass is shown everywhere; another hash or a damaged page fails by hand."""
+        node = self.daemon(etcd)
+        store = with_store(node, ONCE, compression=False)
+        node.serve()
+        version = passed(node)["verified"]["version"]
+        self.assertIn(f"{version} verified by a drill", node.e2d("status").out)
+        self.assertIn("e2d_drills_total 1.0", node.get("/metrics")[1])
+        self.assertIn("drilled at 20", node.e2d("snapshot", "show", version).out)
+
+        (path,) = store.rglob(f"*{version}.json")
+        manifest = json.loads(path.read_bytes())
+        manifest["key_hash"]["value"] ^= 1
+        path.write_text(json.dumps(manifest))
+        self.fails(node, version, "its keys have the hash")
+        _damage_a_page(path)
+        self.fails(node, version, "has keys out of order")
+
+    def test_large_values(self, etcd: EtcdLine) -> None:
+        """Values that share a page of 12 MB are saved, and pass a drill."""
+        node = self.daemon(etcd)
+        large = {"max-request-bytes": "10000000"}
+        node.configure(etcd={**node.keys["etcd"], "extraArgs": large})
+        node.serve()
+        for key in "abcd":
+            Gateway(node.client).put(key, "x" * 3_000_000)
+        with_store(node, ONCE)
+        saved = node.e2d("snapshot", "save")
+        self.assertEqual(saved.code, 0, saved.err)
+        drilled = node.e2d("snapshot", "verify", "--drill")
+        self.assertEqual(drilled.code, 0, drilled.err)
+
+    def fails(self, node: Daemon, version: str, words: str) -> None:
+        """A drill by hand fails, and leaves nothing."""
+        done = node.e2d("snapshot", "verify", "--drill", version)
+        self.assertEqual(done.code, 1)
+        self.assertIn(words, done.err)
+        self.assertFalse((node.data / "e2d/drill").exists())
+
+    def test_killed(self, etcd: EtcdLine) -> None:
+        """After SIGKILL at any point, the next start cleans up, and drills pass."""
+        seed = os.environ.get("E2D_SEED") or str(random.SystemRandom().getrandbits(32))
+        print(f"\n{self.id()}: E2D_SEED={seed}", flush=True)  # noqa: T201 - to repeat it
+        chance, node = random.Random(seed), self.daemon(etcd)
+        with_store(node, AGAIN_AND_AGAIN)
+        scratch = node.data / "e2d/drill"
+        node.serve()
+        Gateway(node.client).put("colour", "blue")
+        until("a drill runs", scratch.exists)
+        began = time.perf_counter()
+        passed(node)
+        seconds = time.perf_counter() - began
+        for _ in range(KILLS if etcd == newest() else 2):
+            until("a drill runs", scratch.exists)
+            time.sleep(chance.uniform(0, 1.1 * seconds))
+            node.kill()
+            self.assertNotRegex(node.log(), "A drill (failed|was skipped)")
+            until("no scratch process is left", lambda: len(node.etcds()) <= 1)
+            node.kill_etcd()
+            left = scratch / "left"
+            left.mkdir(parents=True)
+            node.serve()
+            until("the files are deleted", lambda left=left: not left.exists())
+        passed(node)
+        self.assertEqual(Gateway(node.client).get("colour"), "blue")
+        until("a drill runs", scratch.exists)
+        self.assertEqual((node.stop(), node.etcds(), scratch.exists()), (0, [], False))
+
+    @long
+    def test_busy(self, etcd: EtcdLine) -> None:
+        """Writes, compactions and expiring leases cause no false alarm."""
+        node = self.daemon(etcd)
+        with_store(node, AGAIN_AND_AGAIN)
+        node.serve()
+        gateway = Gateway(node.client)
+        gateway.put("large", "x" * 1_000_000)
+
+        def churn() -> bool:
+            lease = gateway.call("/v3/lease/grant", TTL=1)["ID"]
+            gateway.call("/v3/kv/put", key=os.urandom(4).hex(), lease=lease)
+            gateway.put("a", "soon deleted")
+            header = gateway.call("/v3/kv/deleterange", key="YQ==")["header"]
+            gateway.call("/v3/kv/compaction", revision=header["revision"])
+            return passed(node, 0)["passed"] >= 6
+
+        with Load(node.client, count=1, pause=0.02).running():
+            until("drills have passed", churn, 300, 0.5)
+        self.assertNotIn("A drill failed", node.log())
+
+    @long
+    def test_auth_and_tls(self, etcd: EtcdLine) -> None:
+        """Sealed and signed backups of an etcd with TLS and users pass."""
+        issued = Etcds(etcd, True)
+        self.addCleanup(issued.close)
+        security = issued.security
+        server, root = (
+            {"cert": str(each.cert), "key": str(each.key)}
+            for each in (security.server, security.root)
+        )
+        ca = str(security.authority.ca)
+        certs = {"server": server, "peer": server, "client": root}
+        node = self.serving(etcd, caCert=ca, certs=certs)
+        etcdctl = (
+            *(etcd.binary("etcdctl"), f"--endpoints=https://127.0.0.1:{node.client}"),
+            *(f"--cacert={ca}", f"--cert={root['cert']}", f"--key={root['key']}"),
+        )
+        for command in ["user add root:secret", "auth enable"]:
+            self.assertEqual(node.run(*etcdctl, *command.split()).code, 0)
+        node.stop()
+        (node.root / "secret").write_text("ab" * 32)
+        with_store(node, ONCE, encryption=True, keyFiles=str(node.root / "secret"))
+        node.serve()
+        version = passed(node)["verified"]["version"]
+        done = node.e2d("snapshot", "verify", "--drill", "--json", version)
+        found = json.loads(done.out)
+        self.assertEqual((found["signed"], found["not_compared"]), (True, None))
+
+
+BROKEN_TOOL = """#!/bin/sh
+case "$*" in *--data-dir*) echo "Error: out of order" >&2; exit 1 ;; esac
+exec {tool} "$@"
+"""
+
+
+class AlertTests(DaemonTestCase):
+    """A daemon whose drill fails."""
+
+    def test_alert(self) -> None:
+        """Status, metrics and log say so, and another snapshot follows."""
+        etcd = newest()
+        node = self.daemon(etcd)
+        (node.root / "etcd").symlink_to(etcd.binary("etcd"))
+        tool = node.root / "etcdutl"
+        tool.write_text(BROKEN_TOOL.format(tool=etcd.binary("etcdutl")))
+        tool.chmod(0o755)
+        node.configure(etcd={"binary": str(node.root / "etcd")})
+        with_store(node, ONCE)
+        node.serve()
+        status = node.wait_status(
+            "a third snapshot", lambda s: s["snapshots"]["taken"] >= 3
+        )
+        self.assertRegex(str(status["warnings"]), "a drill failed: .*out of order")
+        self.assertIn("e2d_drill_failed 1.0", node.get("/metrics")[1])
+        self.assertIn("A drill failed", node.log())
+
+
+class ReleasedTests(DaemonTestCase):
+    """Backups of the first release, on a machine without data."""
+
+    def test_without_a_hash(self) -> None:
+        """A manifest without a hash is no alarm, and its signature stays valid."""
+        node = self.daemon(newest())
+        node.configure(**unpack(node.root))
+        done = node.e2d("snapshot", "verify", "--drill")
+        self.assertEqual(done.code, 0, done.err)
+        self.assertIn("keys not compared: no hash was stored", done.out)
+        self.assertIn("drilled at", node.e2d("snapshot", "show").out)
+
+
+def _damage_a_page(manifest_path: Path) -> None:
+    """Rename a bucket as a bad disk of the member would: all checksums still match."""
+    path = manifest_path.with_suffix(".snap")
+    database = bytearray(path.read_bytes()[:-32])
+    meta = parse_meta(bytes(database))
+    database[database.index(b"alarm", meta.root * meta.page_size)] = ord("z")
+    path.write_bytes(database + hashlib.sha256(database).digest())
+    manifest = json.loads(manifest_path.read_bytes())
+    manifest["stored_sha256"] = hashlib.sha256(path.read_bytes()).hexdigest()
+    manifest_path.write_text(json.dumps(manifest))

@@ -1,0 +1,199 @@
+"""The S3 store when the service refuses, hangs, or answers incompletely."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from itertools import repeat
+from typing import Any
+
+from e2d.archive.catalogue import catalogue_of
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.s3_client import S3Timeouts
+from simulation.contracts.driving import driven
+from tests.harness.s3_proxy import (
+    FaultyProxy,
+    answer,
+    cut,
+    hang,
+    lose_answer,
+    redirect,
+    refuse,
+    spoil,
+)
+from tests.integration.snapshots.test_s3 import S3TestCase
+from tests.snapshots.contract import whole
+
+FOLDER = ClusterFolder(lineage="11ea9e0000000000", generation=1, cluster_id=1)
+PARTS = [b"x" * 6_000_000, b"y" * 6_000_000]
+SAVED = b"".join(PARTS)
+
+BUSY = refuse(503, "SlowDown", "Please reduce your request rate.")
+DENIED = refuse(403, "AccessDenied", "Access Denied.")
+PORTAL = answer(200, b"<html><body>Log in</body></html>", Content_Type="text/html")
+
+
+class FaultTests(S3TestCase):
+    """A save that a fault meets, and what is found afterwards."""
+
+    def setUp(self) -> None:
+        """A store behind the proxy, and the same one without."""
+        super().setUp()
+        self.proxy = FaultyProxy.to(self.server.endpoint)
+        self.addCleanup(self.proxy.stop)
+        self.faulty = self.through(S3Timeouts(attempts=2))
+        self.sound = self.open("/")
+        self.saves = 0
+
+    def through(self, timeouts: S3Timeouts) -> ISnapshotStore:
+        """The store behind the proxy."""
+        return self.open("/", timeouts, endpoint=self.proxy.endpoint)
+
+    async def save(self, store: ISnapshotStore) -> None:
+        """As `SnapshotTaker` does it."""
+        self.saves += 1
+        now = datetime(2026, 1, 1, tzinfo=UTC)
+        name = SnapshotName(
+            folder=FOLDER, revision=self.saves, taken_at=now, version="0" * 8
+        )
+        upload = await store.upload(name.snapshot, len(SAVED))
+        try:
+            for each in PARTS:
+                await upload.write(each)
+            await upload.complete()
+        except StoreError:
+            await upload.abort()
+            raise
+        await store.write(name.manifest, b"{}")
+
+    def keep_half(self, path: str) -> None:
+        """Of the object that was just written."""
+        client: Any = self.server.client()
+        key = path.removeprefix(f"/{self.bucket}/")
+        half = SAVED[: len(SAVED) // 2]
+        client.put_object(Bucket=self.bucket, Key=key, Body=half)
+
+    async def saved(self) -> list[int]:
+        """The revisions of those that count; the newest is whole."""
+        objects = await self.sound.objects()
+        found = catalogue_of((each.name, each.size_bytes) for each in objects)
+        for each in found.snapshots[-1:]:
+            self.assertEqual(await self.sound.read(each.name.snapshot, whole), SAVED)
+        return [each.name.revision for each in found.snapshots]
+
+    async def refused(self, doing: Any) -> str:  # noqa: ANN401 - a coroutine of any kind
+        """What is said: a line that names the store."""
+        try:
+            await doing
+        except StoreError as error:
+            said = str(error)
+        else:
+            raise AssertionError("it was not refused")
+        self.assertNotIn("\n", said)
+        self.assertLess(len(said), 500)
+        self.assertIn(f"s3://{self.bucket}/: ", said)
+        return said
+
+    @driven
+    async def test_create(self) -> None:
+        """Creating outlasts a conflict, and a server without conditional writes."""
+        for status, code, created in [
+            (409, "ConditionalRequestConflict", True),
+            (501, "NotImplemented", True),
+            (412, "PreconditionFailed", False),
+        ]:
+            self.proxy.faults = {"write": iter([refuse(status, code)])}
+            self.assertEqual(await self.faulty.create(code, b"x"), created)
+        self.assertEqual(len(await self.sound.objects()), 2)
+        self.proxy.faults = {"write": repeat(refuse(409, "Conflict"))}
+        await self.refused(self.faulty.create("never", b"x"))
+
+    @driven
+    async def test_for_ever(self) -> None:
+        """A save that can't be is told in a line, and nothing of it counts."""
+        for kind, fault, words in [
+            ("begin", DENIED, "s3:PutObject"),
+            ("part", BUSY, "mostly passes"),
+            ("part", lose_answer, "onnection"),
+            ("complete", BUSY, "mostly passes"),
+            ("complete", spoil(self.keep_half), "kept 6000000 of the 12000000 bytes"),
+            ("size", DENIED, "s3:GetObject"),
+            ("write", refuse(404, "NoSuchBucket"), "make the bucket"),
+            ("write", redirect("eu-central-1"), "snapshot.s3.region"),
+            ("write", refuse(507, "QuotaExceeded"), "quota"),
+        ]:
+            with self.subTest(kind=kind, words=words):
+                self.proxy.faults = {kind: repeat(fault)}
+                self.assertIn(words, await self.refused(self.save(self.faulty)))
+                self.assertEqual(await self.saved(), [])
+        self.proxy.faults = {}
+        await self.save(self.faulty)
+        self.assertEqual(await self.saved(), [self.saves])
+
+    @driven
+    async def test_once(self) -> None:
+        """A fault that passes is not noticed."""
+        for kind, fault in [
+            ("begin", BUSY),
+            ("part", lose_answer),
+            ("complete", lose_answer),
+            ("complete", cut),
+            ("write", BUSY),
+            ("write", cut),
+            ("size", BUSY),
+        ]:
+            with self.subTest(kind=kind, fault=fault):
+                self.proxy.faults = {kind: iter([fault])}
+                await self.save(self.faulty)
+                self.assertEqual((await self.saved())[-1], self.saves)
+
+    @driven
+    async def test_done_and_not_told(self) -> None:
+        """An upload counts as done where the whole object is there."""
+        self.proxy.faults = {"complete": repeat(lose_answer)}
+        await self.save(self.faulty)
+        self.assertEqual(await self.saved(), [1])
+
+    @driven
+    async def test_hanging(self) -> None:
+        """A store that says nothing is given up."""
+        await self.save(self.sound)
+        hasty = self.through(S3Timeouts(connect=1, answer=1, attempts=1))
+        for kind in ["begin", "part", "complete", "write"]:
+            with self.subTest(kind=kind):
+                self.proxy.faults = {kind: repeat(hang)}
+                self.assertIn("timeout", await self.refused(self.save(hasty)))
+                self.assertEqual(await self.saved(), [1])
+
+    @driven
+    async def test_listing(self) -> None:
+        """A listing that is not whole is none: an empty store has another meaning."""
+        await self.save(self.sound)
+        for fault, words in [
+            (PORTAL, "no store of S3"),
+            (cut, ""),
+            (refuse(404, "NoSuchBucket"), "make the bucket"),
+            (DENIED, "s3:ListBucket"),
+        ]:
+            with self.subTest(words=words):
+                self.proxy.faults = {"list": repeat(fault)}
+                self.assertIn(words, await self.refused(self.faulty.objects()))
+
+    @driven
+    async def test_reading(self) -> None:
+        """What breaks off is not taken for the end; the rest is asked for."""
+        await self.save(self.sound)
+        (snapshot,) = [
+            each.name for each in await self.sound.objects() if each.size_bytes > 2
+        ]
+        self.proxy.faults = {"read": iter([cut, cut])}
+        self.assertEqual(await self.faulty.read(snapshot, whole), SAVED)
+        for fault, words in [
+            (cut, "total bytes expected"),
+            (lose_answer, "check the network"),
+            (DENIED, "s3:GetObject"),
+        ]:
+            with self.subTest(words=words):
+                self.proxy.faults = {"read": repeat(fault)}
+                reading = self.faulty.read(snapshot, whole)
+                self.assertIn(words, await self.refused(reading))

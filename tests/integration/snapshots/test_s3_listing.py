@@ -1,0 +1,191 @@
+"""The S3 store on a server in this process, with a million objects or odd habits."""
+
+from __future__ import annotations
+
+import os
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import islice, takewhile
+from threading import Thread
+from urllib.parse import parse_qsl, unquote
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.retention import RetentionPolicy
+from e2d.interfaces import ORIGINAL, StoredObject, StoreError
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.s3 import open_s3_store
+from e2d.snapshots.s3_client import S3Timeouts
+from e2d.snapshots.survey import StoreSurvey
+from tests.config.loading import loaded
+from tests.harness.s3_server import CREDENTIALS
+from tests.snapshots import test_listing
+from tests.snapshots.crowded import CrowdedStore
+from tests.snapshots.saved import at_once
+
+
+class Bucket(ThreadingHTTPServer):
+    """
+    Serves a store in memory. Like Amazon's, it takes keys as they are.
+
+    :ivar refusals: the status and the code, by a method or by a prefix that is listed.
+    :ivar most: how many keys it lists at once.
+    :ivar starts: whether it knows ``start-after``.
+    """
+
+    def __init__(self, store: CrowdedStore) -> None:
+        super().__init__(("127.0.0.1", 0), Exchange)
+        self.store, self.most, self.starts = store, 1000, True
+        self.refusals: dict[str, tuple[int, str]] = {}
+        self.requests: list[str] = []
+        self.listed = 0
+
+    def listing(self, query: dict[str, str]) -> str:
+        """The answer to ListObjectsV2."""
+        prefix, most = query["prefix"], min(self.most, int(query["max-keys"]))
+        start = query.get("start-after", "") if self.starts else ""
+        after = max(query.get("continuation-token", start), prefix[:-1])
+        names = (each for each in self.store.names_after(after) if each >= prefix)
+        found = list(islice(takewhile(lambda n: n.startswith(prefix), names), most + 1))
+        self.listed += len(found[:most])
+        parts = [
+            f"<Contents><Key>{each}</Key><Size>1</Size></Contents>"
+            for each in found[:most]
+        ]
+        if len(found) > most:
+            token = f"<NextContinuationToken>{found[most - 1]}</NextContinuationToken>"
+            parts.append(f"<IsTruncated>true</IsTruncated>{token}")
+        return f"<ListBucketResult><Name>b</Name>{''.join(parts)}</ListBucketResult>"
+
+
+class Exchange(BaseHTTPRequestHandler):
+    """One request."""
+
+    server: Bucket
+
+    def do_GET(self) -> None:
+        """List, read or remove."""
+        bucket, (path, _, rest) = self.server, self.path.partition("?")
+        key = unquote(path).removeprefix("/b/")
+        query = dict(parse_qsl(rest, keep_blank_values=True))
+        bucket.requests.append(self.command)
+        refusal = bucket.refusals.get(query.get("prefix", self.command))
+        status, body = 200, bucket.store.content.get(key)
+        if "list-type" in query:
+            body = bucket.listing(query).encode()
+        if refusal or body is None:
+            status, code = refusal or (404, "NoSuchKey")
+            body = f"<Error><Code>{code}</Code><Message>no</Message></Error>".encode()
+        self.send_response_only(status)
+        self.send_header("ETag", '"1"')
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(b"" if self.command == "HEAD" else body)
+
+    do_HEAD = do_DELETE = do_GET
+
+
+class BucketCase(SynchronousTestCase):
+    """Starts the server."""
+
+    def serve(self, store: CrowdedStore) -> None:
+        """Serve these objects."""
+        self.patch(os, "environ", {**os.environ, **CREDENTIALS})
+        self.bucket = Bucket(store)
+        Thread(target=self.bucket.serve_forever, args=(0.02,), daemon=True).start()
+        self.addCleanup(self.bucket.server_close)
+        self.addCleanup(self.bucket.shutdown)
+
+    def open(self, path: str = "/"):
+        """A store in the bucket."""
+        url, endpoint = f"s3://b{path}", f"http://127.0.0.1:{self.bucket.server_port}"
+        keys = f"endpoint: '{endpoint}', region: us-east-1, pathStyle: true"
+        options = loaded(f"snapshot: {{file: '{url}', s3: {{{keys}}}}}").snapshot
+        return open_s3_store(url, options, at_once, S3Timeouts(attempts=1))
+
+
+class MillionTests(BucketCase, test_listing.CrowdedCase):
+    """A cluster has left a million objects."""
+
+    def setUp(self) -> None:
+        """Serve them."""
+        self.serve(self.run_after(test_listing.MILLION))
+        self.pruner = Pruner(
+            self.open(), RetentionPolicy(last=495, hourly=0, daily=0, weekly=0)
+        )
+
+    def test_newest(self) -> None:
+        """The newest backup is found with a few requests, and a page of names."""
+        answer, _ = self.successResultOf(StoreSurvey(self.open(), SnapshotKeys()).run())
+        self.assertEqual(answer.newest.source.name, str(self.newest))
+        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (6, 1005))
+
+    def test_denied(self) -> None:
+        """Without the right to remove, retention lists a page and tries three times."""
+        self.bucket.refusals = {"DELETE": (403, "AccessDenied")}
+        pruning = self.successResultOf(self.pruner.prune(self.newest))
+        self.assertTrue(pruning.is_forbidden)
+        self.assertEqual((len(self.bucket.requests), self.bucket.listed), (8, 1000))
+
+    def test_wrong_key(self) -> None:
+        """Credentials that are refused are not taken for a store that keeps all."""
+        self.bucket.refusals = {"DELETE": (403, "InvalidAccessKeyId")}
+        pruning = self.successResultOf(self.pruner.prune(self.newest))
+        self.assertFalse(pruning.is_forbidden)
+        self.assertIn("check the credentials", pruning.problem)
+
+
+class HabitTests(BucketCase):
+    """Servers differ."""
+
+    def setUp(self) -> None:
+        """Serve an empty bucket."""
+        self.serve(CrowdedStore())
+        self.content = self.bucket.store.content
+
+    def names(self, path: str) -> list[str]:
+        """What a store lists."""
+        return [each.name for each in self.successResultOf(self.open(path).objects())]
+
+    def test_missing(self) -> None:
+        """Google's 404 for the removal of a missing key is a success."""
+        self.successResultOf(self.open().remove("a"))
+        self.bucket.refusals = {"DELETE": (404, "NoSuchBucket")}
+        self.failureResultOf(self.open().remove("a"), StoreError)
+
+    def test_short_pages_from_the_start(self) -> None:
+        """A server may list one key at a time, and ignore where to begin."""
+        self.content |= dict.fromkeys("abcdefghij", b"")
+        self.bucket.most, self.bucket.starts = 1, False
+        page = self.successResultOf(self.open().objects_after("c", 4))
+        self.assertEqual([each.name for each in page.objects], ["d", "e", "f"])
+        self.assertTrue(page.more)
+
+    def test_literal(self) -> None:
+        """Objects under a path as it was written stay in use, if there are any."""
+        self.content["p/e/clean"] = b""
+        self.assertEqual(self.names("/p//e/"), ["clean"])
+        self.content["p//e/literal"] = b""
+        self.assertEqual(self.names("/p//e/"), ["literal"])
+
+    def test_literal_original(self) -> None:
+        """So does a snapshot of the original e2d."""
+        self.content["p//etcd.gz"] = b"abc"
+        found = self.successResultOf(self.open("/p//etcd.gz").original())
+        self.assertEqual(found, StoredObject(ORIGINAL, 3))
+
+    def test_literal_refused(self) -> None:
+        """A server that refuses the path as it was written has nothing there."""
+        self.content["p/e/clean"] = b""
+        self.bucket.refusals = {"p//e/": (400, "InvalidArgument")}
+        self.assertEqual(self.names("/p//e/"), ["clean"])
+
+    def test_literal_not_known(self) -> None:
+        """A failure does not decide between the two paths."""
+        denied = (403, "AccessDenied")
+        for refusals in [
+            {"p//e/": (503, "SlowDown")},
+            {"p//e/": denied, "p/e/": denied},
+        ]:
+            self.bucket.refusals = refusals
+            self.assertRaises(StoreError, self.open, "/p//e/")

@@ -1,0 +1,94 @@
+"""Clusters whose nodes know each other only from AWS."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.system.test_networks import NetworkTestCase
+from tests.harness.aws import TAGS, Cloud, now
+from tests.harness.cluster_node import Node, Places
+from tests.harness.clusters import KEY, Cluster, long
+from tests.harness.machines import namespaces_missing
+from tests.harness.watching import until
+
+
+class CloudTests(NetworkTestCase):
+    """Each instance is a machine with a metadata service; the API has another."""
+
+    skip = namespaces_missing()
+
+    def setUp(self) -> None:
+        """Start the API."""
+        super().setUp()
+        directory = Path(self.mktemp()).absolute()
+        directory.mkdir()
+        self.api = self.network.machine(99)
+        self.cloud = Cloud(directory, self.api)
+        self.addCleanup(self.cloud.close)
+
+    def boot(self, cluster: Cluster, number: int, instance_id: str) -> Node:
+        """Start the node of an instance."""
+        machine = self.network.machine(number)
+        node = cluster.add(f"n{number}", places=Places(machine=machine, gossip=7980))
+        node.variables = self.cloud.variables(instance_id, machine)
+        node.start()
+        return node
+
+    def live(self, **discovery: object) -> None:
+        """Form, replace an instance long before ``evictAfter``, and lose the API."""
+        cluster = self.cluster(
+            discovery=discovery, evictAfter="5m", gossip={"keys": [KEY]}
+        )
+        del cluster.keys["healthCheckInterval"]
+        ids = dict(enumerate(self.cloud.group(3), start=1))
+        for number, each in ids.items():
+            self.cloud.move(each, f"10.77.0.{number}")
+        one, two, three = (self.boot(cluster, *each) for each in ids.items())
+        cluster.await_voters("n1", "n2", "n3")
+        cluster.write(one)
+
+        began = now()
+        self.network.cut(three.places.machine)
+        three.crash()
+        four = self.boot(cluster, 4, self.cloud.replace(ids[3], "10.77.0.4"))
+        cluster.await_voters("n1", "n2", "n4")
+        print(f"replaced in {(now() - began).total_seconds():.1f} s")  # noqa: T201
+
+        self.network.cut(self.api)
+        identity = two.identity()
+        two.crash()
+        two.start()
+        for node in (one, two, four):
+            until("it misses the API", lambda n=node: "not look up" in n.log(), 120.0)
+        cluster.await_voters("n1", "n2", "n4")
+        cluster.write(two)
+        cluster.check(one, two, four)
+        self.assertEqual(two.identity(), identity)
+
+    @long
+    def test_group(self) -> None:
+        """The type is all that is configured."""
+        self.live(type="aws/autoscaling-group")
+
+    @long
+    def test_tags(self) -> None:
+        """Two tags are configured."""
+        self.live(type="aws/tags", matches=TAGS)
+
+    @long
+    def test_no_address_yet(self) -> None:
+        """Three nodes found nothing while a fourth instance can't be asked."""
+        cluster = self.cluster(
+            discovery={"type": "aws/autoscaling-group", "interval": "1s"}
+        )
+        late, *ids = self.cloud.group(4)
+        self.cloud.move(late, None)
+        for number, each in enumerate(ids, start=1):
+            self.cloud.move(each, f"10.77.0.{number}")
+        nodes = [self.boot(cluster, *each) for each in enumerate(ids, start=1)]
+        for node in nodes:
+            until("it waits", lambda n=node: f"{late} has no address" in str(n.view()))
+        cluster.await_looks(3, *nodes)
+        self.assertEqual([each.members() for each in nodes], [None] * 3)
+        self.cloud.groups.terminate_instance(late, True)
+        cluster.await_voters("n1", "n2", "n3")

@@ -1,0 +1,167 @@
+"""Real signals interrupt commands that have given real nodes an order."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+
+from tests.harness.cluster_node import Node
+from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.daemon import E2D
+from tests.harness.restores import (
+    RestoreTestCase,
+    await_no_quorum,
+    command,
+    lose,
+    record_of,
+    save,
+    set_aside,
+)
+from tests.integration.snapshots.test_restore_by_hand import hold_tool
+from tests.harness.watching import until
+
+WITHDRAWN = "Interrupted: the order is withdrawn, and nothing was restored"
+
+
+def read_until(running: subprocess.Popen[str], words: str) -> None:
+    """Wait for a line with these words."""
+    assert running.stdout is not None
+    assert any(words in line for line in running.stdout), words
+
+
+class _InterruptTestCase(RestoreTestCase):
+    """Starts commands, and interrupts them."""
+
+    def begin(self, node: Node, *words: str) -> subprocess.Popen[str]:
+        """Start a command, with the signals that it would have in a terminal."""
+        arguments = (*E2D, *words, "--yes", "-c", str(node.config))
+        return self.spawn(node, "env", "--default-signal", *arguments)
+
+    def interrupt(
+        self, running: subprocess.Popen[str], number: int = signal.SIGINT
+    ) -> str:
+        """The last line of a command that gets a signal."""
+        running.send_signal(number)
+        printed = running.communicate(timeout=FORMING)[0]
+        self.assertEqual(running.returncode, 1, printed)
+        self.assertNotIn("Traceback", printed)
+        return printed.splitlines()[-1]
+
+
+class RestoreTests(_InterruptTestCase):
+    """``e2d snapshot restore`` and ``e2d recover``."""
+
+    def test_not_rolled_back(self) -> None:
+        """After each of the signals the cluster keeps what it wrote last."""
+        cluster = self.backed_up(requiredClusterSize=1, discovery=None)
+        node = cluster.add("n1")
+        hold = hold_tool(node)
+        reached = hold.with_suffix(".reached")
+        node.serve()
+        save(cluster, node)
+        identity, pid = node.identity(), node.etcd_pid()
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            reached.unlink(missing_ok=True)
+            running = self.begin(node, "snapshot", "restore")
+            until("the tool runs", reached.exists, FORMING)
+            cluster.write(node, 1)
+            self.assertIn(WITHDRAWN, self.interrupt(running, number))
+            until("it cleans up", lambda: not (node.data / "e2d/restoring").exists())
+        hold.unlink()
+        cluster.await_looks(2, node)
+        self.assertIn("its command was interrupted", node.e2d("status").out)
+        self.assertEqual((node.identity(), node.etcd_pid()), (identity, pid))
+        cluster.check(node)
+
+    @long
+    def test_held_up_by_a_node(self) -> None:
+        """The order is not carried out later, when a node that held it up is ready."""
+        cluster = self.backed_up()
+        nodes = first, _, last = cluster.found()
+        hold = hold_tool(first)
+        first.stop()
+        first.serve()
+        save(cluster, first)
+        identity = first.identity()
+        running = self.begin(first, "snapshot", "restore")
+        until("the tool runs", hold.with_suffix(".reached").exists, FORMING)
+        cluster.write(first, 1)
+        last.send(signal.SIGSTOP)
+        hold.unlink()
+        until("it promises", lambda: record_of(first).promises, FORMING)
+        said = self.interrupt(running)
+        last.send(signal.SIGCONT)
+        self.assertIn(WITHDRAWN, said)
+        cluster.await_voters("n1", "n2", "n3")
+        cluster.await_looks(3, *nodes)
+        cluster.check(*nodes)
+        self.assertEqual(first.identity(), identity)
+        self.assertEqual([set_aside(each) for each in nodes], [[], [], []])
+
+    @long
+    def test_survivor(self) -> None:
+        """A second command leaves the order alone; its own command withdraws it."""
+        cluster = self.backed_up()
+        node, *dead = cluster.found()
+        hold = hold_tool(node)
+        node.stop()
+        node.serve()
+        save(cluster, node)
+        lose(*dead)
+        await_no_quorum(node, *dead)
+        running = self.begin(node, "recover", "--now")
+        until("the tool runs", hold.with_suffix(".reached").exists, FORMING)
+        self.assertIn(WITHDRAWN, self.interrupt(running))
+        until("it cleans up", lambda: not (node.data / "e2d/restoring").exists())
+        self.assertIsNone(record_of(node).committed)
+
+        await_no_quorum(node, *dead)
+        first = self.begin(node, "recover", "--now")
+        read_until(first, "restore, for")
+        second = self.begin(node, "recover", "--now")
+        read_until(second, "restore, for")
+        self.assertIn("ordered before this command", self.interrupt(second))
+        self.assertIn("a later command has replaced", self.interrupt(first))
+        hold.unlink()
+        until("it is restored", lambda: record_of(node).committed, FORMING, POLL)
+
+    @long
+    def test_too_late(self) -> None:
+        """After the commit the command says that the cluster is replaced."""
+        cluster, node = self.alone()
+        running = self.begin(node, "snapshot", "restore")
+        until("it is ordered", lambda: record_of(node).order, FORMING, 0.01)
+        running.send_signal(signal.SIGSTOP)
+        until("it is restored", lambda: record_of(node).committed, FORMING, POLL)
+        running.send_signal(signal.SIGINT)
+        self.assertIn("too late", self.interrupt(running, signal.SIGCONT))
+        self.assert_restored(cluster, node)
+
+
+@long
+class RestartTests(_InterruptTestCase):
+    """``e2d restart``."""
+
+    def test_rolling(self) -> None:
+        """The last member is not restarted."""
+        cluster = self.cluster()
+        nodes = cluster.found()
+        before = {each.etcd_pid() for each in nodes}
+        leader = cluster.leader()
+        running = self.begin(leader, "restart", "--rolling")
+        until("it is ordered", lambda: leader.status()["restart"], FORMING)
+        self.assertIn("rolling restart is cancelled", self.interrupt(running))
+        cluster.await_voters("n1", "n2", "n3")
+        self.assertIn(
+            "no rolling", command(leader, "restart", "--rolling", "--cancel").out
+        )
+        self.assertIn(leader.etcd_pid(), before)
+
+    def test_one(self) -> None:
+        """It goes on, and says so."""
+        _, node = self.alone()
+        pid = node.etcd_pid()
+        running = self.begin(node, "restart")
+        until("etcd has stopped", lambda: pid not in node.etcds(), FORMING, 0.01)
+        self.assertIn("is still carried out", self.interrupt(running))
+        node.wait_ready()

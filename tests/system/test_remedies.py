@@ -1,0 +1,60 @@
+"""The runbook's advice for clusters: after following it, the cluster is healthy."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from tests.harness.advice import code_of, follow
+from tests.harness.cluster_node import Node
+from tests.harness.clusters import FORMING, POLL, RESEATING, ClusterTestCase, long
+from tests.harness.watching import until
+
+
+class DamagedTests(ClusterTestCase):
+    """One of three nodes has data that differs from the others'."""
+
+    def damage(self, node: Node) -> None:
+        """Change a value in the database of a running etcd, as a bad disk may."""
+        database = node.data / "member/snap/db"
+
+        def changed() -> bool:
+            """Whether no copy is left; a page may be written anew meanwhile."""
+            content = database.read_bytes()
+            places = [each.start() for each in re.finditer(b"value 3", content)]
+            with database.open("r+b") as file:
+                for place in places:
+                    file.seek(place)
+                    file.write(b"vague 3")
+            return not places and b"value 4" in content
+
+        until("it is changed in the file", changed)
+
+    @long
+    def test_a_new_seat(self) -> None:
+        """The advice for E2D-H11 makes the node a new member with the right data."""
+        cluster = self.cluster(
+            evictAfter="10m",
+            etcd={"extraArgs": {"compact-hash-check-time": "1s"}},
+        )
+        cluster.found()
+        cluster.write(cluster["n1"])
+        leader, node, other = cluster.leader_first()
+        old = node.identity()
+        self.damage(node)
+        told = json.loads(leader.ctl("get", "scene/0003", "--write-out=json"))
+        leader.ctl("compact", str(told["header"]["revision"]))
+        for each in (leader, node, other):
+            until("the alarm", lambda each=each: code_of(each) == "E2D-H11", 60.0, POLL)
+        told = follow(leader, "E2D-H11", "etcdctl endpoint hashkv --cluster").out
+        hashes = dict(line.split(", ")[:2] for line in told.splitlines())
+        odd = hashes.pop(f"http://{node.endpoint}")
+        self.assertNotIn(odd, hashes.values())
+        node.stop()
+        follow(node, "E2D-H11", "mv <dataDir>/member <dataDir>/member.damaged")
+        node.start()
+        follow(leader, "E2D-H11", "etcdctl alarm disarm")
+        cluster.await_voters("n1", "n2", "n3", seconds=RESEATING)
+        until("all is well", lambda: code_of(leader) is None, FORMING, POLL)
+        self.assertNotEqual(node.identity()[1], old[1])
+        cluster.check(*cluster.nodes.values())

@@ -1,0 +1,136 @@
+"""A majority is lost under writes, and a new cluster is made of what is left."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+from collections.abc import Sequence
+from functools import partial
+from itertools import combinations
+
+from attrs import frozen
+
+from tests.harness.advice import follow
+from tests.harness.cluster_node import Node
+from tests.harness.clusters import FORMING, POLL, Cluster, long
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import on_each, on_each_line
+from tests.harness.load import Gateway, GatewayError, Writers
+from tests.harness.restores import (
+    RestoreTestCase,
+    await_code,
+    await_no_quorum,
+    command,
+    lose,
+    set_aside,
+    start,
+)
+from tests.harness.watching import until
+
+
+def kill_under_writes(
+    cluster: Cluster, dead: Sequence[Node], lagging: Sequence[Node] = ()
+) -> None:
+    """
+    Kill nodes at one moment. The acknowledged writes that the log of any other node
+    has count as written.
+
+    :param lagging: survivors that miss the last writes.
+    """
+    left = [each for each in cluster.running() if each not in dead]
+    pids = [pid for each in dead for pid in each.remains()]
+    left[0].ctl("put", "/_e2d/volatile", "x")
+    writers = Writers(cluster.leader().client, "scene/load")
+    with writers.writing():
+        for each in lagging:
+            each.crash()
+        enough = writers.count() + 200
+        until("there are writes", lambda: writers.count() > enough)
+        for pid in pids:
+            os.kill(pid, signal.SIGKILL)
+        start(*lagging)
+    logs = (path for each in left for path in each.data.glob("member/wal/*.wal"))
+    held = {
+        key.decode()
+        for path in logs
+        for key in re.findall(rb"scene/load\d/\d{6}", path.read_bytes())
+    }
+    cluster.written |= {k: v for k, v in writers.acknowledged.items() if k in held}
+    lose(*dead)
+
+
+class ByHandTests(RestoreTestCase):
+    """Two of three nodes are lost."""
+
+    def test_one_is_left(self) -> None:
+        """E2D-H13, then E2D-W25: clients are kept out until a person lets them in."""
+        cluster = self.cluster(evictAfter="10m")
+        cluster.found()
+        *dead, node = cluster.leader_first()
+        kill_under_writes(cluster, dead)
+        await_no_quorum(node, *dead)
+        names = ",".join(each.name for each in dead)
+        done = follow(node, "E2D-H13", "e2d recover --gone NAMES", NAMES=names)
+        self.assertIn("does not serve here yet", done.out)
+        await_code(node, "E2D-W25")
+        self.assertFalse(node.ready())
+        with self.assertRaisesRegex(GatewayError, "ConnectionRefused"):
+            Gateway(node.client).get("colour")
+        follow(node, "E2D-W25", "e2d recover --now")
+        self.assert_same_keys(cluster, node)
+        self.assertEqual(len(set_aside(node)), 1)
+
+
+@long
+@on_each_line
+class ByItselfTests(RestoreTestCase):
+    """``recovery.mode: survivor``."""
+
+    def test_replaced_in_place(self, etcd: EtcdLine) -> None:
+        """Empty nodes at the addresses of the majority get the survivor's data."""
+        cluster = self.cluster(etcd, evictAfter="10m", recovery={"mode": "survivor"})
+        nodes = cluster.found()
+        *dead, _ = cluster.leader_first()
+        kill_under_writes(cluster, dead)
+        start(*dead)
+        until("they serve", dead[0].ready, 2 * FORMING, POLL)
+        self.assert_restored(cluster, *nodes)
+
+
+@frozen
+class Majority:
+    """Some of five members: 0 is the leader, and the others follow by their names."""
+
+    dead: tuple[int, ...]
+    missing = None
+
+    @property
+    def suffix(self) -> str:
+        """For the name of a test."""
+        return "".join(map(str, self.dead))
+
+
+MAJORITIES = [Majority(c) for count in (3, 4) for c in combinations(range(5), count)]
+
+
+@long
+@partial(on_each, MAJORITIES)
+class FiveTests(RestoreTestCase):
+    """Each majority of five that leaves a survivor."""
+
+    def test_dead(self, majority: Majority) -> None:
+        """The newest log wins, though the command is given on a node that lags."""
+        cluster = self.cluster(evictAfter="10m", requiredClusterSize=5)
+        cluster.found(5)
+        nodes = cluster.leader_first()
+        dead = [nodes[each] for each in majority.dead]
+        left = [each for each in nodes if each not in dead]
+        kill_under_writes(cluster, dead, lagging=left[1:])
+        for each in left:
+            await_no_quorum(each, *dead)
+        names = ",".join(each.name for each in dead)
+        command(left[-1], "recover", "--gone", names, "--yes")
+        if len(left) == 1:
+            command(left[0], "recover", "--now", "--yes")
+        self.assert_same_keys(cluster, *left)

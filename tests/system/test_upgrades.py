@@ -1,0 +1,120 @@
+"""Clusters are upgraded to another version of etcd, member by member."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from pathlib import Path
+
+from tests.harness.cluster_node import Node
+from tests.harness.clusters import FORMING, POLL, Cluster, ClusterTestCase, long
+from tests.harness.daemon import E2D
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import line_at_hand
+from tests.harness.watching import get, until
+
+MANUAL = (Path(__file__).parents[2] / "docs/upgrading-etcd.rst").read_text()
+
+
+def commands() -> str:
+    """The commands that the manual lists."""
+    found = re.search(r"code-block:: sh\n\n(( {6}.*\n)+)", MANUAL)
+    assert found is not None
+    return textwrap.dedent(found[1])
+
+
+def follow(node: Node) -> None:
+    """Run these commands, as on a host with one e2d."""
+    program, configuration = node.root / "bin/e2d", node.root / "config.yaml"
+    program.parent.mkdir(exist_ok=True)
+    program.write_text(f'#!/bin/sh\nexec {" ".join(E2D)} "$@"\n')
+    program.chmod(0o755)
+    configuration.unlink(missing_ok=True)
+    configuration.symlink_to(node.config)
+    done = node.run(
+        "sh", "-ec", f'PATH="$PWD/bin:$PATH"\n{commands()}', seconds=FORMING
+    )
+    assert done.code == 0, done
+
+
+def install(node: Node, etcd: EtcdLine) -> None:
+    """Configure another etcd binary."""
+    node.etcd = etcd
+    node.configure(etcd={**node.keys["etcd"], "binary": etcd.binary("etcd")})
+
+
+def told(node: Node) -> str:
+    """The plan of a node, with its reason."""
+    view = node.view()
+    return "" if view is None else str(view["plan"])
+
+
+class UpgradeTests(ClusterTestCase):
+    """The manual's instructions for upgrading etcd work."""
+
+    def upgrade(self, cluster: Cluster, etcd: EtcdLine) -> None:
+        """Upgrade one member after the other, and then the cluster."""
+        nodes = cluster.running()
+        cluster.line = etcd
+        for node in nodes:
+            install(node, etcd)
+        follow(nodes[0])
+        for node in nodes:
+            until(
+                f"{node.name} knows that the cluster is upgraded",
+                lambda node=node: (
+                    f'"etcdcluster":"{etcd.name}.'  # type: ignore[misc]
+                    in get(node.client, "/version", 5.0)[1]
+                ),
+                FORMING,
+                POLL,
+            )
+
+    @long
+    def test_each_line(self) -> None:
+        """A cluster is upgraded from 3.4 to 3.6 without losing data."""
+        old, middle, new = map(line_at_hand, ("3.4", "3.5", "3.6"))
+        cluster = self.cluster(old)
+        first, *_ = cluster.found()
+        cluster.write(first)
+        cluster.replace(cluster["n2"], "n4")
+        install(first, new)
+        self.assertEqual(first.e2d("restart", "--yes").code, 1)
+        until("3.6 is held", lambda: "run etcd 3.5 on" in told(first), FORMING, POLL)
+        install(first, middle)
+        self.assertEqual(first.e2d("restart", "--yes").code, 0)
+        self.upgrade(cluster, middle)
+        self.upgrade(cluster, new)
+        cluster.await_voters("n1", "n3", "n4")
+        cluster.check(*cluster.running())
+
+
+class GrownTests(ClusterTestCase):
+    """A cluster that grew from one node: etcd 3.5 does not record promotions."""
+
+    def test_grown(self) -> None:
+        """The first node names the missing members, and does not start etcd 3.6."""
+        cluster = self.cluster(line_at_hand("3.5"), evictAfter="10m")
+        first = cluster.add("n1", requiredClusterSize=1)
+        first.serve()
+        for name in ("n2", "n3"):
+            cluster.add(name).start()
+        until(
+            "it is to be three",
+            lambda: first.e2d("scale", "3", "--yes").code == 0,
+            FORMING,
+            1.0,
+        )
+        cluster.await_voters("n1", "n2", "n3")
+        for each in cluster.running():
+            each.crash()
+        first.start()
+        until(
+            "it names the others",
+            lambda: "n2 (http" in told(first) and "n3 (http" in told(first),
+            FORMING,
+            POLL,
+        )
+        install(first, line_at_hand("3.6"))
+        first.e2d("restart", "--yes")
+        until("3.6 is held", lambda: "run etcd 3.5.26" in told(first), FORMING, POLL)
