@@ -6,10 +6,10 @@ Note [One change at a time]
 For a moment two nodes may both think that they are the coordinator. So a node changes
 the membership in these steps:
 
-1. It takes a key with a lease, in a transaction that only one node wins.
+1. It takes the `ChangeLock`, in a transaction that only one node wins.
 2. It reads the members at the leader's own endpoint, with a linearizable read, and
    compares them with the members that the change was decided for.
-3. It checks, in another transaction, that it still has the key, and that the size in
+3. It checks, in another transaction, that it still has the lock, and that the size in
    force is unchanged.
 4. It sends the change at once, to the same endpoint: etcd judges whether a change is
    safe by the connections of the member that is asked.
@@ -21,8 +21,8 @@ standstill is refused, and so is an old one.
 
 If etcd doesn't answer, the change may or may not have been made, and the next turn
 reads what is there. The request may still be on its way, or lie in a suspended process.
-So the key is not released then, but left to expire. Once the change is in the leader's
-log, it comes before all later writes, the next key included.
+So the lock is not released then, but left to expire. Once the change is in the leader's
+log, it comes before all later writes, the next lock included.
 """
 
 from __future__ import annotations
@@ -37,14 +37,12 @@ from twisted.logger import Logger
 
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import (
-    CHANGE,
     JOINING,
     LINEAGE,
     SIZE,
     JoiningRecord,
     SizeInForce,
     departed_key,
-    encode_change,
     encode_joining,
     encode_lineage,
     encode_size,
@@ -62,10 +60,9 @@ from e2d.cluster.steps import (
     RemoveMember,
     UpdatePeerURL,
 )
+from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
 from e2d.interfaces import (
     Compare,
-    CompareResult,
-    CompareTarget,
     Delete,
     EtcdError,
     EtcdRefused,
@@ -78,13 +75,12 @@ from e2d.interfaces import (
 from e2d.model import (
     EtcdMember,
     EtcdRole,
-    LeaseID,
     MemberID,
     NodeID,
     format_id,
 )
 
-__all__ = ["MembershipChanger", "StepRefused", "key_absent", "key_equal"]
+__all__ = ["MembershipChanger", "StepRefused"]
 
 
 class StepRefused(Exception):
@@ -154,18 +150,21 @@ class MembershipChanger:
         if node_id is None:
             raise StepRefused("this node does not know its own id")
         await self._wait_for_new_id(step)
-        change = encode_change(node_id, describe(step))
-        lease = await self._client.grant_lease(LEASE_SECONDS)
+        lock = ChangeLock(self._client, node_id, describe(step))
         try:
-            leader = await self._prepare(step, change, lease)
+            leader = await self._prepare(step, lock)
         except (StepRefused, EtcdError):
-            await self._release(lease)
+            await lock.release(self._log)
             raise
-        await self._send(leader, step, lease)
+        try:
+            await _call(leader, step)
+        except EtcdRefused:  # without an answer, the lock is left to expire
+            await lock.release(self._log)
+            raise
         try:
             await self._finish(step)
         finally:
-            await self._release(lease)
+            await lock.release(self._log)
         kind = _kind(step)
         self.changes[kind] = self.changes.get(kind, 0) + 1
 
@@ -196,7 +195,7 @@ class MembershipChanger:
         """
         Delete the records of members that were removed.
 
-        This doesn't need the key for changes: an id that was removed never comes back,
+        This doesn't need the membership lock: an id that was removed never comes back,
         whatever other nodes change meanwhile.
 
         :raises StepRefused: one of them is a member.
@@ -207,50 +206,29 @@ class MembershipChanger:
         gone = sorted(step.member_ids)
         await self._client.transact([], _record_deletions(*gone), [])
 
-    async def _take_key(self, change: bytes, lease: LeaseID) -> None:
-        taken = await self._client.transact(
-            [key_absent(CHANGE)], [Put(CHANGE, change, lease)], []
-        )
-        if not taken.succeeded:
-            raise StepRefused("somebody else changes the membership")
-
-    async def _release(self, lease: LeaseID) -> None:
-        try:
-            await self._client.revoke_lease(lease)
-        except EtcdError as error:
-            self._log.debug("{reason}; it expires", reason=str(error))
-
-    async def _prepare(
-        self, step: MembershipChange, change: bytes, lease: LeaseID
-    ) -> IEtcdClient:
+    async def _prepare(self, step: MembershipChange, lock: ChangeLock) -> IEtcdClient:
         """
         Steps 1 to 3 of Note [One change at a time].
 
         :return: a client of the leader, which the change is to be sent to.
         """
-        await self._take_key(change, lease)
-        expected = [key_equal(CHANGE, change)]
+        if not await lock.take(LEASE_SECONDS):
+            raise StepRefused("somebody else changes the membership")
+        expected = []
         if not isinstance(step, UpdatePeerURL):
             expected.append(_unchanged(await self._client.get(SIZE), step.size))
         leader = await self._leader()
         # The age counts from the request: when the leader looked is not known.
         asked_at = self._now()
         _check_members(step, await leader.members())
-        await self._write_records(step, [Put(CHANGE, change, lease)], expected)
+        if not await lock.confirm(expected, _records_before(step)):
+            raise StepRefused(
+                "the key for changes was lost meanwhile, or the size was changed"
+            )
         if self._now() - asked_at > MAX_COMPARISON_AGE:
             raise StepRefused("the members were compared too long ago")
         self.check_fresh()
         return leader
-
-    async def _send(
-        self, leader: IEtcdClient, step: MembershipChange, lease: LeaseID
-    ) -> None:
-        """Send the change. If no answer comes, the key is left to expire."""
-        try:
-            await _call(leader, step)
-        except EtcdRefused:
-            await self._release(lease)
-            raise
 
     async def _finish(self, step: MembershipChange) -> None:
         """Do what must be done before another node may change something."""
@@ -292,35 +270,6 @@ class MembershipChanger:
         seconds = self._clock.seconds()
         return seconds + self._skipped_seconds()
 
-    async def _write_records(
-        self, step: MembershipChange, notes: list[Put], expected: Sequence[Compare]
-    ) -> None:
-        """
-        Write what must be on record before the change, if all is still as expected.
-
-        :param notes: at least the key itself: without a write etcd could answer the
-            transaction without its quorum.
-        """
-        if isinstance(step, AddMember):
-            # Another coordinator must know which node the unstarted member is for.
-            joining = JoiningRecord(
-                node_id=step.node_id,
-                peer_url=step.peer_url,
-                untaken_seats=step.untaken_seats,
-            )
-            notes.append(Put(JOINING, encode_joining(joining)))
-        elif isinstance(step, RemoveMember):
-            if step.departed is not None:
-                # Else its node would be invited again at once.
-                notes.append(Put(departed_key(step.departed), b"{}"))
-            if step.joining is not None:
-                notes.append(Put(JOINING, encode_joining(step.joining)))
-        noted = await self._client.transact(expected, notes, [])
-        if not noted.succeeded:
-            raise StepRefused(
-                "the key for changes was lost meanwhile, or the size was changed"
-            )
-
     async def _leader(self) -> IEtcdClient:
         """A client of the leader's own endpoint."""
         status = await self._client.status()
@@ -348,14 +297,24 @@ async def _call(leader: IEtcdClient, step: MembershipChange) -> None:
             await leader.remove(step.member_id)
 
 
-def key_absent(key: bytes) -> Compare:
-    """The condition that a key does not exist."""
-    return Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
-
-
-def key_equal(key: bytes, value: bytes) -> Compare:
-    """The condition that a key has this value."""
-    return Compare(key, CompareTarget.VALUE, CompareResult.EQUAL, value)
+def _records_before(step: MembershipChange) -> list[Put]:
+    """What must be on record before the change."""
+    notes = []
+    if isinstance(step, AddMember):
+        # Another coordinator must know which node the unstarted member is for.
+        joining = JoiningRecord(
+            node_id=step.node_id,
+            peer_url=step.peer_url,
+            untaken_seats=step.untaken_seats,
+        )
+        notes.append(Put(JOINING, encode_joining(joining)))
+    elif isinstance(step, RemoveMember):
+        if step.departed is not None:
+            # Else its node would be invited again at once.
+            notes.append(Put(departed_key(step.departed), b"{}"))
+        if step.joining is not None:
+            notes.append(Put(JOINING, encode_joining(step.joining)))
+    return notes
 
 
 def _unchanged(found: KeyValue | None, size: SizeInForce | None) -> Compare:

@@ -4,14 +4,14 @@ Carries out the steps of a rolling restart, and takes an operator's orders for o
 Note [Two keys for a restart]
 -----------------------------
 One transaction takes two keys. The lock in ``/.e2d/restart`` keeps other restarts out.
-It has no lease, so it holds for however long its node is down or stands still. The key
-for changes keeps changes of the membership out, also those of an older e2d. That one
+It has no lease, so it holds for however long its node is down or is suspended. The
+`ChangeLock` keeps changes of the membership out, also those of an older e2d. That one
 expires, so that a member that never comes back can be replaced.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from attrs import define, evolve, field
@@ -20,20 +20,19 @@ from twisted.internet.defer import succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from e2d.cluster.etcd_keys import CHANGE, encode_change
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.restarts.orders import with_order, without_order
 from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
 from e2d.cluster.restarts.rules import restart_record
 from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
 from e2d.cluster.situation import Situation
+from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
 from e2d.convergence.handover import Handover
-from e2d.convergence.membership_changes import StepRefused, key_absent, key_equal
+from e2d.convergence.membership_changes import StepRefused
 from e2d.interfaces import (
     ClusterChangeRefused,
     Compare,
     ConfigurationRefused,
-    Delete,
     EtcdError,
     IEtcdClient,
     IEtcdServer,
@@ -80,19 +79,18 @@ class RestartRunner:
         node_id = self._node_id()
         if node_id is None:
             raise StepRefused("this node does not know its own id")
-        change = encode_change(node_id, "restart its etcd")
+        # An earlier e2d may have taken the lock with these words: they must not change.
+        lock = ChangeLock(self._client, node_id, "restart its etcd")
         if isinstance(step, StopForRestart):
-            await self._stop(step, change)
-            return
-        held = await self._own_change(change)
-        if not await _write(
-            self._client, step.record, held, [Delete(CHANGE)] if held else []
-        ):
+            await self._stop(step, lock)
+        elif not await lock.release_earlier(*_replacing(step.record)):
             raise StepRefused("the record of restarts changed meanwhile")
 
-    async def _stop(self, step: StopForRestart, change: bytes) -> None:
+    async def _stop(self, step: StopForRestart, lock: ChangeLock) -> None:
         await self._reload(step)
-        await self._take_keys(step, change)
+        locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)
+        if not await lock.take_or_renew(CHANGE_LEASE_SECONDS, *_replacing(locked)):
+            raise StepRefused("another node restarts, or changes the membership")
         members = await self._client.members()
         if {each.member_id for each in members} != step.expected_members:
             raise StepRefused("the members are others than this was decided for")
@@ -117,19 +115,6 @@ class RestartRunner:
             ended = f"at {step.member.name}, {reason}"
             await _write(self._client, evolve(step.record, ended=ended))
         raise StepRefused(reason)
-
-    async def _take_keys(self, step: StopForRestart, change: bytes) -> None:
-        locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)
-        free = await self._own_change(change) or [key_absent(CHANGE)]
-        lease = await self._client.grant_lease(CHANGE_LEASE_SECONDS)
-        if not await _write(self._client, locked, free, [Put(CHANGE, change, lease)]):
-            raise StepRefused("another node restarts, or changes the membership")
-
-    async def _own_change(self, change: bytes) -> Sequence[Compare]:
-        """The condition that this node keeps the key for changes, if it has it."""
-        found = await self._client.get(CHANGE)
-        is_own = found is not None and found.value == change
-        return [key_equal(CHANGE, change)] if is_own else []
 
 
 @implementer(IRestartControl)
@@ -182,16 +167,13 @@ class RestartOrders:
         raise ClusterChangeRefused("the record of restarts keeps changing: try again")
 
 
-async def _write(
-    client: IEtcdClient,
-    record: RestartRecord,
-    conditions: Sequence[Compare] = (),
-    writes: Sequence[Put | Delete] = (),
-) -> bool:
-    """Write the record if it is as it was read, and the conditions hold."""
+async def _write(client: IEtcdClient, record: RestartRecord) -> bool:
+    """Write the record if it is as it was read."""
+    return (await client.transact(*_replacing(record), [])).succeeded
+
+
+def _replacing(record: RestartRecord) -> tuple[list[Compare], list[Put]]:
+    """The condition that the record is as it was read, and the write of it."""
     stored = record.stored
     unchanged = key_absent(RESTART) if stored is None else key_equal(RESTART, stored)
-    result = await client.transact(
-        [unchanged, *conditions], [Put(RESTART, encode_restart(record)), *writes], []
-    )
-    return result.succeeded
+    return [unchanged], [Put(RESTART, encode_restart(record))]

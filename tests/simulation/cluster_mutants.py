@@ -75,6 +75,7 @@ COPIED = (
         *("recovery.steps", "restarts.record", "restarts.steps", "steps", "wording"),
     ),
     *_PARTS,
+    "convergence.change_lock",
     "status.node_status",
 )
 """All that behave. The others are values, which mutants share."""
@@ -357,8 +358,8 @@ MUTANTS = (
     ClusterMutant(
         name="two change the membership at once",
         module="convergence.membership_changes",
-        old="        if not taken.succeeded:",
-        new="        if False:",
+        old="if not await lock.take(LEASE_SECONDS):",
+        new="if not await lock.take(LEASE_SECONDS) and False:",
         properties={"one"},
         scenario=BUSY,
         took=3,
@@ -366,8 +367,8 @@ MUTANTS = (
             *TWO_ACTORS,
             (
                 "convergence.membership_changes",
-                "        if not noted.succeeded:",
-                "        if False:",
+                "_records_before(step)):",
+                "_records_before(step)) and False:",
             ),
         ),
     ),
@@ -605,8 +606,8 @@ MUTANTS = (
     ClusterMutant(
         name="it is not written down for whom a member is added",
         module="convergence.membership_changes",
-        old="        if isinstance(step, AddMember):",
-        new="        if False:",
+        old="    if isinstance(step, AddMember):",
+        new="    if False:",
         properties={"convergence", "repair"},
         scenario=QUIET,
     ),
@@ -630,9 +631,9 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="the key of a change has no end",
-        module="convergence.membership_changes",
-        old="(step, [Put(CHANGE, change, lease)], expected)",
-        new="(step, [Put(CHANGE, change, None)], expected)",
+        module="convergence.change_lock",
+        old="again = Put(CHANGE, self._value, self._lease)",
+        new="again = Put(CHANGE, self._value, None)",
         properties={"convergence", "repair"},
         scenario=QUIET,
     ),

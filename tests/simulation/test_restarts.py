@@ -39,7 +39,11 @@ ALL_WANT: Edit = (
 )
 """Nodes do not queue, as when each has a reason of its own: only the lock is left."""
 
-NO_LOCK: Edit = ("convergence.restarts", "[unchanged, *conditions]", "[]")
+NO_LOCK: Edit = (
+    "convergence.change_lock",
+    "transact(expected, writes, [])",
+    "transact([], writes, [])",
+)
 
 OLDER: Edit = (
     "cluster.announcement",

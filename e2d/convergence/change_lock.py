@@ -1,0 +1,109 @@
+"""
+The membership lock: the key in etcd that a node holds while it changes the membership
+or restarts its etcd, so that only one of these happens at a time.
+
+The key has a lease, so a holder that never comes back does not block the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from twisted.logger import Logger
+
+from e2d.cluster.etcd_keys import CHANGE, encode_change
+from e2d.interfaces import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    Delete,
+    EtcdError,
+    IEtcdClient,
+    Put,
+)
+from e2d.model import LeaseID, NodeID
+
+__all__ = ["ChangeLock", "key_absent", "key_equal"]
+
+
+class ChangeLock:
+    """
+    One use of the lock.
+
+    The methods that take ``expected`` and ``writes`` add these conditions and writes to
+    their own transaction. They return whether it succeeded, or raise `EtcdError`.
+
+    :param purpose: what the node does under the lock. A node recognizes its own lock by
+        its id and these words, also after e2d was restarted.
+    """
+
+    def __init__(self, client: IEtcdClient, node_id: NodeID, purpose: str) -> None:
+        self._client = client
+        self._value = encode_change(node_id, purpose)
+        self._lease: LeaseID | None = None
+
+    async def take(self, seconds: int) -> bool:
+        """Take the lock for so many seconds, if it is free."""
+        return await self._take(seconds, [key_absent(CHANGE)], [])
+
+    async def take_or_renew(
+        self, seconds: int, expected: Sequence[Compare], writes: Sequence[Put]
+    ) -> bool:
+        """The same, also if this node still holds it from an earlier attempt."""
+        free = await self._if_own() or [key_absent(CHANGE)]
+        return await self._take(seconds, [*expected, *free], writes)
+
+    async def confirm(self, expected: Sequence[Compare], writes: Sequence[Put]) -> bool:
+        """Prove that the lock that was taken is still held."""
+        # Without a write, etcd could answer the transaction without its quorum.
+        again = Put(CHANGE, self._value, self._lease)
+        held = key_equal(CHANGE, self._value)
+        return await self._transact([held, *expected], [again, *writes])
+
+    async def release(self, log: Logger) -> None:
+        """Revoke the lease, if one was granted. If that fails, the lock expires."""
+        if self._lease is None:
+            return
+        try:
+            await self._client.revoke_lease(self._lease)
+        except EtcdError as error:
+            log.debug(
+                "The membership lock was not released and will expire: {reason}",
+                reason=str(error),
+            )
+
+    async def release_earlier(
+        self, expected: Sequence[Compare], writes: Sequence[Put]
+    ) -> bool:
+        """Release the lock of an earlier use, unless it has expired."""
+        own = await self._if_own()
+        deletion = [Delete(CHANGE)] if own else []
+        return await self._transact([*expected, *own], [*writes, *deletion])
+
+    async def _take(
+        self, seconds: int, expected: Sequence[Compare], writes: Sequence[Put]
+    ) -> bool:
+        self._lease = await self._client.grant_lease(seconds)
+        lock = Put(CHANGE, self._value, self._lease)
+        return await self._transact(expected, [*writes, lock])
+
+    async def _if_own(self) -> list[Compare]:
+        """The condition that this node keeps the lock, if it has it."""
+        found = await self._client.get(CHANGE)
+        is_own = found is not None and found.value == self._value
+        return [key_equal(CHANGE, self._value)] if is_own else []
+
+    async def _transact(
+        self, expected: Sequence[Compare], writes: Sequence[Put | Delete]
+    ) -> bool:
+        return (await self._client.transact(expected, writes, [])).succeeded
+
+
+def key_absent(key: bytes) -> Compare:
+    """The condition that a key does not exist."""
+    return Compare(key, CompareTarget.VERSION, CompareResult.EQUAL, 0)
+
+
+def key_equal(key: bytes, value: bytes) -> Compare:
+    """The condition that a key has this value."""
+    return Compare(key, CompareTarget.VALUE, CompareResult.EQUAL, value)
