@@ -22,7 +22,6 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
-from e2d.api.documents import pause_in_force
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
@@ -34,6 +33,7 @@ from e2d.model import (
     JobKind,
     RingTraffic,
 )
+from e2d.status.document import pause_in_force
 from e2d.status.report import Report
 from e2d.status.ring_report import RingReport
 

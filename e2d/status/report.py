@@ -153,7 +153,7 @@ class PlanReport:
     remedy: str | None
     steps: tuple[str, ...]
     look_again_seconds: float
-    usual_seconds: float = 0.0
+    usual_seconds: float = field(default=0.0, metadata={"json": False})
 
 
 @frozen(kw_only=True)

@@ -85,12 +85,12 @@ class RingReport:
 
     problem: str | None
     for_seconds: float | None
+    encrypted: bool
     ranks: Mapping[GossipState, int] | None
     members: tuple[RingMemberReport, ...] | None
     left_out: int
-    clashes: tuple[RingClash, ...]
     unmet: tuple[str, ...]
-    encrypted: bool
+    clashes: tuple[RingClash, ...]
     health_score: int
     queue_length: int
     traffic: RingTraffic

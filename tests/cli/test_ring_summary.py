@@ -9,9 +9,9 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.documents import ring_document
 from e2d.cli.ring_summary import ring_lines
 from e2d.model import GossipState
+from e2d.status.json_form import to_json
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
 from simulation.fake_daemon import gossiping_report, ring_member
 
@@ -25,7 +25,7 @@ def ring_of(*others: RingMemberReport) -> RingReport:
 
 def shown(ring: RingReport) -> list[str]:
     """The texts, from what a command gets."""
-    document: dict[str, Any] = json.loads(json.dumps(ring_document(ring)))
+    document: dict[str, Any] = json.loads(json.dumps(to_json(ring)))
     return ring_lines(document)
 
 

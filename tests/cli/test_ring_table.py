@@ -10,10 +10,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.documents import ring_document
 from e2d.cli.rendering import Line, Tone
 from e2d.cli.ring_table import member_lines
 from e2d.model import GossipState
+from e2d.status.json_form import to_json
 from e2d.status.ring_report import RingReport
 from simulation.fake_daemon import ring_member
 from tests.cli.test_ring_summary import ring_of
@@ -23,7 +23,7 @@ LEFT = ring_member("n5", GossipState.LEFT, 60.0)
 
 def lines(ring: RingReport, *, everybody: bool = False) -> list[Line]:
     """The lines, from what a command gets."""
-    document: dict[str, Any] = json.loads(json.dumps(ring_document(ring)))
+    document: dict[str, Any] = json.loads(json.dumps(to_json(ring)))
     return member_lines(document, everybody=everybody)
 
 

@@ -1,0 +1,324 @@
+"""
+``/status`` and ``/decisions`` as types, which the daemon writes and commands read.
+
+Users write scripts against the JSON, so names never change; ``docs/api.rst`` describes
+them. IDs are strings in the form that etcd's tools print, and durations are seconds.
+Unknown values are ``null``, and never left out.
+
+A command may talk to an older daemon. So each new field needs a default, here and in
+the classes of `e2d.status.report` that are used here.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from attrs import asdict, field, frozen
+
+from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.membership.members import MemberReport
+from e2d.model import EtcdMember, EtcdStatus, Pause, format_id
+from e2d.status.json_form import Document
+from e2d.status.report import (
+    ChildReport,
+    ClusterReport,
+    Decision,
+    DiscoveryReport,
+    DrillReport,
+    JobReport,
+    LoopReport,
+    NodeReport,
+    PlanReport,
+    RecoveryReport,
+    Report,
+    RestartReport,
+    RotationReport,
+    SnapshotReport,
+)
+from e2d.status.ring_report import RingReport
+
+__all__ = [
+    "Cluster",
+    "Decisions",
+    "Drill",
+    "Member",
+    "Paused",
+    "Snapshot",
+    "Status",
+    "pause_in_force",
+    "status_of",
+]
+
+
+@frozen(kw_only=True)
+class LocalMember:
+    """What this node's etcd answered; see `e2d.model.EtcdStatus`."""
+
+    member_id: str
+    cluster_id: str
+    leader: str | None
+    role: str
+    revision: int
+    raft_term: int
+    raft_index: int
+    raft_applied_index: int | None
+    version: str
+    db_size_bytes: int
+    db_size_in_use_bytes: int | None
+    errors: tuple[str, ...]
+
+
+@frozen(kw_only=True)
+class Member:
+    """A member of etcd's list, and e2d's `MemberReport` of it."""
+
+    member_id: str
+    name: str
+    role: str
+    started: bool
+    peer_urls: tuple[str, ...]
+    client_urls: tuple[str, ...]
+    standing: str | None
+    since_seconds: float | None
+    node: str | None
+
+
+@frozen
+class RaisedAlarm:
+    """An alarm of etcd, and the member that raised it."""
+
+    member_id: str
+    alarm: str
+
+
+@frozen(kw_only=True)
+class Cluster:
+    """See `ClusterReport`."""
+
+    member: LocalMember | None
+    members: tuple[Member, ...] | None
+    size: int | None
+    quorum: bool
+    alarms: tuple[RaisedAlarm, ...] | None
+    denied: str | None
+    paused_nodes: tuple[str, ...] = ()
+
+
+@frozen
+class Paused:
+    """A pause, in the status and in answers to commands."""
+
+    until: datetime
+    by: str
+    reason: str
+
+    @classmethod
+    def of(cls, pause: Pause | None) -> Paused | None:
+        """None for no pause."""
+        return None if pause is None else cls(pause.until_at, pause.by, pause.reason)
+
+
+@frozen
+class Snapshot:
+    """A snapshot, in answers to commands."""
+
+    version: str
+    revision: int
+    taken_at: datetime
+    stored_bytes: int
+
+    @classmethod
+    def of(cls, last: LastSnapshot) -> Snapshot:
+        """From the record in etcd."""
+        return cls(last.version, last.revision, last.taken_at, last.stored_bytes)
+
+
+@frozen
+class NewestSnapshot(Snapshot):
+    """The cluster's newest snapshot."""
+
+    age_seconds: float
+
+
+@frozen
+class Verified:
+    """The last snapshot that passed a drill, and when it did."""
+
+    version: str | None
+    at: datetime
+    age_seconds: float
+
+
+@frozen(kw_only=True)
+class Drill:
+    """See `DrillReport`."""
+
+    verified: Verified | None
+    problem: str | None
+    skipped: str | None
+    passed: int
+    failures: int
+
+
+@frozen(kw_only=True)
+class Snapshots(SnapshotReport):
+    """This node's report, and what the cluster has recorded."""
+
+    drill: Drill | None = None  # type: ignore[assignment] # the JSON has ages
+    newest: NewestSnapshot | None
+
+
+@frozen
+class Certificate:
+    """When one of this node's certificates expires."""
+
+    kind: str
+    path: str
+    expires_at: datetime
+    days_left: float
+
+
+@frozen(kw_only=True)
+class Status:
+    """
+    ``/status``; see `Report`.
+
+    :param sent: the JSON that a command read it from, with fields that are not known.
+    """
+
+    at: datetime
+    ready: bool
+    writable: bool | None
+    safe_to_stop: bool
+    node: NodeReport
+    etcd: ChildReport
+    cluster: Cluster
+    gossip: RingReport | None
+    data: str
+    plan: PlanReport
+    loop: LoopReport
+    pause: Paused | None
+    snapshots: Snapshots | None = None
+    recovery: RecoveryReport = RecoveryReport()
+    ca_rotation: RotationReport | None = None
+    restart: RestartReport | None = None
+    discovery: DiscoveryReport | None = None
+    certificates: tuple[Certificate, ...] = ()
+    jobs: tuple[JobReport, ...] = ()
+    warnings: tuple[str, ...]
+    sent: Document = field(factory=dict, eq=False, metadata={"json": False})
+
+
+@frozen
+class Decisions:
+    """``/decisions``: the last decisions, oldest first."""
+
+    decisions: tuple[Decision, ...]
+
+
+def pause_in_force(report: Report) -> Pause | None:
+    """The pause of a report, if it had not expired when the report was made."""
+    pause = report.pause
+    return None if pause is None or pause.until_at <= report.at else pause
+
+
+def status_of(report: Report) -> Status:
+    """What the daemon publishes of a report."""
+    day = timedelta(days=1)
+    return Status(
+        at=report.at,
+        ready=report.ready,
+        writable=report.writable,
+        safe_to_stop=report.safe_to_stop,
+        node=report.node,
+        etcd=report.child,
+        cluster=_cluster(report.cluster),
+        gossip=report.ring,
+        data=report.data,
+        plan=report.plan,
+        loop=report.loop,
+        pause=Paused.of(pause_in_force(report)),
+        snapshots=_snapshots(report),
+        recovery=report.recovery,
+        ca_rotation=report.ca_rotation,
+        restart=report.restart,
+        discovery=report.discovery,
+        certificates=tuple(
+            Certificate(e.kind, e.path, e.expires_at, (e.expires_at - report.at) / day)
+            for e in report.certificates
+        ),
+        jobs=report.jobs,
+        warnings=tuple(map(str, report.warnings)),
+    )
+
+
+def _cluster(cluster: ClusterReport) -> Cluster:
+    reports = {each.member_id: each for each in cluster.member_reports}
+    members, alarms = cluster.members, cluster.alarms
+    return Cluster(
+        member=None if cluster.status is None else _local_member(cluster.status),
+        members=None
+        if members is None
+        else tuple(_member(each, reports.get(each.member_id)) for each in members),
+        size=cluster.size,
+        quorum=cluster.quorum,
+        alarms=None if alarms is None else tuple(RaisedAlarm(*e) for e in alarms),
+        denied=cluster.denied,
+        paused_nodes=cluster.paused_nodes,
+    )
+
+
+def _local_member(status: EtcdStatus) -> LocalMember:
+    return LocalMember(
+        member_id=format_id(status.member_id),
+        cluster_id=format_id(status.cluster_id),
+        leader=None if status.leader is None else format_id(status.leader),
+        role=status.role.value,
+        revision=status.revision,
+        raft_term=status.raft_term,
+        raft_index=status.raft_index,
+        raft_applied_index=status.raft_applied_index,
+        version=status.version,
+        db_size_bytes=status.db_size_bytes,
+        db_size_in_use_bytes=status.db_size_in_use_bytes,
+        errors=status.errors,
+    )
+
+
+def _member(member: EtcdMember, report: MemberReport | None) -> Member:
+    return Member(
+        member_id=format_id(member.member_id),
+        name=member.name,
+        role=member.role.value,
+        started=member.started,
+        peer_urls=member.peer_urls,
+        client_urls=member.client_urls,
+        standing=None if report is None else report.health,
+        since_seconds=None if report is None else report.since_seconds,
+        node=None if report is None else report.node,
+    )
+
+
+def _snapshots(report: Report) -> Snapshots | None:
+    own, last, newest = report.snapshots, report.last_snapshot, None
+    if own is None:
+        return None
+    if last is not None:
+        age = (report.at - last.taken_at).total_seconds()
+        newest = NewestSnapshot(**asdict(Snapshot.of(last)), age_seconds=age)
+    drill = None if own.drill is None else _drill(own.drill, report.at)
+    return Snapshots(**{**asdict(own), "drill": drill}, newest=newest)
+
+
+def _drill(drill: DrillReport, now: datetime) -> Drill:
+    record, verified = drill.record, None
+    if record is not None and record.verified_at is not None:
+        age = (now - record.verified_at).total_seconds()
+        verified = Verified(record.verified, record.verified_at, age)
+    return Drill(
+        verified=verified,
+        problem=None if record is None else record.problem,
+        skipped=None if record is None else record.skipped,
+        passed=drill.passed,
+        failures=drill.failures,
+    )

@@ -1,0 +1,95 @@
+"""Writes attrs classes as JSON, and reads them back by their annotations. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from enum import Enum
+from functools import cache
+from types import NoneType, UnionType
+from typing import Any, TypeVar, cast, get_args, get_origin, get_type_hints
+
+from attrs import fields, has
+
+__all__ = ["Document", "from_json", "to_json"]
+
+Document = dict[str, Any]
+"""A JSON object."""
+
+_T = TypeVar("_T")
+
+
+def to_json(value: object) -> Any:  # noqa: ANN401 - any value of JSON
+    """
+    Make plain values of an attrs instance, but for fields marked ``json: False``.
+
+    Times become RFC 3339 in UTC, in whole seconds: ``2026-01-02T03:04:05Z``.
+    """
+    match value:
+        case datetime():
+            whole = value.astimezone(UTC).replace(microsecond=0, tzinfo=None)
+            return f"{whole.isoformat()}Z"
+        case Enum():
+            return value.value
+        case tuple() | list():
+            return [to_json(each) for each in value]
+        case Mapping():
+            return {to_json(key): to_json(each) for key, each in value.items()}
+        case _ if has(type(value)):
+            return {name: to_json(getattr(value, name)) for name in _names(type(value))}
+        case _:
+            return value
+
+
+def from_json(kind: type[_T], value: object) -> _T:
+    """
+    Read what `to_json` wrote, also in another version of e2d.
+
+    Unknown fields are ignored. Missing ones get their defaults.
+
+    :raises ValueError: it has another form.
+    """
+    try:
+        return cast("_T", _read(kind, value))
+    except TypeError as error:
+        raise ValueError(str(error)) from None
+
+
+def _read(kind: Any, value: object) -> object:  # noqa: ANN401 - any annotation
+    origin, parts = get_origin(kind), get_args(kind)
+    if origin is UnionType:  # X | None
+        return None if value is None and NoneType in parts else _read(parts[0], value)
+    if origin is tuple:
+        return tuple(_read(parts[0], each) for each in _of_type(list, value))
+    if origin is Mapping:
+        items = _of_type(dict, value).items()
+        return {_read(parts[0], key): _read(parts[1], each) for key, each in items}
+    if has(kind):
+        given, hints = _of_type(dict, value), _hints(kind)
+        known = given.keys() & _names(kind)
+        return kind(**{name: _read(hints[name], given[name]) for name in known})
+    return _read_single(kind, value)
+
+
+def _read_single(kind: type, value: object) -> object:
+    if kind is datetime:
+        moment = datetime.fromisoformat(_of_type(str, value))
+        if moment.tzinfo is None:
+            raise ValueError("a time without a zone")
+        return moment
+    if issubclass(kind, Enum):
+        return kind(value)
+    return value if (kind, type(value)) == (float, int) else _of_type(kind, value)
+
+
+def _of_type(kind: type[_T], value: object) -> _T:
+    if type(value) is not kind:
+        raise TypeError(f"{kind.__name__} expected, not {type(value).__name__}")
+    return value
+
+
+def _names(kind: Any) -> list[str]:  # noqa: ANN401 - any attrs class
+    return [each.name for each in fields(kind) if each.metadata.get("json", True)]
+
+
+_hints = cache(get_type_hints)
