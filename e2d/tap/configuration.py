@@ -82,12 +82,15 @@ def with_seeds(running: Configuration, fresh: Configuration) -> Configuration:
     The running configuration, with the seeds of a changed file.
 
     The first seed and the removal of the last one need a restart: they decide whether
-    the node gossips, and whether it listens before it creates a cluster.
+    the node gossips, and whether it listens before it creates a cluster. So do
+    seeds that change together with a key that needs one: without the new provider or
+    store, the node could miss the cluster of the old seeds, and create another.
     """
     seeds = fresh.discovery.initial_peers
     if not (seeds and running.discovery.initial_peers):
         return running
-    return evolve(running, discovery=evolve(running.discovery, initial_peers=seeds))
+    changed = evolve(running, discovery=evolve(running.discovery, initial_peers=seeds))
+    return changed if with_reloadable_changes(changed, fresh) == fresh else running
 
 
 def with_ring_keys(

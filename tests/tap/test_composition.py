@@ -168,6 +168,17 @@ class ReloadTests(SynchronousTestCase):
         self.assertEqual(with_seeds(old, none), old)
         self.assertEqual(with_seeds(none, new), none)
 
+    def test_seeds_beside_a_restart(self) -> None:
+        """They wait for it: a provider or store may be meant to replace the old."""
+        old = configured("discovery: {initialPeers: [10.0.0.1]}")
+        alone = "discovery: {initialPeers: [10.0.0.9]"
+        provider = configured(f"{alone}, type: dns, name: etcd.test}}")
+        store = configured(f"{alone}}}\nsnapshot: {{file: 'file:///backup/'}}")
+        reloadable = configured(f"{alone}}}\ncompactionInterval: 7m")
+        self.assertEqual(with_seeds(old, provider), old)
+        self.assertEqual(with_seeds(old, store), old)
+        self.assertEqual(with_seeds(old, reloadable).discovery, reloadable.discovery)
+
     def test_keys_that_the_ring_has(self) -> None:
         """A key that was rotated in and then written down needs no restart."""
         old, new, other = (bytes([number]) * 32 for number in (1, 2, 3))
