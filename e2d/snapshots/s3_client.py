@@ -195,6 +195,17 @@ def content_md5(content: bytes | bytearray) -> str:
     return base64.b64encode(digest).decode()
 
 
+class _Part(BytesIO):
+    """The content of a part. The client's thread reads it as the network takes it."""
+
+    on_read: Callable[[], None]
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        """Report the progress, and read."""
+        self.on_read()
+        return super().read(size)
+
+
 @implementer(IUpload)
 @define(eq=False)
 class MultipartUpload:
@@ -205,6 +216,7 @@ class MultipartUpload:
     :param key: the arguments of ``boto3`` that name the object.
     :param upload_id: the store's ID of this upload.
     :param part_bytes: the size of all parts except the last.
+    :ivar blocks_sent: rises for as long as the network takes data.
     """
 
     _call: S3Call
@@ -213,7 +225,8 @@ class MultipartUpload:
     _key: dict[str, Any]
     _upload_id: str
     _part_bytes: int
-    _buffer: BytesIO = field(factory=BytesIO, init=False)
+    blocks_sent: int = field(default=0, init=False)
+    _buffer: _Part = field(factory=_Part, init=False)
     _pending: deque[Deferred[str]] = field(factory=deque, init=False)
     _etags: list[str] = field(factory=list, init=False)
     _sent_bytes: int = field(default=0, init=False)
@@ -274,7 +287,8 @@ class MultipartUpload:
 
     def _send(self) -> None:
         """Begin to send the part in the buffer."""
-        part, self._buffer = self._buffer, BytesIO()
+        part, self._buffer = self._buffer, _Part()
+        part.on_read = self._count_block
         number = len(self._etags) + len(self._pending) + 1
         self._sent_bytes += part.tell()
         part.seek(0)
@@ -293,6 +307,9 @@ class MultipartUpload:
 
         sending = self._call(f"write {self._name}", send)
         self._pending.append(Deferred.fromCoroutine(sending))
+
+    def _count_block(self) -> None:
+        self.blocks_sent += 1
 
     async def _wait_for_parts(self, most_pending: int) -> None:
         """Wait until at most so many parts are still being sent."""

@@ -5,14 +5,15 @@ Note [Streams and a store that hangs]
 -------------------------------------
 A snapshot stream holds a read transaction in etcd. A defragmentation waits for that
 transaction, and all reads of the member wait for the defragmentation. So the stream is
-closed when the store has not taken a piece for some seconds.
+closed when the store has not taken a piece for some seconds. S3 takes megabytes at a
+time, so there each block that the network accepts counts.
 
 The call of the store is still awaited: its thread cannot be stopped, and another
 attempt would only hang in one more. If the call succeeds after all, the store may
 merely be slow. The snapshot then begins again with a longer limit. That limit ends with
-the snapshot: a store that was slow an hour ago may hang now. So a store that stays slow
-costs up to three short attempts for each snapshot. A copy on the local disk would avoid
-them, but could fill the disk that etcd needs.
+the snapshot: a store that was slow an hour ago may hang now. So a store that always
+pauses costs up to three short attempts for each snapshot. A copy on the local disk
+would avoid them, but could fill the disk that etcd needs.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import TypeVar
 
 from attrs import define, field, frozen
 
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -36,7 +37,9 @@ _T = TypeVar("_T")
 _GROWTH = 4
 
 _MAX_LIMIT_SECONDS = 320.0
-"""Enough for two parts of S3, which are sent at once, at 55 kB a second."""
+"""Enough for 16 MiB at 55 kB a second, where a proxy or a plugin hides the progress."""
+
+_POLL_SECONDS = 1.0
 
 
 @define(eq=False)
@@ -71,33 +74,48 @@ class StallWatch:
         return f"{self._url} hangs: it has not answered for {seconds:.0f} s"
 
     async def wait(
-        self, call: Awaitable[_T], on_stall: Callable[[], object] = lambda: None
+        self,
+        call: Awaitable[_T],
+        on_stall: Callable[[], object] = lambda: None,
+        progress: Callable[[], int] = lambda: 0,
     ) -> _T:
         """
         Wait for a call of the store, however long it takes.
 
-        :param on_stall: called when it has taken `limit` seconds.
+        :param on_stall: called when it has made no progress for `limit` seconds.
+        :param progress: returns a number that changes while the call gets on.
         """
-        result = await self.time(call, on_stall)
+        result = await self.time(call, on_stall, progress)
         if self._has_warned and not self._stalled_since:
             self._has_warned = False
             self._log.info("{url} answers again", url=self._url)
         return result
 
     async def time(
-        self, call: Awaitable[_T], on_stall: Callable[[], object] = lambda: None
+        self,
+        call: Awaitable[_T],
+        on_stall: Callable[[], object] = lambda: None,
+        progress: Callable[[], int] = lambda: 0,
     ) -> _T:
         """Like `wait`, for a call that also returns if the store did not answer."""
-        began = self._clock.seconds()
+        began, seen = self._clock.seconds(), progress()
+        timer: IDelayedCall
 
-        def stall() -> None:
+        def check() -> None:
+            nonlocal began, seen, timer
+            now = self._clock.seconds()
+            if progress() != seen:
+                began, seen = now, progress()
+            if (left := began + self.limit - now) > 0:
+                timer = self._clock.callLater(min(left, _POLL_SECONDS), check)
+                return
             self._stalled_since.append(began)
             on_stall()
             if self._repeats.is_new("hangs"):
                 self._has_warned = True
                 self._log.warn("{problem}", problem=self.problem)
 
-        timer = self._clock.callLater(self.limit, stall)
+        timer = self._clock.callLater(_POLL_SECONDS, check)
         try:
             return await call
         finally:
@@ -132,12 +150,18 @@ class WatchedUpload:
 
     async def write(self, piece: bytes) -> None:
         """See `IUpload.write`."""
-        await self._watch.wait(self._upload.write(piece), self._on_stall)
+        await self._watch.wait(
+            self._upload.write(piece), self._on_stall, self._progress
+        )
 
     async def complete(self) -> None:
         """See `IUpload.complete`."""
-        await self._watch.wait(self._upload.complete())
+        await self._watch.wait(self._upload.complete(), progress=self._progress)
 
     async def abort(self) -> None:
         """See `IUpload.abort`."""
-        await self._watch.time(self._upload.abort())
+        await self._watch.time(self._upload.abort(), progress=self._progress)
+
+    def _progress(self) -> int:
+        """Only an upload to S3 counts what it sends during a call."""
+        return getattr(self._upload, "blocks_sent", 0)

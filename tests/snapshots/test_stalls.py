@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any
+
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
 from twisted.logger import LogLevel
+from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
+from e2d.snapshots.s3_client import MultipartUpload
+from e2d.snapshots.stalls import StallWatch, WatchedUpload
 from tests.snapshots.saved import INTERVAL
-from tests.snapshots.test_service import SavingCase
+from tests.snapshots.test_service import DAY, SavingCase
 
 HANGS = "memory:// hangs: it has not answered for 5 s"
 
@@ -120,6 +127,19 @@ class StallTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         self.assertIn("memory:// answers again", self.said(LogLevel.info))
 
+    def test_in_a_removal(self) -> None:
+        """The failure ends soon after the hang, however long the interval is."""
+        self.saving.pass_seconds(INTERVAL)
+        self.saving.put()
+        self.service._interval, held = DAY / 2, Deferred[None]()
+        self.store.delays["remove"] = lambda: held
+        self.saving.pass_seconds(DAY / 2 + 400)
+        self.assertIn("300 s", self.service.report().problem or "")
+        self.store.delays.clear()
+        held.callback(None)
+        self.saving.pass_seconds(INTERVAL)
+        self.assertIsNone(self.service.report().problem)
+
     def test_too_slow(self) -> None:
         """The attempts end, and the failure says why."""
         self.slow_down(400)
@@ -145,3 +165,45 @@ class StallTests(SavingCase):
             self.store.refusal = StoreError(f"could not write {number}.snap: full")
             self.saving.pass_seconds(INTERVAL)
         self.assertEqual(len(self.said(LogLevel.error)), 2)
+
+
+class SlowNetworkTests(SynchronousTestCase):
+    """A write waits for a part of S3, which the network takes a block at a time."""
+
+    def setUp(self) -> None:
+        """Begin the write."""
+        self.clock, self.parts, self.stalls = Clock(), list[Any](), list[float]()
+        self.watch = StallWatch(self.clock, "memory://", 5)
+        parts = MultipartUpload(self.call, "memory://", "a", {}, "1", part_bytes=1000)
+        upload = WatchedUpload(
+            parts, self.watch, lambda: self.stalls.append(self.clock.seconds())
+        )
+        self.assertNoResult(Deferred.fromCoroutine(upload.write(bytes(3000))))
+
+    async def call(self, _action: str, question: Callable[[Any], Any]) -> Any:  # noqa: ANN401 - of boto3
+        """Be the client, and never get to the answer."""
+        question(self)
+        await Deferred()
+
+    def upload_part(self, **request: object) -> dict[str, str]:
+        """Keep the part, for `send_for`."""
+        self.parts.append(request["Body"])
+        return {"ETag": ""}
+
+    def send_for(self, seconds: int) -> None:
+        """Send a block every four seconds."""
+        for _ in range(seconds // 4):
+            self.clock.pump([1] * 3)
+            self.parts[0].read(1)
+            self.clock.advance(1)
+
+    def test_slow(self) -> None:
+        """That is no hang, however long it takes."""
+        self.send_for(400)
+        self.assertEqual((self.stalls, self.watch.problem), ([], None))
+
+    def test_then_hangs(self) -> None:
+        """The stream is closed five seconds after the last block."""
+        self.send_for(100)
+        self.clock.pump([1] * 5)
+        self.assertEqual((self.stalls, self.watch.problem), ([105], HANGS))

@@ -79,6 +79,7 @@ class _SlowReader(BaseHTTPRequestHandler):
         left = int(self.headers["Content-Length"])
         while left and (block := self.rfile.read(min(left, 65536))):
             left -= len(block)
+            self.server.on_block()
             time.sleep(0.06)
         self.send_response_only(200)
         self.send_header("ETag", "etag")
@@ -117,7 +118,10 @@ class SlowPartTests(TestCase):
         upload = MultipartUpload(
             call=call, url="s3://", name="key", key=key, upload_id="1", part_bytes=size
         )
+        counts: set[int] = set()
+        server.on_block = lambda: counts.add(upload.blocks_sent)
         await upload.write(bytes(size))
+        self.assertGreater(len(counts), 2, "the count shows no progress")
         self.assertEqual(etags, ["etag"])
 
 
