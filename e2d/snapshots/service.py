@@ -231,7 +231,7 @@ class SnapshotService(Service):
             self._failures += 1
             self._problem = "a defect of e2d's, or of a store's: its log has more"
             raise
-        self._unready_since = None
+        self._problem = self._unready_since = None  # also that of a removal that hung
         return wait
 
     def _is_still_starting(self, error: SnapshotFailed) -> bool:
@@ -307,7 +307,6 @@ class SnapshotService(Service):
 
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""
-        self._unpruned = None
         if self._may_prune():
             self._unpruned = await self._taker.last_good(await self._taker.observe())
             await self._prune()

@@ -84,6 +84,17 @@ class PruningTests(PruningCase):
         self.assertIsNone(self.service.report().prune_problem)
         self.assertEqual(len(self.saving.names()), 2)
 
+    def test_warning_after_an_outage(self) -> None:
+        """It also leaves the status of an idle cluster if the whole store was away."""
+        self.store.refused = {"remove": StoreError("500")}
+        self.start()
+        self.take(3)
+        self.store.refused, self.store.refusal = {}, StoreError("connection refused")
+        self.saving.pass_seconds(INTERVAL)
+        self.store.refusal = None
+        self.saving.pass_seconds(2 * INTERVAL)
+        self.assertIsNone(self.service.report().prune_problem)
+
     def test_in_the_status(self) -> None:
         """The node's warnings say why, also while snapshots fail."""
         node = OneNode()
