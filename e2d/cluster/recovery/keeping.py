@@ -55,7 +55,7 @@ def keep_beside(
 
 def stops_serving(situation: Situation, order: RecoveryOrder) -> bool:
     """Whether an order stops a cluster that serves before the new data is ready."""
-    rivals = set(order.replaces).difference(situation.recovery.held)
+    rivals = situation.recovery.out_of_reach(order)
     return bool(rivals) and situation.observation.quorum
 
 

@@ -86,7 +86,7 @@ def _is_needless(situation: Situation, order: RecoveryOrder) -> bool:
     """Whether it is for the survivors of a cluster that has proved its quorum here."""
     view = situation.recovery
     ours = (order.kind, order.cluster_id) == (OrderKind.SURVIVORS, view.local.holds)
-    far_rivals = order.chosen and set(order.replaces).difference(view.held)
+    far_rivals = order.chosen and view.out_of_reach(order)
     has_rival = far_rivals or view.successor(order.cluster_id)
     return ours and situation.observation.quorum and not has_rival
 

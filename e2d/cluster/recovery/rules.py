@@ -23,7 +23,7 @@ from e2d.cluster.recovery.orders import update_order
 from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
 from e2d.cluster.recovery.quarantine import install
 from e2d.cluster.recovery.restoring import claim_late, restore
-from e2d.cluster.recovery.two_clusters import other_cluster
+from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_cluster
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
@@ -113,7 +113,6 @@ def recovery_conditions(situation: Situation) -> Sequence[Condition]:
     )
 
 
-_RESTING_SECONDS = 60.0
 _WATCHFUL_SECONDS = 5.0
 
 
@@ -127,8 +126,8 @@ def store_check_seconds(situation: Situation) -> float:
         return 0.1  # the commit waits for an answer from after the claim
     child = observation.child
     is_new = (
-        isinstance(child, Serving) and observation.now - child.since < _RESTING_SECONDS
+        isinstance(child, Serving) and observation.now - child.since < RESTING_SECONDS
     )
     if view.has_work or is_new or not any(each.has_quorum for each in view.nodes):
         return 1.0
-    return _RESTING_SECONDS if other_cluster(situation) is None else _WATCHFUL_SECONDS
+    return RESTING_SECONDS if other_cluster(situation) is None else _WATCHFUL_SECONDS

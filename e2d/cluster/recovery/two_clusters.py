@@ -27,12 +27,12 @@ from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import ClusterID, Serving, StoredCluster, format_id
 
-__all__ = ["other_cluster", "report_other_cluster"]
+__all__ = ["RESTING_SECONDS", "other_cluster", "report_other_cluster"]
 
 LATE_SECONDS = 10.0
 """The last heartbeat of a cluster that was stopped for a restore may arrive so late."""
 
-_LOOK_SECONDS = 60.0
+RESTING_SECONDS = 60.0
 """The longest time between two looks at the store."""
 
 _LESSER_HALTS = frozenset({Code.NOT_ENOUGH, Code.APART})
@@ -70,7 +70,7 @@ def _goes_on(situation: Situation, other: StoredCluster) -> bool:
     if after is None or not isinstance(child, Serving):
         return False
     interval = other.interval or situation.policy.snapshot_interval
-    lately = WATCHED_INTERVALS * interval + _LOOK_SECONDS
+    lately = WATCHED_INTERVALS * interval + RESTING_SECONDS
     asked_at = situation.recovery.store.asked_at
     return after > child.since + LATE_SECONDS and asked_at - after < lately
 

@@ -149,6 +149,10 @@ class RecoveryView:
         """The clusters of which any node holds data."""
         return tuple(sorted({each.holds for each in self.nodes if each.holds}))
 
+    def out_of_reach(self, order: RecoveryOrder) -> set[ClusterID]:
+        """The clusters that an order replaces, and of which no node holds data."""
+        return set(order.replaces).difference(self.held)
+
     def _own_state(self) -> RecoveryState:
         data, job = self._observation.data, self._observation.jobs.get(JobKind.RESTORE)
         has_backups = isinstance(data, Empty) and self.store.state is StoreState.HOLDS
