@@ -74,9 +74,9 @@ PART_ENDS = {
     "start and choose": "fetch snapshot",
     "fetch": "Fetched snapshot",
     "restore": "propose to restore",
-    "agree": "commit generation",
-    "boot and clear": "clear the keys below",
-    "second voter": "let clients in",
+    "agree": "commit the restore",
+    "boot and clear": "delete the volatile keys",
+    "second voter": "open the restored cluster to clients",
 }
 """The line of the restorer's log with which each part ends."""
 

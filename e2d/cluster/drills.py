@@ -83,5 +83,8 @@ def drill_warnings(record: DrillRecord | None) -> list[str]:
     """What an operator should know of drills, a line each."""
     if record is None:
         return []
-    found = {"a drill failed": record.problem, "drills are skipped": record.skipped}
+    found = {
+        "a restore drill failed": record.problem,
+        "restore drills are skipped": record.skipped,
+    }
     return [f"{what}: {why}" for what, why in found.items() if why is not None]

@@ -205,8 +205,8 @@ def paused_anywhere(
         return None
     return Wait(
         code=Code.PAUSED,
-        reason=f"paused at {', '.join(paused)}: {effect}",
-        remedy="e2d resume there",
+        reason=f"e2d is paused on {', '.join(paused)}, so {effect}",
+        remedy="to end the pause, run e2d resume there",
     )
 
 
@@ -215,20 +215,21 @@ def _paused_bootstrap(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.PAUSED,
-        reason="a majority withdrew from the founding that was started here;"
-        " paused: what it wrote is not set aside",
-        remedy="e2d resume",
+        reason="a majority of the nodes cancelled the bootstrap that this node had"
+        " started; e2d is paused here, so the data of that attempt is not set aside",
+        remedy="to end the pause, run e2d resume",
     )
 
 
 def _paused_data(step: SetAside, situation: Situation) -> Halt | None:
     if situation.pause is None:
         return None
-    what = "its data" if step.rollback is None else "it"
     return Halt(
         code=Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK,
-        reason=f"{step.because}; paused: {what} is not set aside",
-        remedy="e2d resume: it then waits for a new seat",
+        reason=f"{step.because}; e2d is paused on this node, so the data is not set"
+        " aside",
+        remedy="run e2d resume: the node then sets the data aside and waits to join as"
+        " a new member",
     )
 
 
@@ -245,8 +246,9 @@ def _unheard_peers(membership: Membership) -> Wait | None:
         return None
     return Wait(
         code=Code.CHANGING,
-        reason=f"not heard so far: {list_names(missing, _MAX_NAMED)}; e2d may be paused"
-        f" there, so nothing is changed for {patience:.0f} s",
+        reason=f"waiting up to {patience:.0f} s for a report from"
+        f" {list_names(missing, _MAX_NAMED)} before the membership is changed, because"
+        " e2d may be paused there",
     )
 
 
@@ -298,10 +300,12 @@ def must_not_run(
         heard = any(each.proposal == promised for each in view.nodes)
         return Wait(
             code=Code.RESTORING,
-            reason=f"this node has promised {name} not to run its cluster again",
+            reason="etcd stays stopped here because this node has agreed to a restore"
+            f" by {name}, which replaces its cluster",
             remedy=None
             if heard
-            else f"start {name}; if it is gone for good: e2d recover --gone {name}",
+            else f"start e2d on {name}; if that node is gone for good, run e2d recover"
+            f" --gone {name}",
         )
     assert successor is not None
     return _replaced(situation, cluster_id, successor)
@@ -318,18 +322,18 @@ def _replaced(
     if successor.names(view.local.node_id) and restorer_works:
         return Wait(
             code=Code.RESTORING,
-            reason=f"{restored} cluster {new} (generation {successor.generation}) in"
-            f" place of this node's, {old}: this node joins it next",
+            reason=f"{restored} cluster {new} (generation {successor.generation}) to"
+            f" replace this node's cluster {old}: this node joins the new cluster next",
         )
     return Halt(
         code=Code.REPLACED,
-        reason=f"{restored} {generation_of(situation, successor.cluster_id)} in place"
-        f" of this node's {generation_of(situation, cluster_id)}: etcd stays stopped"
-        " here, with all its data",
-        remedy="nothing, if the restored cluster is to stay: this machine can be"
-        f" switched off. If the two rings have met, e2d recover --keep {new} lets it"
-        f" join. To go back to the old data, first stop e2d on the new nodes, then"
-        f" run e2d recover --keep {old}",
+        reason=f"{restored} {generation_of(situation, successor.cluster_id)} to replace"
+        f" this node's {generation_of(situation, cluster_id)}: etcd stays stopped here,"
+        " and its data is kept",
+        remedy="to keep the restored cluster, do nothing or switch this machine off. If"
+        f" old and new nodes are in one gossip ring, e2d recover --keep {new} lets this"
+        " node join it. To go back to the old data, first stop e2d on the new nodes,"
+        f" then run e2d recover --keep {old}",
     )
 
 
@@ -358,9 +362,10 @@ def _promises_unknown(situation: Situation) -> Halt | None:
         return None
     return Halt(
         code=Code.UNREADABLE,
-        reason=f"this node may have promised not to run its cluster again: {problem}",
-        remedy="make sure that no other node has restored the cluster since, then do"
-        " what the message says",
+        reason="etcd is not started or restarted, because e2d cannot tell whether this"
+        f" node has agreed to a restore that replaces its cluster: {problem}",
+        remedy="make sure that no other node has restored the cluster in the meantime,"
+        " then fix the file that the message names",
     )
 
 
@@ -388,28 +393,29 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
         return _two_generations(view.committed, old)
     return Halt(
         code=Code.TWO_LINEAGES,
-        reason=f"{other.name} ({other.address}) holds data of another cluster than"
-        " others with the same cluster.name: nothing is founded, joined or changed, and"
-        " nothing is set aside",
-        remedy="decide which data is to stay; stop e2d where the other is, move its"
-        " data directory away, start e2d, and remove the file that it names then; or"
-        " give that cluster another cluster.name",
+        reason=f"{other.name} ({other.address}) holds data of a different etcd cluster"
+        " than other nodes with the same cluster.name: e2d creates no cluster, joins"
+        " none, changes no membership and sets no data aside",
+        remedy="decide which data to keep. On each node with the other data, stop e2d,"
+        " move the data directory away, start e2d, and remove the file that e2d status"
+        " then names; or give that cluster another cluster.name",
     )
 
 
 def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait | Halt:
     reason = (
-        f"there is data of a generation before {new.generation} at"
-        f" {list_names(each.name for each in old)}: nothing is restored, joined,"
-        " changed or pruned until it is set aside"
+        f"the cluster was restored as generation {new.generation}, and the old data is"
+        f" still on {list_names(each.name for each in old)}: restores, joins,"
+        " membership changes and snapshot pruning wait until that data is set aside"
     )
     if all(new.names(each.node_id) for each in old):
         return Wait(code=Code.RESTORING, reason=reason)
     return Halt(
         code=Code.REPLACED,
         reason=reason,
-        remedy="a minority does that by itself. Else choose: e2d recover --keep"
-        f" {format_id(new.cluster_id)}, or e2d recover --keep {old[0].name}",
+        remedy="a minority of the old voters does that automatically. Otherwise run e2d"
+        f" recover --keep {format_id(new.cluster_id)} to keep the restored cluster, or"
+        f" e2d recover --keep {old[0].name} to keep the old one",
     )
 
 
@@ -447,15 +453,17 @@ def holder_of_other_data(situation: Situation) -> GossipMember | None:
 _WORDS = {
     SIZE: SIZE.decode(),
     LINEAGE: LINEAGE.decode(),
-    PREFIX: f"{PREFIX.decode()}: more keys than are read",
+    PREFIX: f"{PREFIX.decode()}: too many keys",
 }
 
 _REMEDIES = {
-    SIZE: "e2d scale N, with as many members as it is to have, writes the size anew",
-    LINEAGE: f"etcdctl del {LINEAGE.decode()}: it is then written anew from what the"
-    " members' disks say",
-    PREFIX: f"etcdctl get --prefix --keys-only {PREFIX.decode()}: delete what is not of"
-    " e2d there, and departed/ of machines that are no more",
+    SIZE: "run e2d scale N, with the intended number of members, to write the size"
+    " again",
+    LINEAGE: f"run etcdctl del {LINEAGE.decode()}, and e2d writes the key again from"
+    " the members' disks",
+    PREFIX: f"list the keys with etcdctl get --prefix --keys-only {PREFIX.decode()},"
+    " then delete those that are not e2d's, and those under departed/ for machines that"
+    " no longer exist",
 }
 
 
@@ -467,11 +475,11 @@ def undecodable_keys(observation: Observation) -> Halt | None:
     unclear = [key for key in _REMEDIES if key in keys.undecodable]
     return Halt(
         code=Code.KEYS_UNCLEAR,
-        reason="what etcd holds of the cluster is not understood"
+        reason="e2d cannot decode its own keys in etcd"
         f" ({', '.join(_WORDS[key] for key in unclear)}): the membership is not"
-        " changed, and who dies is not replaced",
+        " changed, and dead members are not replaced",
         remedy="; ".join(_REMEDIES[key] for key in unclear)
-        + "; or update e2d here, if a newer one has written it",
+        + "; or, if a newer e2d wrote the keys, update e2d on this node",
     )
 
 
@@ -488,8 +496,8 @@ def _originals(situation: Situation) -> Wait | None:
     if ring is None or since is None or observation.now - since < patience:
         return Wait(
             code=Code.ORIGINALS,
-            reason="gossip.compat is set: whether nodes of the original e2d are in the"
-            f" ring is known after {patience:.0f} s of listening",
+            reason=f"gossip.compat is set, so e2d first listens for {patience:.0f} s to"
+            " find out whether Go e2d nodes are in the gossip ring",
         )
     found = undecodable_members(observation)
     if not found:
@@ -497,7 +505,8 @@ def _originals(situation: Situation) -> Wait | None:
     named = list_with_states(found)
     return Wait(
         code=Code.ORIGINALS,
-        reason="nodes of the original e2d are in the ring, so nothing is founded,"
-        f" restored or removed: {named}",
-        remedy="replace them by this e2d one after the other, then unset gossip.compat",
+        reason="Go e2d nodes are in the gossip ring, so no cluster is created or"
+        f" restored and no member is removed: {named}",
+        remedy="replace Go e2d with this e2d on one node at a time, then unset"
+        " gossip.compat",
     )

@@ -29,7 +29,7 @@ def why_too_large(database_bytes: int, quota_bytes: int) -> str | None:
     if not is_full(database_bytes + _reserve(quota_bytes), quota_bytes):
         return None
     return (
-        f"the database has {database_bytes / _MEBIBYTE:.1f} MiB and etcd's quota is"
-        f" {quota_bytes / _MEBIBYTE:.1f} MiB, so it would take no writes: raise"
+        f"the database is {database_bytes / _MEBIBYTE:.1f} MiB and etcd's quota is"
+        f" {quota_bytes / _MEBIBYTE:.1f} MiB, so etcd would accept no writes: raise"
         " etcd.quotaBackendBytes on every node, or choose a smaller snapshot"
     )

@@ -66,15 +66,20 @@ def set_aside_old_data(situation: Situation) -> SetAside | Halt | None:
         return None
     data = situation.observation.data_at_start
     assert data is not None
-    older = f"the data of member {format_id(data.member_id)} is older than it was"
+    older = (
+        f"the data of member {format_id(data.member_id)} was rolled back to an older"
+        " state"
+    )
     serving, voters = _voters_without(situation, data)
     if 2 * serving <= voters:
         return Halt(
             code=Code.ROLLED_BACK,
-            reason=f"{older}: {found}; without it"
-            f" {serving} of {voters} voters serve for sure, and that is no majority",
-            remedy="put the newest data of this member back, or bring the others up;"
-            " restart e2d on the node named to go on with what is here",
+            reason=f"{older}: {found}; e2d cannot replace the member, because without"
+            f" it only {serving} of {voters} voters are known to serve, which is not a"
+            " majority",
+            remedy="put the newest data of this member back, or start the other"
+            " members; to continue with the older data and risk losing writes, restart"
+            f" e2d on {found.witness}",
         )
     return SetAside(
         member_id=data.member_id, because=f"{older}: {found}", rollback=found

@@ -46,7 +46,7 @@ took, and takes as long again.
 _TAKES_NONE = {None, "snapshot.file"}
 """A node with this mark takes no snapshots: an older e2d sent it for any store."""
 
-_SEE = "see the log of the node that takes them"
+_SEE = "check the log of the node that takes the snapshots"
 
 
 def should_take_snapshots(situation: Situation, interval: float) -> bool:
@@ -142,7 +142,10 @@ def snapshots_are_late(observation: Observation, interval: float) -> str | None:
     :param interval: as for `should_take_snapshots`.
     """
     if observation.denied is not None:
-        return "no snapshots are taken, since etcd refuses what e2d asks: see E2D-W11"
+        return (
+            "no snapshots are taken, because etcd refuses e2d's requests: see e2d"
+            " explain E2D-W11"
+        )
     age = _unsaved_for(observation)
     if age <= _patience(observation, interval):
         return None

@@ -87,9 +87,9 @@ def clients_elsewhere(situation: Situation) -> Halt | None:
         return None
     return Halt(
         code=Code.ELSEWHERE,
-        reason="etcd was started by an earlier e2d to serve clients at"
-        f" {drift.client_url}, which is not where they are configured now",
-        remedy="e2d restart applies the configuration; or set clientAddr back and"
+        reason="etcd was started by an earlier e2d process and serves clients at"
+        f" {drift.client_url}, which is no longer the configured address",
+        remedy="run e2d restart to apply the new address, or change clientAddr back and"
         " restart e2d",
     )
 
@@ -102,8 +102,8 @@ def adopted_etcd_hangs(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.NOT_ANSWERING,
-        reason="etcd was found running and does not answer",
-        remedy="look at the disk and at etcd's log",
+        reason="etcd was already running when e2d started, and does not answer",
+        remedy="check the disk and etcd's log",
     )
 
 
@@ -116,11 +116,11 @@ def wait_for_start(situation: Situation) -> Wait:
     if missing is not None:
         return Wait(
             code=Code.STARTING,
-            reason=f"etcd waits for a majority of its voters; {missing}",
+            reason=f"etcd is waiting for a majority of its voters; {missing}",
         )
     return Wait(
         code=Code.STARTING,
-        reason=f"etcd has been starting for {seconds:.0f} s and does not serve yet",
+        reason=f"etcd has been starting for {seconds:.0f} s and is not serving yet",
     )
 
 
@@ -132,7 +132,7 @@ def _starting_for(situation: Situation) -> float:
 
 def wait_for_stop(_situation: Situation) -> Wait:
     """Wait until etcd has ended: nothing is decided before."""
-    return Wait(code=Code.STOPPING, reason="etcd was told to stop")
+    return Wait(code=Code.STOPPING, reason="waiting for etcd to stop")
 
 
 # -- etcd ended -------------------------------------------------------------------
@@ -147,7 +147,7 @@ def set_aside_removed(situation: Situation) -> SetAside | EndDaemon | None:
     data = observation.data_at_start if runs else observation.data
     if isinstance(data, NeverWritten) or (data is None and runs):
         return None
-    why = "this member was removed: its cluster's list, proved by quorum, lacks it"
+    why = "this member was removed: it is no longer in the cluster's member list"
     if isinstance(child, ChildFailed) and _says_removed(child):
         why = child.problem.message
     if situation.policy.exit_when_removed:
@@ -219,7 +219,9 @@ def data_not_read(situation: Situation) -> Wait | None:
     """Wait until the data directory was examined."""
     if situation.observation.data is not None:
         return None
-    return Wait(code=Code.DATA_NOT_READ, reason="the data directory is not read yet")
+    return Wait(
+        code=Code.DATA_NOT_READ, reason="waiting for the data directory to be read"
+    )
 
 
 def restart_member(situation: Situation) -> RestartMember | None:
@@ -250,8 +252,8 @@ def finish_join(situation: Situation) -> JoinCluster | Wait | None:
         return JoinCluster(name=observation.local_name, joining=data.start)
     return Wait(
         code=Code.NOT_INVITED,
-        reason="the seat that was made for this node was removed before it was taken:"
-        " this node waits for another",
+        reason="the member that was added for this node was removed before the node"
+        " could join: waiting to be invited again",
         remedy=WHY_NOT_INVITED,
     )
 
@@ -263,8 +265,8 @@ def never_start(situation: Situation) -> Wait | Halt | None:
             return Halt(
                 code=Code.UNREADABLE,
                 reason=data.reason,
-                remedy="do what the message says; nothing is started or deleted"
-                " meanwhile, and e2d goes on by itself",
+                remedy="fix the problem that the message names, and e2d continues"
+                " automatically; until then it starts nothing and deletes nothing",
             )
         case Lost() as data:
             return _lost(situation, data)
@@ -276,8 +278,11 @@ def never_start(situation: Situation) -> Wait | Halt | None:
 
 def _missing(situation: Situation, data: Missing) -> Wait | Halt:
     held = "a member" if data.member_id is None else f"member {data.member_id:x}"
-    reason = f"the data directory is empty and this host held {held}: not mounted?"
-    remedy = f"mount it; if the data is gone for good, remove {data.breadcrumb}"
+    reason = (
+        f"the data directory is empty, but this host had the data of {held} before: the"
+        " disk may not be mounted"
+    )
+    remedy = f"mount the disk; if the data is gone for good, remove {data.breadcrumb}"
     if _may_come_back(data, situation):
         return Wait(code=Code.NOT_MOUNTED, reason=reason, remedy=remedy)
     return Halt(code=Code.STILL_NOT_MOUNTED, reason=reason, remedy=remedy)
@@ -304,24 +309,26 @@ def _lost(situation: Situation, data: Lost) -> Wait | Halt:
         what = "is gone" if aside is None else f"was set aside in {aside}"
         return _spare_after_restore(situation) or Wait(
             code=Code.NOT_INVITED,
-            reason=f"the data that etcd had here {what}: this node waits for a new seat"
-            " in its cluster",
+            reason=f"this node's etcd data {what}: waiting to be invited to join the"
+            " cluster as a new member",
             remedy=WHY_NOT_INVITED,
         )
     if aside is None:
-        reason = "etcd ran in this data directory and its member/ is gone"
+        reason = (
+            "etcd has run in this data directory before, but its data (member/) is gone"
+        )
         back = "put member/ back, or start"
     else:
         reason = (
-            f"the data that etcd had here was set aside in {aside}, and no member of"
-            " its cluster is heard that could invite this node"
+            f"this node's etcd data was set aside in {aside}, and no member of the"
+            " cluster is reachable that could invite the node to join again"
         )
         back = "start"
     return Halt(
         code=Code.LOST,
         reason=reason,
-        remedy=f"{back} the other members: a cluster with quorum gives this node a new"
-        " seat. If no data is left anywhere, e2d recover restores a snapshot. To found"
-        " a new, empty cluster, stop e2d, move the whole data directory"
-        " away, start e2d, and remove the file that it names then",
+        remedy=f"{back} the other members: a cluster with quorum adds this node as a"
+        " new member. If no data is left anywhere, run e2d recover to restore a"
+        " snapshot. To create a new, empty cluster, stop e2d, move the whole data"
+        " directory away, start e2d, and remove the file that e2d status then names",
     )

@@ -159,8 +159,8 @@ def describe_change(step: MembershipChange) -> str:
             )
         case UpdatePeerURL():
             line = (
-                f"tell etcd that member {format_id(step.member_id)} is reached by its"
-                f" peers at {step.peer_url}"
+                f"update the peer URL of member {format_id(step.member_id)} to"
+                f" {step.peer_url}"
             )
         case _:
             assert_never(step)
@@ -243,8 +243,8 @@ class Rollback:
     def __str__(self) -> str:
         """Both numbers, for people."""
         return (
-            f"{self.witness} saw entry {self.seen.index} in its log, which ends at"
-            f" entry {self.last_entry.index} now"
+            f"{self.witness} saw entry {self.seen.index} in this member's log, which"
+            f" now ends at entry {self.last_entry.index}"
         )
 
 

@@ -22,10 +22,10 @@ from e2d.model.tls_stage import TLSStage
 __all__ = ["MemberStage", "next_action", "stage_of", "stage_refusal"]
 
 _SETTINGS = {
-    TLSStage.PLAINTEXT: "take caCert, caKey and certs out",
+    TLSStage.PLAINTEXT: "remove caCert, caKey and certs",
     TLSStage.ACCEPT: "set caCert, caKey and certs.migration: accept",
     TLSStage.PREFER: "set certs.migration: prefer",
-    TLSStage.TLS: "keep caCert and take certs.migration out",
+    TLSStage.TLS: "keep caCert and remove certs.migration",
 }
 
 
@@ -67,12 +67,12 @@ def stage_refusal(
     farthest = max(apart.values(), key=lambda stage: abs(stage - wanted))
     names = list_names(f"{name} ({apart[name].word})" for name in sorted(apart))
     if farthest < wanted:
-        remedy = f"{_SETTINGS[TLSStage(farthest + 1)]}, on all nodes first"
+        remedy = f"first, on all nodes, {_SETTINGS[TLSStage(farthest + 1)]}"
     else:
-        remedy = "give it caCert, caKey and certs as they have them"
+        remedy = "set caCert, caKey and certs as on those nodes"
     return (
-        f"this node is configured for the stage {wanted.word} of the switch to TLS, and"
-        f" would be cut off from {names}; {remedy} (e2d explain E2D-W31)"
+        f"this node is configured for the stage {wanted.word} of the migration to TLS,"
+        f" which would cut it off from {names}; {remedy} (see e2d explain E2D-W31)"
     )
 
 
@@ -110,7 +110,10 @@ def next_action(members: Sequence[MemberStage]) -> tuple[str, str | None, str]:
     stage, name = min((m.stage, m.name) for m in members if m.stage is not None)
     line = f"on {name}, {_SETTINGS[TLSStage(stage + 1)]}, and restart e2d"
     if stage is TLSStage.PREFER:
-        line = f"move all clients to TLS, for this shuts the others out: {line}"
+        line = (
+            "move all clients to TLS first, because this step locks out plaintext"
+            f" clients: {line}"
+        )
     return "configure", name, line
 
 
@@ -118,7 +121,7 @@ def _obstacle(member: MemberStage) -> tuple[str, str, str] | None:
     name = member.name
     if member.url_outdated and member.learner:
         line = (
-            f"{name} is a learner, whose peer URL cannot be changed: etcdctl member"
+            f"{name} is a learner, whose peer URL cannot be changed: run etcdctl member"
             f" remove {member.member_id}, and it joins again"
         )
         return "remove", name, line

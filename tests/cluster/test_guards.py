@@ -45,7 +45,7 @@ class HearingTests(SynchronousTestCase):
         for seconds in (0.0, 14.9):
             step = decided(observation, seconds)
             assert isinstance(step, Wait), step
-            self.assertIn(f"not heard so far: {who};", step.reason)
+            self.assertIn(f"from {who} before", step.reason)
         self.assertIsInstance(decided(observation, 15.0), PromoteLearner)
 
     def test_all_are_heard(self) -> None:

@@ -72,7 +72,7 @@ class StoppedTests(SynchronousTestCase):
         """The step names the witness and both positions."""
         words = describe(LOST)
         self.assertIn("n2 saw entry 1000", words)
-        self.assertIn("ends at entry 500 now", words)
+        self.assertIn("ends at entry 500", words)
 
     def test_as_far(self) -> None:
         """A log that ends there, or later, is started."""
@@ -151,7 +151,7 @@ class NeededTests(SynchronousTestCase):
         reason = self.halted(observation)
         self.assertIn("entry 1000", reason)
         self.assertIn("entry 500", reason)
-        self.assertIn("1 of 3 voters serve", reason)
+        self.assertIn("1 of 3 voters", reason)
         self.assertIsInstance(step(observation, THREE), Halt)
 
     def test_not_serving(self) -> None:

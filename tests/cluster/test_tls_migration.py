@@ -68,7 +68,7 @@ class RefusalTests(SynchronousTestCase):
     def test_remedy(self) -> None:
         """It names who is behind, and the stage that is due."""
         found = stage_refusal(TLS, FIRST, listed(PREFER, PREFER, ACCEPT))
-        self.assertIn("from n3 (accept); set certs.migration: prefer", found or "")
+        self.assertRegex(found or "", r"from n3 \(accept\);.* certs.migration: prefer")
 
     def test_alone(self) -> None:
         """A single member may change at any time."""

@@ -97,7 +97,7 @@ def await_no_quorum(node: Node, *missing: Node) -> None:
     def known() -> bool:
         done = node.e2d("recover", "--dry-run")
         return "newest log" in done.out and all(
-            f"{each.name} is not heard" in done.out for each in missing
+            f"{each.name} is unreachable" in done.out for each in missing
         )
 
     def waits() -> bool:

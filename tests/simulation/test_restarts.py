@@ -245,7 +245,7 @@ class OrderTests(SynchronousTestCase):
         roll, other = self.under_way(3)
         roll.switch_off(other)
         roll.run(50.0)
-        self.assertIn("cannot do without", str(roll.reach("running").reason))
+        self.assertIn("lose quorum", str(roll.reach("running").reason))
         self.assertEqual(len(roll.stopped), 1)
 
     def test_paused(self) -> None:

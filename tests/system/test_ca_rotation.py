@@ -15,8 +15,6 @@ from pathlib import Path
 
 from e2d.etcd.certs.pem_files import load_authority
 from e2d.pki.issuing import certificate_pem, extend_authority
-from tests.system.test_issued_certificates import certs, give_ca, start, verify
-from tests.system.test_rolling_restart import answers
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import (
     FORMING,
@@ -29,6 +27,8 @@ from tests.harness.clusters import (
 from tests.harness.daemon import E2D
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.watching import until
+from tests.system.test_issued_certificates import certs, give_ca, start, verify
+from tests.system.test_rolling_restart import answers
 
 CLIENTS, RATE = 8, 200
 
@@ -155,7 +155,7 @@ class RotationTests(ClusterTestCase):
         self.addCleanup(client.close)
         new = give_next([node])
         self.assertIn("Give all clients", rotate(node, "trust"))
-        self.assertIn("next step is", node.e2d("certs", "rotate", "drop", "--yes").err)
+        self.assertIn("next step", node.e2d("certs", "rotate", "drop", "--yes").err)
         self.assertIn("kube-apiserver", rotate(node, "issue", "--dry-run"))
         client.put("connected", "yes")
         rotate(node, "issue")

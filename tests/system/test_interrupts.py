@@ -17,8 +17,8 @@ from tests.harness.restores import (
     save,
     set_aside,
 )
-from tests.integration.snapshots.test_restore_by_hand import hold_tool
 from tests.harness.watching import until
+from tests.integration.snapshots.test_restore_by_hand import hold_tool
 
 WITHDRAWN = "Interrupted: the order is withdrawn, and nothing was restored"
 
@@ -69,7 +69,7 @@ class RestoreTests(_InterruptTestCase):
             until("it cleans up", lambda: not (node.data / "e2d/restoring").exists())
         hold.unlink()
         cluster.await_looks(2, node)
-        self.assertIn("its command was interrupted", node.e2d("status").out)
+        self.assertIn("was interrupted", node.e2d("status").out)
         self.assertEqual((node.identity(), node.etcd_pid()), (identity, pid))
         cluster.check(node)
 

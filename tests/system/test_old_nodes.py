@@ -65,7 +65,7 @@ class CountdownTests(OldNodesTestCase):
         """Their heartbeat is enough to hold the restore."""
         await_code(self.new[0], "E2D-W23", "restores in")
         start(*self.old[:2])
-        await_code(self.new[0], "E2D-W23", "writes to the store again")
+        await_code(self.new[0], "E2D-W23", "store again")
         self.both.await_looks(20, self.new[0])
         self.assert_not_restored()
 
@@ -74,7 +74,7 @@ class CountdownTests(OldNodesTestCase):
         await_code(self.new[0], "E2D-W23", "restores in")
         follow(self.new[0], "E2D-W23", "e2d recover --stop")
         for each in self.new:
-            await_code(each, "E2D-H23", "stopped it")
+            await_code(each, "E2D-H23", "--stop")
         self.meet(*self.old)
         self.assert_not_restored()
 

@@ -168,6 +168,6 @@ class OtherNodeTests(RestoreTestCase):
         cluster.await_voters("n1", "n2", "n3")
         before = first.identity()
         done = command(first, "snapshot", "restore", path, "--yes", code=1)
-        self.assertIn("on n3 the database has", done.err)
+        self.assertIn("on n3, the database", done.err)
         cluster.write(first)
         self.assertEqual(first.identity(), before)

@@ -88,7 +88,7 @@ class SetBackTests(SetBackCase):
         self.assertNotEqual(node.identity()[1], old[1])
         (name,) = aside(node)
         self.assertIn("set-back", name)
-        self.assertIn("older than it was", node.log())
+        self.assertIn("saw entry", node.log())
         cluster.check(*cluster.nodes.values())
 
 

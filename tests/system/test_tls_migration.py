@@ -12,7 +12,6 @@ from functools import partial
 from pathlib import Path
 
 from e2d.cli.tls_migration import migration_document
-from tests.system.test_rolling_restart import answers, write
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import (
     FORMING,
@@ -26,6 +25,7 @@ from tests.harness.daemon import E2D
 from tests.harness.lines import line_at_hand
 from tests.harness.load import Gateway
 from tests.harness.watching import until
+from tests.system.test_rolling_restart import answers, write
 
 NO_KEYS = {"profile": "local"}
 
@@ -150,7 +150,7 @@ class OtherWaysTests(MigrationTestCase):
         nodes[0].configure(caCert=None, caKey=None, certs=None)
         nodes[0].start()
         self.assertEqual(nodes[0].wait(), 2)
-        self.assertIn("would be cut off from n2 (tls)", nodes[0].log())
+        self.assertIn("off from n2 (tls)", nodes[0].log())
 
     def test_upgrade_is_held(self) -> None:
         """3.6 is not started on a database that has missed the new peer URLs."""

@@ -42,7 +42,7 @@ class NewAddressTests(RestoreTestCase):
         lost(cluster)
         nodes = elsewhere(cluster, snapshot=plain, recovery={"after": "10s"})
         start(*nodes)
-        await_code(nodes[0], "E2D-W23", "unless n1 or n2 or n3 is heard")
+        await_code(nodes[0], "E2D-W23", "unless n1 or n2 or n3")
         self.assert_restored(cluster, *nodes)
 
     def test_no_compression(self) -> None:

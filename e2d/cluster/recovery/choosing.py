@@ -72,9 +72,9 @@ def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
         names = list_names(each.name for each in holders if not each.state.last_entry)
         return Wait(
             code=Code.RESTORING,
-            reason="the survivors stop etcd and compare their logs; not so far:"
-            f" {names or 'any'}; if that lasts, update e2d there, or stop it and name"
-            " it with --gone",
+            reason="the surviving members stop etcd and compare their logs for the"
+            f" restore; waiting for {names or 'all of them'}; if this lasts, update e2d"
+            " there, or stop it there and run e2d recover --gone NAME",
         )
     last_entry, _, winner = max(logs, key=lambda each: each[:2])
     return Choice(winner, SurvivorSource(order.cluster_id, last_entry))
@@ -100,18 +100,20 @@ def _is_total_loss(situation: Situation) -> bool:
 def not_by_itself(view: RecoveryView, why: str, command: str) -> Halt:
     """Call a person, who can restore with a command."""
     holders = list_names(each.name for each in view.nodes if each.state.has_backups)
-    there_is = view.store.words or f"the store of {holders} is not empty"
+    there_is = view.store.words or f"the snapshot store of {holders} is not empty"
     return Halt(
         code=Code.STORE_HOLDS,
-        reason=f"{there_is}, so no empty cluster is founded; nothing is restored:"
-        f" {why}",
-        remedy=f"{command}; for a new, empty cluster name an empty place in"
-        " snapshot.file and restart e2d",
+        reason=f"{there_is}, so no empty cluster is created; nothing is restored"
+        f" automatically: {why}",
+        remedy=f"{command}; to create a new, empty cluster instead, set snapshot.file"
+        " to an empty location and restart e2d",
     )
 
 
-_RECOVER = "e2d recover restores the newest snapshot"
-_NAME_ONE = "e2d snapshot restore VERSION restores the one that you name"
+_RECOVER = "run e2d recover to restore the newest snapshot"
+_NAME_ONE = (
+    "choose a snapshot from e2d snapshot list and run e2d snapshot restore VERSION"
+)
 
 
 def key_advice(situation: Situation) -> str | None:
@@ -131,14 +133,16 @@ def _needs_a_person(situation: Situation) -> Halt | None:
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
         return not_by_itself(view, view.store.doubt, key_advice(situation) or _NAME_ONE)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
-        why = f"they are of the cluster {newest.cluster_name!a}"
+        why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
-        return not_by_itself(view, order.problem or f"{order.by} stopped it", _RECOVER)
+        return not_by_itself(
+            view, order.problem or f"{order.by} ran e2d recover --stop", _RECOVER
+        )
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)
     if _is_too_old(situation):
-        why = "the newest is not known to be younger than recovery.maxAge"
+        why = "the newest snapshot is older than recovery.maxAge, or its age is unknown"
         return not_by_itself(view, why, _RECOVER)
     return None
 
@@ -169,7 +173,7 @@ def _newest_backup(view: RecoveryView) -> Choice | Halt:
     names = {each.state.newest_backup or "" for each in view.nodes} - {""}
     own_format = {each for each in names if "/" in each}
     if not names or len({each.partition("/")[0] for each in own_format}) > 1:
-        why = "the nodes' stores do not show one newest snapshot"
+        why = "the nodes' snapshot stores do not agree on which snapshot is the newest"
         return not_by_itself(view, why, _NAME_ONE)
     newest = max(own_format or names)
     able = [each for each in view.nodes if each.state.newest_backup == newest]
@@ -187,7 +191,7 @@ def describe_source(
             f" (term {source.last_entry.term}, entry {source.last_entry.index})"
         )
     if source.name == GIVEN_FILE:
-        return "the snapshot that it was given"
+        return "the given snapshot file"
     newest = situation.recovery.store.newest
     if newest is None or newest.source != source or newest.taken_at is None:
         return f"snapshot {source.version}"

@@ -106,8 +106,9 @@ class RecoveryPreview:
         if not self.unnamed:
             return None
         return (
-            f"not heard, and perhaps still running: {list_names(self.unnamed)}; start"
-            f" them, or if they are gone for good add --gone {','.join(self.unnamed)}"
+            "some voters are unreachable and may still be running:"
+            f" {list_names(self.unnamed)}; start them or, if they are gone for good,"
+            f" add --gone {','.join(self.unnamed)}"
         )
 
 
@@ -139,22 +140,24 @@ def _serves_elsewhere(situation: Situation) -> Refusal | None:
     if serves is None:
         return None
     return Refusal(
-        f"{serves}. What to do: {RECONNECT}. To replace that cluster all the same,"
-        " give the command on one of those members, or stop them first"
+        f"{serves}. What to do: {RECONNECT}. To replace that cluster anyway, run the"
+        " command on one of those members, or stop them first"
     )
 
 
 def _not_now(situation: Situation) -> Refusal | None:
     forbidden = recovery_forbidden(situation)
     if forbidden is not None:
-        return Refusal(f"{forbidden.reason}; {forbidden.remedy or 'try again then'}")
+        return Refusal(
+            f"{forbidden.reason}; {forbidden.remedy or 'try again after that'}"
+        )
     suspects = [
         p.name for p in situation.peers if p.gossip_state is GossipState.SUSPECT
     ]
     if suspects:
         return Refusal(
-            f"the ring is finding out whether these are dead: {list_names(suspects)};"
-            " give the command again in some seconds"
+            "the gossip ring is still checking whether these nodes are dead:"
+            f" {list_names(suspects)}; run the command again in a few seconds"
         )
     return None
 
@@ -163,13 +166,14 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
     observation, data = situation.observation, situation.observation.data
     if isinstance(data, Missing):
         return Refusal(
-            "the data directory is empty, and this host held a member: mount its disk;"
-            f" if the data is gone for good, remove {data.breadcrumb}"
+            "the data directory is empty, but this host had a member's data before:"
+            " mount its disk or, if the data is gone for good, remove"
+            f" {data.breadcrumb}"
         )
     if not observation.data_in_place:
         return Refusal(
-            "etcd runs, and its data directory is gone: save its data and stop e2d"
-            " first (e2d explain E2D-H10)"
+            "etcd is running, but its data directory is gone: first save its data with"
+            " etcdctl snapshot save and stop e2d (see e2d explain E2D-H10)"
         )
     problem = (
         data.reason if isinstance(data, Unreadable) else observation.recovery_problem
@@ -185,12 +189,16 @@ def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | R
     if not view.has_work and any(
         n.has_quorum or n.state.record.phase for n in view.nodes
     ):
-        return Refusal("there is no recovery to stop: the cluster runs, see e2d status")
+        return Refusal(
+            "there is no recovery to stop: the cluster is running; see e2d status"
+        )
     order = new_order(situation, OrderKind.STOP, command.by)
     return RecoveryPreview(
         record=evolve(view.record, order=order),
         action=order.kind.value,
-        lines=("Nothing is restored until e2d recover, or until a quorum is back.",),
+        lines=(
+            "Nothing will be restored until you run e2d recover or quorum returns.",
+        ),
     )
 
 
@@ -198,17 +206,21 @@ def _serve(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | 
     record, keys = situation.recovery.record, situation.observation.keys
     cleared = keys and record.committed and keys.restored == record.committed.cluster_id
     if not cleared:
-        return Refusal("the restored cluster is still starting here: see e2d status")
+        return Refusal(
+            "the restored cluster is still starting on this node: see e2d status"
+        )
     if not command.now:
         return Refusal(
-            "the cluster is restored, and waits for a second voter: start an empty"
-            " node; e2d recover --now lets clients in without one"
+            "the cluster is restored and waits for a second voter before it accepts"
+            " clients: start e2d on a node with an empty data directory, or run e2d"
+            " recover --now to accept clients with one voter"
         )
     return RecoveryPreview(
         record=evolve(record, phase=RestorePhase.COMPARE),
         action="serve",
         lines=(
-            "Clients are let in. Until another node joins, one disk has their writes.",
+            "etcd will accept clients. Until another node joins, their writes are on"
+            " one disk only.",
         ),
     )
 
@@ -243,7 +255,9 @@ def _amend(
     view = situation.recovery
     if order.snapshot is not None and order != view.record.order:
         taker = next(each for each in view.nodes if each.state.record.order == order)
-        return Refusal(f"{taker.name} is restoring a snapshot: give the command there")
+        return Refusal(
+            f"{taker.name} is already restoring a snapshot: run the command there"
+        )
     now = order.now or command.now
     return evolve(order, serial=order.serial + 1, by=command.by, now=now)
 
@@ -256,7 +270,8 @@ def _keep(
     kept = named[0].holds if named else None
     if kept is None:
         return keep_unreachable(situation, word, order) or Refusal(
-            f"no node that is heard has data of {word!a}; {_held(situation)}"
+            f"--keep: {word!a} is not a reachable node with data, or the cluster ID of"
+            f" one; {_held(situation)}"
         )
     others = tuple(each for each in view.held if each != kept)
     serves = any(n.running if others else n.has_quorum for n in view.holders(kept))
@@ -268,8 +283,9 @@ def _keep(
         return survivors
     if not others:
         return Refusal(
-            "no node that is heard has another generation of this cluster; for data of"
-            " an unrelated one see e2d explain E2D-H14"
+            "--keep has nothing to choose between: no reachable node has another"
+            " generation of this cluster; for data of an unrelated cluster, see e2d"
+            " explain E2D-H14"
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept, replaces=others)
 
@@ -278,14 +294,14 @@ def _survivors(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Re
     view = situation.recovery
     if len(view.held) > 1 or view.successor(view.held[0]):
         return Refusal(
-            f"there is more than one generation; {_held(situation)}: choose with"
-            " --keep, or use e2d snapshot restore"
+            f"the cluster has more than one generation; {_held(situation)}: choose one"
+            " with e2d recover --keep CLUSTER, or run e2d snapshot restore"
         )
     serving = list_names(each.name for each in view.nodes if each.has_quorum)
     if serving:
         return Refusal(
-            f"there is nothing to recover: the cluster has a quorum at {serving}, or"
-            " had one seconds ago; e2d snapshot restore sets it back to a backup"
+            f"there is nothing to recover: the cluster has quorum on {serving}, or had"
+            " it seconds ago; to roll it back to a backup, run e2d snapshot restore"
         )
     return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=view.held[0])
 
@@ -296,29 +312,28 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
     own = "" if newest is None else newest.source.name
     for each in view.others:
         if (each.state.newest_backup or "") > own:
-            return Refusal(f"{each.name} has a newer snapshot: give the command there")
+            return Refusal(f"{each.name} has a newer snapshot: run the command there")
     if newest is not None and newest.cluster_name in (None, policy.cluster_name):
         return evolve(order, snapshot=newest.source, lineage=newest.lineage)
-    why = view.store.doubt or view.store.words or "the store is empty"
+    why = view.store.doubt or view.store.words or "the snapshot store is empty"
     if policy.store is None:
         why = "snapshot.file is not set"
     elif newest is not None:
-        why = f"the snapshots are of the cluster {newest.cluster_name!a}"
+        why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
     advice = key_advice(situation) or "name one with e2d snapshot restore VERSION|FILE"
     return Refusal(
-        f"no node that is heard has data, and no snapshot can be chosen: {why};"
-        f" {advice}"
+        f"no reachable node has data, and e2d cannot choose a snapshot: {why}; {advice}"
     )
 
 
 def _held(situation: Situation) -> str:
     clusters = "; ".join(_cluster(situation, each) for each in situation.recovery.held)
-    return f"heard: {clusters or 'no data'}"
+    return f"the reachable nodes hold {clusters or 'no data'}"
 
 
 def _cluster(situation: Situation, cluster_id: ClusterID) -> str:
     names = list_names(sorted(n.name for n in situation.recovery.holders(cluster_id)))
-    return f"cluster {format_id(cluster_id)} at {names}"
+    return f"cluster {format_id(cluster_id)} on {names}"
 
 
 # -- the preview ------------------------------------------------------------------
@@ -344,7 +359,7 @@ def _of_order(
     wrong = sorted(set(command.gone) - unheard)
     if wrong and found:
         return Refusal(
-            f"--gone: {wrong[0]!a} is not among the voters that are missing"
+            f"--gone: {wrong[0]!a} is not one of the missing voters"
             f" ({describe_fences(found)})"
         )
     gone = unheard if command.now else unheard & {*order.gone, *command.gone}
@@ -374,13 +389,19 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         yield f"Lost: every write after that snapshot{seen}."
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
-            yield f"Not used, unless it is moved back to member/: {data.aside}."
+            yield (
+                f"The data in {data.aside} is not used, unless you move it back to"
+                " member/."
+            )
         # A command that brings its own file has judged its keys itself.
         has_keys = order.snapshot.name == GIVEN_FILE and view.store.advice
         if view.store.doubt is not None and not has_keys:
-            yield f"The store is in doubt: {view.store.doubt}."
+            yield f"The snapshot store has a problem: {view.store.doubt}."
     elif order.cluster_id is not None and order.kind is OrderKind.SURVIVORS:
-        yield f"The newest log is restored, of {_cluster(situation, order.cluster_id)}."
+        yield (
+            "The member with the newest log is the source for restoring"
+            f" {_cluster(situation, order.cluster_id)}."
+        )
         yield "Lost: writes that none of these nodes has received."
     elif order.cluster_id is not None:
         yield f"Kept: {generation_of(situation, order.cluster_id)}."
@@ -405,14 +426,24 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
 def _who_is_fenced(situation: Situation) -> Iterator[str]:
     view, found = situation.recovery, fences(situation)
     size = situation.policy.required_size
-    yield f"The new cluster has a size of {size}; its keys below /_e2d/ are cleared."
+    yield (
+        f"The new cluster has a target size of {size}; its keys under /_e2d/ are"
+        " deleted."
+    )
     yield f"Old voters: {describe_fences(found)}."
     if is_assumed(found):
         yield (
-            "If they still run somewhere, there are two clusters. They stop when they"
-            " meet the new nodes, or read the store and know a key of this restore."
+            "If they are still running somewhere, there will be two clusters. They stop"
+            " once they reach the new nodes, or find this restore in the snapshot store"
+            " and can verify its signature."
         )
     if situation.policy.store is not None and view.store.state is StoreState.UNCLEAR:
-        yield f"The store cannot show whether they serve: {view.store.words}."
+        yield (
+            "Cannot check in the snapshot store whether they are still serving:"
+            f" {view.store.words}."
+        )
     elif seconds := seconds_to_watch(situation, found):
-        yield f"Their heartbeat is watched for {duration_text(seconds)} first."
+        yield (
+            "e2d first watches their heartbeat in the snapshot store for"
+            f" {duration_text(seconds)}."
+        )

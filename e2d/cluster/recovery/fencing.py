@@ -70,12 +70,12 @@ _ANSWER_SECONDS = 10.0
 class Account(Enum):
     """Why a voter will not run again; the value ends a sentence about it."""
 
-    PRESENT = "is here with its data"
+    PRESENT = "is reachable with its data"
     REPLACED = "was replaced by an empty node"
-    LOST = "is here without its data"
+    LOST = "is reachable without its data"
     GONE = "ran on an instance that is gone"
-    SILENT = "has been silent for recovery.after"
-    NAMED = "is said to be gone"
+    SILENT = "has been unreachable for longer than recovery.after"
+    NAMED = "was declared gone by an operator"
 
 
 PROVED = frozenset({Account.PRESENT, Account.REPLACED, Account.LOST})
@@ -310,7 +310,8 @@ def _names(found: Iterable[Fence], accounts: set[Account | None]) -> tuple[str, 
 def describe_fences(found: Iterable[Fence]) -> str:
     """What became of each voter, in a phrase."""
     phrases = {
-        f"{each.name} {'is not heard' if each.account is None else each.account.value}"
+        f"{each.name}"
+        f" {'is unreachable' if each.account is None else each.account.value}"
         for fence in found
         for each in fence.voters
     }

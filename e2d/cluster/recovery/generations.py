@@ -34,7 +34,7 @@ class Generation:
             self.idle_seconds is not None
             and f"last write {duration_text(self.idle_seconds)} ago",
         )
-        known = ", ".join(map(str, filter(None, facts))) or "not in the store"
+        known = ", ".join(map(str, filter(None, facts))) or "not in the snapshot store"
         where = f" on {list_names(self.names)}" if self.names else ""
         return f"cluster {format_id(self.cluster_id)}{where} ({known})"
 

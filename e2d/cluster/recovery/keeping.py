@@ -31,9 +31,10 @@ def keep_unreachable(
     claim = next((p for p in view.claimed if p.cluster_id == kept.cluster_id), None)
     if claim is None or not set(view.held) <= set(claim.replaces):
         return Refusal(
-            f"{kept} is not in this ring, and has not claimed to replace this node's"
-            " cluster. To keep it, stop e2d on all nodes of this cluster. If it then"
-            " still reports two clusters, run the command on one of its own nodes"
+            f"{kept} is not in this gossip ring, and the snapshot store does not show"
+            " that it replaces this node's cluster. To keep it, stop e2d on all nodes"
+            " of this node's cluster. If it then still reports two clusters, run the"
+            " command on one of its own nodes"
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept.cluster_id)
 
@@ -47,8 +48,8 @@ def keep_beside(
     is_related = rival in situation.recovery.to_replace
     if not is_related or (other.number or 0) < (own.number or 0):
         return Refusal(
-            f"{other} is not in this ring, so it cannot be stopped from here. Stop e2d"
-            " on its nodes for good, or run the command on one of them"
+            f"{other} is not in this gossip ring, so it cannot be stopped from here."
+            " Stop e2d on its nodes permanently, or run the command on one of them"
         )
     return evolve(order, replaces=(*order.replaces, rival))
 
@@ -64,20 +65,20 @@ def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     observation, view = situation.observation, situation.recovery
     if view.store.state is StoreState.UNCLEAR and not order.now:
         return Refusal(
-            "the store cannot show that the other cluster has stopped:"
-            f" {view.store.words}; --now goes on without the store"
+            "cannot check in the snapshot store that the other cluster has stopped:"
+            f" {view.store.words}; add --now to continue without the store"
         )
     size_bytes = 0 if observation.status is None else observation.status.db_size_bytes
     if why_too_large(size_bytes, observation.quota_bytes):
         return Refusal(
-            "the database fills etcd's quota, so the next generation would take no"
-            " writes: make room first (e2d explain E2D-W12)"
+            "the database fills etcd's quota, so the restored cluster would accept no"
+            " writes: free some space first (see e2d explain E2D-W12)"
         )
     seconds = seconds_to_watch(situation, fences(situation))
     if not seconds:
         return None
     return Refusal(
         f"{generation_of(situation, order.replaces[-1])} may still be running. Stop e2d"
-        " on its nodes, and run the command again when its heartbeat in the store has"
-        f" stood still for another {duration_text(ceil(seconds))}"
+        " on its nodes, and run the command again once it has written no heartbeat to"
+        f" the snapshot store for another {duration_text(ceil(seconds))}"
     )

@@ -53,5 +53,6 @@ def restart_stalled_learner(situation: Situation) -> StopEtcd | None:
     if not stalled or not _awaits_snapshot(situation) or situation.pause is not None:
         return None
     return StopEtcd(
-        because="it has the leader's snapshot, and serves sooner if it is started again"
+        because="this new member has received the leader's snapshot and serves sooner"
+        " after a restart, so e2d restarts it"
     )

@@ -56,7 +56,11 @@ def why_stopped(situation: Situation) -> Wait | Halt | None:
         and recovery_forbidden(situation) is None
     )
     if is_survivor:
-        return Wait(code=Code.RESTORING, reason="the survivors compare their logs")
+        return Wait(
+            code=Code.RESTORING,
+            reason="a restore is under way, and the surviving members are comparing"
+            " their logs",
+        )
     return must_not_run(situation, cluster_id)
 
 
@@ -83,7 +87,10 @@ def set_aside_replaced(situation: Situation) -> SetAside | None:
     ):
         because = f"{order.by} chose to keep the other cluster"
     elif successor is not None and _yields_to(situation, successor, member.cluster_id):
-        because = f"cluster {format_id(successor.cluster_id)} has replaced its own"
+        because = (
+            "a restore has replaced its cluster with cluster"
+            f" {format_id(successor.cluster_id)}"
+        )
     else:
         return None
     return SetAside(member_id=member.member_id, because=because, replaced=True)

@@ -51,7 +51,7 @@ def new_order(situation: Situation, kind: OrderKind, by: str | None) -> Recovery
 def give_up(situation: Situation, order: RecoveryOrder, why: str) -> RecordRecovery:
     """See Note [An order that fails]."""
     stop = evolve(new_order(situation, OrderKind.STOP, order.by), problem=as_text(why))
-    return _record(situation, stop, f"give the recovery up: {why}")
+    return _record(situation, stop, f"cancel the recovery: {why}")
 
 
 def _record(
@@ -66,7 +66,9 @@ def update_order(situation: Situation) -> RecordRecovery | None:
     view = situation.recovery
     own, order = view.record.order, view.order
     if own is not None and (own != order or _is_over(situation, own)):
-        return _record(situation, None, "clear the last order for a recovery")
+        return _record(
+            situation, None, "clear the last recovery request, which no longer applies"
+        )
     if own is not None:
         why = broken_premise(situation, own)
         return None if why is None else give_up(situation, own, why)
@@ -75,11 +77,11 @@ def update_order(situation: Situation) -> RecordRecovery | None:
     if _is_needless(situation, order):
         return give_up(situation, order, _QUORUM_IS_BACK)
     if order.kind is OrderKind.STOP and not _has_quorum(situation):
-        return _record(situation, order, "note that the recovery was stopped")
+        return _record(situation, order, "record that the recovery was stopped")
     return None
 
 
-_QUORUM_IS_BACK = "the cluster has a quorum again"
+_QUORUM_IS_BACK = "the cluster has quorum again"
 
 
 def _is_needless(situation: Situation, order: RecoveryOrder) -> bool:
@@ -118,10 +120,12 @@ def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
         return _QUORUM_IS_BACK
     for node in view.nodes:
         if node.holds and node.holds not in order.replaces:
-            return f"{node.name} has come with data of cluster {format_id(node.holds)}"
+            return (
+                f"{node.name} has appeared with data of cluster {format_id(node.holds)}"
+            )
     for voter in (v for each in fences(situation) for v in each.voters):
         if voter.account is Account.PRESENT and voter.name in order.gone:
-            return f"{voter.name} was said to be gone, and is back with its data"
+            return f"{voter.name} was declared gone, but is back with its data"
     if order != view.record.order:
         return None
     return serves_elsewhere(situation) or _overdue(situation, order)
@@ -132,11 +136,11 @@ def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
     observation, unheard = situation.observation, unaccounted(fences(situation))
     if order.kind is OrderKind.SNAPSHOT and order.replaces and unheard:
         # They may serve on, and must not be set back whenever this node returns.
-        return f"e2d was restarted, or lost touch with {', '.join(unheard)}"
+        return f"e2d was restarted, or lost contact with {', '.join(unheard)}"
     job = observation.jobs.get(JobKind.RESTORE)
     busy = job is not None and (job.running or observation.now - job.since < _BUSY)
     if observation.now_at >= order.until_at and not busy:
-        return "it was not carried out within an hour"
+        return "the restore was not carried out within an hour"
     return None
 
 
@@ -164,7 +168,10 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         cluster_id=cluster_id,
         replaces=(cluster_id,),
     )
-    what = "recover from the survivors: the old voters can never have a quorum again"
+    what = (
+        "restore the cluster from its surviving members: the old voters can never"
+        " regain quorum"
+    )
     return _record(situation, order, what)
 
 

@@ -46,7 +46,7 @@ def learn_outcome(situation: Situation) -> RecordRecovery | None:
         return RecordRecovery(
             record=with_commit(record, committed),
             before=record,
-            what=f"note that {committed.restorer.name} has restored this cluster as"
+            what=f"record that {committed.restorer.name} has restored this cluster as"
             f" generation {committed.generation}",
         )
     for each in record.promises:
@@ -54,7 +54,7 @@ def learn_outcome(situation: Situation) -> RecordRecovery | None:
             return RecordRecovery(
                 record=without(record, each),
                 before=record,
-                what=f"note that {each.restorer.name} has withdrawn its restore",
+                what=f"record that {each.restorer.name} has cancelled its restore",
             )
     return None
 

@@ -46,7 +46,12 @@ def install(situation: Situation) -> Step | None:
     if committed is not None and phase is RestorePhase.INSTALL:
         return InstallRestored(committed)
     if phase is not None and view.local.data in (DataKind.LOST, DataKind.EMPTY):
-        return _enter(situation, None, "note that the restored data is lost")
+        return _enter(
+            situation,
+            None,
+            "end the restore on this node: the restored data is gone from the data"
+            " directory",
+        )
     return None
 
 
@@ -65,7 +70,7 @@ def end_quarantine(situation: Situation) -> StopEtcd | None:
     """Stop etcd, so that the next turn starts it open to clients."""
     if not is_quarantined(situation) or needs_quarantine(situation):
         return None
-    return StopEtcd(because="it is started again, open to clients")
+    return StopEtcd(because="e2d restarts it to open the restored cluster to clients")
 
 
 def finish_restore(situation: Situation) -> Step | None:
@@ -75,7 +80,12 @@ def finish_restore(situation: Situation) -> Step | None:
     if record.phase is None or committed is None or membership is None or keys is None:
         return None
     if membership.cluster_id != committed.cluster_id:
-        return _enter(situation, None, "note that other data has been put here")
+        return _enter(
+            situation,
+            None,
+            "end the restore on this node: the data directory now holds another"
+            " cluster",
+        )
     if record.phase is RestorePhase.COMPARE:
         return _compare(situation)
     if keys.restored != committed.cluster_id:
@@ -89,12 +99,19 @@ def _let_clients_in(situation: Situation) -> Step | None:
     status = observation.status
     assert membership is not None
     if any(alarm == Alarm.NO_SPACE for _, alarm in observation.alarms or ()):
-        return _enter(situation, RestorePhase.COMPARE, "let clients in, to read")
+        return _enter(
+            situation,
+            RestorePhase.COMPARE,
+            "open the restored cluster to clients, for reads and deletes only: its data"
+            " fills etcd's quota",
+        )
     if status is not None and is_full(status.db_size_bytes, observation.quota_bytes):
         return RaiseNoSpace(status.member_id)
     copied = len(membership.voters) > 1
     if copied or membership.size == 1 or situation.policy.serves_at_once:
-        return _enter(situation, RestorePhase.COMPARE, "let clients in")
+        return _enter(
+            situation, RestorePhase.COMPARE, "open the restored cluster to clients"
+        )
     return None
 
 
@@ -106,7 +123,9 @@ def _compare(situation: Situation) -> Step | None:
     job = job_for(observation, request)
     equal = len(voters) == 1 or (job is not None and job.result == ())
     if equal and len(voters) >= membership.size:
-        return _enter(situation, None, "end the restore: all voters have the same keys")
+        return _enter(
+            situation, None, "finish the restore: all voters have the same keys"
+        )
     if equal or any(each.answer is None for each in voters):
         return None
     return start_when_due(observation, request)
@@ -128,8 +147,10 @@ def tell_quarantine(situation: Situation, step: Step | None) -> Step | None:
     alone = not situation.recovery.others
     return Wait(
         code=Code.QUARANTINED,
-        reason=f"restored; clients are let in once two voters have the data{detail}",
-        remedy="start empty nodes; or e2d recover --now, to serve from one disk"
+        reason="the cluster is restored, and accepts clients once two voters have the"
+        f" data{detail}",
+        remedy="start e2d on the other nodes with empty data directories, or run e2d"
+        " recover --now to serve from this one disk"
         if alone
         else None,
     )

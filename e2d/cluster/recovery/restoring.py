@@ -82,9 +82,11 @@ def restore(situation: Situation) -> Step | None:
     wanted = _wanted(situation, choice) if isinstance(choice, Choice) else choice
     if own is not None and wanted != own:
         why = (
-            wanted.reason if isinstance(wanted, Wait | Halt) else "things have changed"
+            wanted.reason
+            if isinstance(wanted, Wait | Halt)
+            else "the nodes or the data to restore have changed"
         )
-        what = f"withdraw the restore of generation {own.generation}: {why}"
+        what = f"cancel the proposed restore (generation {own.generation}): {why}"
         return RecordRecovery(
             record=without(view.record, own), before=view.record, what=what
         )
@@ -129,8 +131,9 @@ def _listening(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.LISTENING,
-        reason=f"listening in the ring for {policy.listen_patience:.0f} s before"
-        f" anything is restored; {observation.ring_problem or 'others may have data'}",
+        reason=f"listening on the gossip ring for {policy.listen_patience:.0f} s before"
+        " anything is restored;"
+        f" {observation.ring_problem or 'other nodes may still have the data'}",
     )
 
 
@@ -143,22 +146,22 @@ def _not_heard(situation: Situation, found: Sequence[Fence]) -> Wait | None:
 
 
 def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
-    why = f"the old cluster may still serve ({describe_fences(found)})"
+    why = f"the old cluster may still be serving ({describe_fences(found)})"
     instances = situation.observation.instances
     if instances.gone and instances.unheard:
         why += f", and its disks may be on {list_names(instances.unheard)}"
     if situation.recovery.has_work:
         return Halt(
             code=Code.RESTORE_FAILED,
-            reason=f"the recovery cannot go on: {why}",
-            remedy="start who is not heard, or give the command again and name them"
-            " with --gone; e2d recover --stop ends it",
+            reason=f"the recovery cannot continue: {why}",
+            remedy="start the unreachable nodes, or run the command again and name them"
+            " with --gone; to cancel the recovery, run e2d recover --stop",
         )
     return not_by_itself(
         situation.recovery,
         why,
-        "start its nodes, or empty ones at their addresses; if they are gone for good:"
-        f" e2d recover --gone {','.join(unaccounted(found))}",
+        "start the old nodes, or empty nodes at their addresses; if they are gone for"
+        f" good, run e2d recover --gone {','.join(unaccounted(found))}",
     )
 
 
@@ -167,15 +170,19 @@ def _nodes_missing(situation: Situation) -> Wait | None:
     view, size = situation.recovery, situation.policy.required_size
     unknown = list_names(each.name for each in view.nodes if each.data is None)
     if unknown:
-        reason = f"not all nodes have said what is on their disks: {unknown}"
+        reason = (
+            "the restore waits for these nodes to report what is on their disks:"
+            f" {unknown}"
+        )
         return Wait(code=Code.LISTENING, reason=reason)
     if view.has_work or len(view.nodes) >= size:
         return None
     return _listening(situation) or Wait(
         code=Code.RESTORE_DUE,
-        reason=f"a snapshot may be restored once {size} empty nodes are heard; so far:"
-        f" {list_names(each.name for each in view.nodes)}",
-        remedy="start the others; or e2d recover, to begin without them",
+        reason=f"waiting for {size} empty nodes before a snapshot is restored;"
+        f" reachable so far: {list_names(each.name for each in view.nodes)}",
+        remedy="start e2d on the other nodes, or run e2d recover to restore without"
+        " them",
     )
 
 
@@ -187,9 +194,10 @@ def _store_missing(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.RESTORE_DUE,
-        reason="the store cannot show that the old cluster has stopped:"
-        f" {view.store.words}",
-        remedy="do what the message says; or e2d recover --now, to go on without it",
+        reason="the restore waits because e2d cannot check in the snapshot store that"
+        f" the old cluster has stopped: {view.store.words}",
+        remedy="fix the access to the snapshot store, or run e2d recover --now to skip"
+        " this check",
     )
 
 
@@ -199,15 +207,17 @@ def _countdown(
     if seconds <= 0:
         return None
     unheard = {v.name for each in found for v in each.voters if v.account not in PROVED}
-    signs = [f"{' or '.join(sorted(unheard))} is heard"] if unheard else []
+    signs = [f"{' or '.join(sorted(unheard))} comes back"] if unheard else []
     again = " again" if any(each.moved for each in situation.recovery.stored) else ""
-    signs.append(f"the old cluster writes to the store{again}")
+    signs.append(f"the old cluster writes to the snapshot store{again}")
     return Wait(
         code=Code.RESTORE_DUE,
         reason=f"{choice.restorer.name} restores in {duration_text(ceil(seconds))}"
-        f" unless {', or '.join(signs)}: {describe_source(situation, choice.source)};"
+        f" unless {', or '.join(signs)}; it will use"
+        f" {describe_source(situation, choice.source)}; old voters:"
         f" {describe_fences(found)}",
-        remedy="e2d recover --now does not wait, e2d recover --stop prevents it",
+        remedy="wait, or run e2d recover --now to restore at once, or e2d recover"
+        " --stop to prevent the restore",
     )
 
 
@@ -217,16 +227,17 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
         return _failed(name, problem)
     source = describe_source(situation, choice.source)
     return Wait(
-        code=Code.RESTORING, reason=f"{name} is to restore {source}: see its status"
+        code=Code.RESTORING,
+        reason=f"waiting for {name} to restore {source}: see e2d status there",
     )
 
 
 def _failed(name: str, problem: str) -> Halt:
     return Halt(
         code=Code.RESTORE_FAILED,
-        reason=f"{name} could not restore: {problem}",
-        remedy="do what the message says, it is tried again; or choose an older"
-        " snapshot: e2d snapshot restore VERSION",
+        reason=f"{name} could not restore the cluster: {problem}",
+        remedy="fix the cause, and e2d retries; or choose an older snapshot from e2d"
+        " snapshot list and run e2d snapshot restore VERSION",
     )
 
 
@@ -257,7 +268,7 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
         return give_up(situation, order, f"{view.local.name} failed: {problem}")
     if problem is not None:
         return start_when_due(observation, request) or _failed(view.local.name, problem)
-    reason = f"this node restores {describe_source(situation, choice.source)}"
+    reason = f"this node is restoring {describe_source(situation, choice.source)}"
     return (
         data
         or start_when_due(observation, request)
@@ -271,7 +282,7 @@ def _too_large_elsewhere(situation: Situation, data: RestoredData) -> str | None
         quota_bytes = each.state.quota_bytes
         why = quota_bytes and why_too_large(data.database_bytes, quota_bytes)
         if why:
-            return f"on {each.name} {why}"
+            return f"on {each.name}, {why}"
     return None
 
 
@@ -299,8 +310,9 @@ def _backup_is_newer(
     if seconds_to_watch(situation, fences(situation)):
         return None  # the heartbeat may yet show that the snapshot's cluster serves
     return (
-        f"the surviving data ends at revision {data.revision}, and a snapshot has"
-        f" {newest}: use e2d snapshot restore, or e2d recover --keep {view.local.name}"
+        f"the surviving data ends at revision {data.revision}, but a snapshot has"
+        f" revision {newest}: run e2d snapshot restore to use the snapshot, or e2d"
+        f" recover --keep {view.local.name} to use the older data"
     )
 
 
@@ -356,13 +368,16 @@ def _proposal(
     if own is None and proposal.ordered and unwilling:
         return Wait(
             code=Code.RESTORING,
-            reason=f"not ready for the order: {list_names(unwilling)}; if that lasts,"
-            " update or stop e2d there",
+            reason="waiting for these nodes to accept the restore request:"
+            f" {list_names(unwilling)}; if this lasts, update or stop e2d there",
         )
     rivals = list_names(each.name for each in view.others if each.proposal)
     if own is None and (rivals or not may_promise(situation, proposal)):
         who = rivals or "this node"
-        reason = f"{who} is still bound to another restore or to a founding"
+        reason = (
+            f"the restore waits because {who} is still taking part in another restore"
+            " or in a bootstrap"
+        )
         return Wait(code=Code.RESTORING, reason=reason)
     return proposal
 
@@ -370,7 +385,8 @@ def _proposal(
 def _announce(situation: Situation, proposal: RestoreProposal) -> str:
     return (
         f"propose to restore {describe_source(situation, proposal.source)} as"
-        f" generation {proposal.generation}: {describe_fences(fences(situation))}"
+        f" generation {proposal.generation}; old voters:"
+        f" {describe_fences(fences(situation))}"
     )
 
 
@@ -385,11 +401,14 @@ def _await_promises(situation: Situation, proposal: RestoreProposal) -> Step | N
     order = situation.recovery.order if proposal.ordered else None
     waited = situation.observation.lasted(PromisesAwaited(proposal.proposal_id)) or 0.0
     if order is not None and waited >= PROMISE_SECONDS:
-        why = f"no promise came from {list_names(missing)}: see e2d why there"
+        why = (
+            f"{list_names(missing)} did not agree to the restore in time: run e2d why"
+            " there"
+        )
         return give_up(situation, order, why)
     return Wait(
         code=Code.RESTORING,
-        reason="this node has proposed a restore, and these have not promised yet:"
+        reason="this node has proposed a restore and waits for these nodes to agree:"
         f" {list_names(missing)}",
     )
 
@@ -400,7 +419,8 @@ def _claim_and_commit(situation: Situation, proposal: RestoreProposal) -> Step:
     return claiming or RecordRecovery(
         record=evolve(with_commit(record, proposal), phase=RestorePhase.INSTALL),
         before=record,
-        what=f"commit generation {proposal.generation}: all nodes have promised",
+        what=f"commit the restore as generation {proposal.generation}: all nodes have"
+        " agreed",
     )
 
 
@@ -409,18 +429,24 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
     observation, view = situation.observation, situation.recovery
     claim = RestoreClaim.of(proposal)
     job, hurried = job_for(observation, claim), view.order and view.order.now
-    reason = f"this node claims generation {proposal.generation} in the store"
+    reason = (
+        f"this node is recording its restore (generation {proposal.generation}) in the"
+        " snapshot store"
+    )
     if job is not None and job.result is True:
         seconds = CLAIM_SECONDS if proposal.assumed else 0.0
         if hurried or view.store.asked_at >= job.since + seconds:
             return None
     elif job is not None and job.result is False:
-        reason += ", and another node has been first"
+        reason += ", but another node has recorded that generation first"
     elif job is not None:
         if hurried and (job.problem or observation.now - job.since >= STORE_PATIENCE):
             return None
         if job.problem:
-            reason += f" (e2d recover --now goes on without): {job.problem}"
+            reason += (
+                ", which failed (e2d retries; e2d recover --now skips this step):"
+                f" {job.problem}"
+            )
     return start_when_due(observation, claim) or Wait(
         code=Code.RESTORING, reason=reason
     )

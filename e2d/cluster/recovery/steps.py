@@ -127,11 +127,14 @@ def describe_recovery(step: RecoveryStep) -> str:
             line = f"stop etcd: {step.because}"
         case InstallRestored(proposal):
             line = (
-                f"put the restored data in its place: generation {proposal.generation}"
+                f"move the restored data into place: generation {proposal.generation}"
                 f" begins at revision {proposal.first_revision}"
             )
         case ClearVolatile():
-            line = "clear the keys below /_e2d/, and record the new generation in etcd"
+            line = (
+                "delete the volatile keys under /_e2d/, and record the restored"
+                " cluster's generation in etcd"
+            )
         case RaiseNoSpace():
             line = "raise the alarm NOSPACE: the restored data fills etcd's quota"
         case _:
@@ -142,18 +145,24 @@ def describe_recovery(step: RecoveryStep) -> str:
 def _describe_job(request: JobRequest) -> str:
     match request:
         case RestoreRequest(source=SnapshotSource() as source):
-            line = f"fetch snapshot {source.version}, and restore it beside the data"
+            line = (
+                f"fetch snapshot {source.version}, and restore it into a working"
+                " directory"
+            )
         case RestoreRequest():
             line = "make a snapshot from a copy of this node's data, and restore it"
         case DiscardRestore():
             line = "delete the working files of a restore"
         case RestoreClaim():
-            verb = "give back" if request.withdrawn else "claim"
-            line = f"{verb} generation {request.generation} in the store"
+            verb = "withdraw the record of" if request.withdrawn else "record"
+            line = (
+                f"{verb} the restore (generation {request.generation}) in the snapshot"
+                " store"
+            )
         case FoundingClaim():
-            line = "claim the store for a new cluster"
+            line = "reserve the snapshot store for a new cluster"
         case CompareKeys():
-            line = "compare the keys of the restored cluster's voters"
+            line = "check that all voters of the restored cluster have the same keys"
         case _:
             assert_never(request)
     return line

@@ -91,8 +91,8 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
         also = f"; also {last.code.value}: {last.reason}"
     halt = Halt(
         code=Code.TWO_IN_STORE,
-        reason=f"two clusters use the snapshot store, so no snapshots are pruned: this"
-        f" one is {own}, the other is {theirs}{also}",
+        reason="two clusters use the snapshot store, so no snapshots are pruned: this"
+        f" node is in {own}, the other is {theirs}{also}",
         remedy=_remedy(situation, own, theirs),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)
@@ -103,10 +103,10 @@ def _remedy(situation: Situation, *both: Generation) -> str:
     old_id, new_id = format_id(old.cluster_id), format_id(new.cluster_id)
     claims = (p for p in situation.recovery.claimed if p.cluster_id == new.cluster_id)
     if not any(old.cluster_id in each.replaces for each in claims):
-        return "choose one, and stop e2d for good on all nodes of the other"
+        return "choose one cluster, and stop e2d permanently on all nodes of the other"
     return (
-        f"choose one. To keep {new_id}, run e2d recover --keep {new_id} on a node of"
-        f" {old_id} ({list_names(old.names)}). To keep {old_id}, first stop e2d on"
-        f" {list_names(new.names)}, then run e2d recover --keep {old_id} on one of its"
-        " own nodes, and name the stopped ones with --gone"
+        f"choose one cluster. To keep {new_id}, run e2d recover --keep {new_id} on a"
+        f" node of {old_id} ({list_names(old.names)}). To keep {old_id}, first stop e2d"
+        f" on {list_names(new.names)}, then run e2d recover --keep {old_id} on one of"
+        " its own nodes, and name the stopped ones with --gone"
     )

@@ -37,7 +37,7 @@ from e2d.model import (
 __all__ = ["RecoveryNode", "RecoveryView"]
 
 _NOTHING = RecoveryState()
-_NO_ANSWER = StoreAnswer(StoreState.UNCLEAR, "it has not answered yet")
+_NO_ANSWER = StoreAnswer(StoreState.UNCLEAR, "the store has not answered yet")
 
 
 @frozen(kw_only=True)

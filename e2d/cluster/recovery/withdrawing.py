@@ -59,7 +59,9 @@ def withdraw(situation: Situation, given: GivenOrder) -> Withdrawal | RecordReco
     if order is not None and order.kind is not OrderKind.STOP:
         if (order.order_id, order.serial) != (given.order_id, given.serial):
             return Withdrawal.REPLACED
-        return give_up(situation, order, "its command was interrupted")
+        return give_up(
+            situation, order, "the command that requested the restore was interrupted"
+        )
     may_commit = any(
         isinstance(each.source, SurvivorSource) and each != view.local.proposal
         for each in view.record.promises

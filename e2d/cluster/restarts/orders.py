@@ -14,7 +14,9 @@ from e2d.cluster.wording import list_names
 
 __all__ = ["with_order", "without_order"]
 
-_NOT_KNOWN = Refusal("this node cannot read the members from etcd now: see e2d status")
+_NOT_KNOWN = Refusal(
+    "this node cannot read the member list from etcd at the moment: see e2d status"
+)
 
 
 def with_order(situation: Situation, by: str) -> RestartRecord | Refusal:
@@ -68,14 +70,14 @@ def _refusal(
         if view.member_id == record.holder:
             # It would count as restarted, with the configuration from before the order.
             return (
-                f"{title(view.member)} is not back from an earlier restart: see e2d"
-                " status there"
+                f"{title(view.member)} is not back from an earlier restart: run e2d"
+                " status on that node"
             )
     unheard = [title(view.member) for view in voters if _follows(view) is None]
     if unheard:
         return (
-            f"no e2d is heard for {list_names(unheard)}: start it there, or remove the"
-            " member (e2d member remove)"
+            f"e2d is unreachable on {list_names(unheard)}: start it there, or remove"
+            " the member with e2d member remove"
         )
     return None
 

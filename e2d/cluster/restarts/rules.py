@@ -40,8 +40,8 @@ meanwhile, and an etcd that ends right after its start stops the rolling restart
 """
 
 UNDECODABLE = (
-    f"{RESTART.decode()} is not understood: update e2d here or, once all members serve,"
-    f" etcdctl del {RESTART.decode()}"
+    f"the key {RESTART.decode()} cannot be decoded: update e2d on this node or, once"
+    f" all members are serving, run etcdctl del {RESTART.decode()}"
 )
 
 
@@ -96,7 +96,8 @@ def rolling_restart(
     if obstacle is not None:
         return Wait(
             code=Code.RESTART_DUE,
-            reason=f"etcd is to be restarted ({reasons[0].value}), but {obstacle}",
+            reason=f"etcd is waiting for its turn to restart ({reasons[0].value}):"
+            f" {obstacle}",
         )
     leads = membership.leader == local.member_id
     return StopForRestart(
@@ -116,8 +117,8 @@ def _release(
     if not (settled and is_close_to_leader(local, membership)):
         return Wait(
             code=Code.RESTART_DUE,
-            reason="no other member restarts before this one has caught up and served"
-            f" for {SETTLE_SECONDS:.0f} s",
+            reason="the rolling restart continues once this member has caught up and"
+            f" served for {SETTLE_SECONDS:.0f} s",
         )
     if record.pid != child.pid and local.member_id in record.pending:
         record = evolve(
@@ -158,12 +159,19 @@ def restart_obstacle(
         return UNDECODABLE
     first = next_to_restart(record, membership)
     if first is not None and first.member_id != view.member_id:
-        does = "goes first" if record.holder is None else "is not back from its restart"
+        does = (
+            "restarts first"
+            if record.holder is None
+            else "is not back from its restart"
+        )
         return f"{title(first.member)} {does}"
     if record.holder is None and membership.keys.change is not None:
-        return f"a change of the membership is under way ({membership.keys.change})"
+        return f"a membership change is under way ({membership.keys.change})"
     if membership.observation.alarms != ():
-        return "etcd has raised an alarm, or does not say"
+        return (
+            "etcd has an active alarm, or its alarms cannot be read (see etcdctl alarm"
+            " list)"
+        )
     return _needed_for_quorum(view, membership)
 
 
@@ -180,6 +188,6 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     if not behind or len(others) - len(behind) > len(membership.voters) // 2:
         return None
     return (
-        f"the cluster cannot do without {title(view.member)}; down or behind:"
+        f"the cluster would lose quorum without {title(view.member)}; down or behind:"
         f" {list_names(behind)}"
     )

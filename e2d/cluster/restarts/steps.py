@@ -15,8 +15,10 @@ __all__ = ["ReleaseRestartLock", "RestartReason", "StopForRestart", "describe_re
 class RestartReason(Enum):
     """Why an etcd that serves wants a restart. The values are for people."""
 
-    ORDERED = "an operator ordered it"
-    REFUSES_PLAINTEXT = "it refuses plaintext clients before the switch to TLS is over"
+    ORDERED = "an operator requested a rolling restart"
+    REFUSES_PLAINTEXT = (
+        "it refuses plaintext clients although the migration to TLS is not finished"
+    )
     CA_CHANGED = "its CA file has changed"
 
 
@@ -55,6 +57,6 @@ class ReleaseRestartLock:
 def describe_restart(step: StopForRestart | ReleaseRestartLock) -> str:
     """A step in a line."""
     if isinstance(step, ReleaseRestartLock):
-        return f"release the lock for restarts: {step.member.name} serves"
+        return f"release the restart lock: {step.member.name} is serving"
     reasons = "; ".join(each.value for each in step.reasons)
-    return f"stop the etcd of {step.member.name} for a restart: {reasons}"
+    return f"stop etcd on {step.member.name} for a restart: {reasons}"

@@ -51,13 +51,18 @@ def _obstacle(file: CAFile, situation: Situation) -> str | None:
     }
     for name, issuer in issuers.items():
         if issuer is not None and issuer not in file.trusted:
-            return f"it lacks the CA {issuer}, which {name} uses"
+            return (
+                f"the file lacks the CA {issuer}, which {name} uses; add that CA to it"
+            )
     size = len(observation.members or ()) or situation.policy.required_size
     if size == 1 or file.started_with is None:
         return None
     drops = file.started_with.keys() - file.trusted.keys()
     if drops and (not issuers or None in issuers.values()):
-        return f"it lacks the CA {min(drops)}, which other members may use"
+        return (
+            f"the file lacks the CA {min(drops)}, which other members may use; add that"
+            " CA to it"
+        )
     if observation.quorum and file.report.issuer not in file.started_with:
         return f"the other members may not trust the CA {file.report.issuer} yet"
     return None
@@ -82,7 +87,7 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
         or (status is not None and status.role is EtcdRole.LEARNER)
         or (observation.lasted(NoQuorum()) or 0.0) >= NO_QUORUM_SECONDS
     ):
-        return StopEtcd(because="it is started again, to read its changed CA file")
+        return StopEtcd(because="e2d restarts it to load the changed CA file")
     return None
 
 

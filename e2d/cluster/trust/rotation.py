@@ -87,12 +87,12 @@ class Rotation:
             return []
         lines = list(self._not_ready()) or [
             f"{name} has yet to "
-            + ("change its files" if each.loaded else "restart its etcd")
+            + ("update its certificate files" if each.loaded else "restart its etcd")
             for name, each in self.nodes.items()
             if each and (self._ahead(each, order.goal) < 0 or not each.loaded)
         ]
         if self.restarting and not lines:
-            lines.append("an etcd is not back from its restart")
+            lines.append("a member is not back from its restart")
         if not self._is_backed(order.goal) and not lines:
             lines.append(f"{self.name} has no quorum")
         return [self.paused, *lines] if lines and self.paused else lines
@@ -114,11 +114,11 @@ class Rotation:
     def _not_ready(self) -> Iterator[str]:
         for name, each in self.nodes.items():
             if each is None:
-                yield f"the e2d of {name} is not heard, or too old"
+                yield f"e2d on {name} is unreachable, or too old to rotate the CA"
             elif each.problem is not None:
                 yield f"on {name}, {each.problem}"
             elif each.order != self.own.order or each.stage is None:
-                yield f"{name} has not acknowledged the order"
+                yield f"{name} has not acknowledged the rotation step yet"
 
     def command(
         self, goal: Stage, new: str | None, serial: int
@@ -131,7 +131,7 @@ class Rotation:
         """
         order = self.own.order
         if order != self.newest_order():
-            return Refusal("another command was just given: try again")
+            return Refusal("another rotation command was just run: try again")
         serial = max(serial, order.serial + 1 if order else 1)
         if order is not None and order.goal is goal:
             return order
@@ -145,9 +145,9 @@ class Rotation:
         if calls_off or (goal is following and not waits):
             return evolve(order, serial=serial, goal=goal)
         return Refusal(
-            f"the step {order.goal.word} is not done: {waits[0]}"
+            f"the rotation step {order.goal.word} is not finished: {waits[0]}"
             if waits
-            else f"the next step is e2d certs rotate {following.word}"
+            else f"the next step of the rotation is e2d certs rotate {following.word}"
         )
 
     def _abort(self, order: RotationOrder, serial: int) -> RotationOrder:
@@ -175,13 +175,15 @@ class Rotation:
         old = self.own.issuer
         if goal is not Stage.TRUST or new is None:
             return Refusal(
-                "no rotation is under way, or its last step was ordered; one begins"
-                " with e2d certs rotate trust"
+                "no rotation of the CA is under way, or its last step has already been"
+                " requested; to begin one, run e2d certs rotate trust"
             )
         if not self.quorum or old is None:
-            return Refusal("this node does not serve with a quorum: see e2d status")
+            return Refusal("this node is not serving with quorum: see e2d status")
         if new == old:
-            return Refusal(f"the CA {new} in next/ is in use: put a new one there")
+            return Refusal(
+                f"the CA {new} in next/ is already the current CA: put a new CA there"
+            )
         for name, each in self.nodes.items():
             if each and (not each.loaded or (each.stage and each.stage.trusts_both)):
                 return Refusal(

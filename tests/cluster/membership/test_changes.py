@@ -184,7 +184,7 @@ class PausedTests(MembershipTests):
     def test_my_own(self) -> None:
         """Nothing is changed while this node is paused."""
         seen = evolve(with_candidate(LACKING, 3), pause=PAUSE)
-        self.assertIn("paused at n1", self.waits(seen, code=Code.PAUSED))
+        self.assertIn("paused on n1", self.waits(seen, code=Code.PAUSED))
 
     def test_another_nodes(self) -> None:
         """Nothing is changed while another node is paused."""
@@ -193,7 +193,7 @@ class PausedTests(MembershipTests):
             holder(2),
             says(DataKind.HOLDS, member_ref(2), paused=True),
         )
-        self.assertIn("paused at n2", self.waits(seen, code=Code.PAUSED))
+        self.assertIn("paused on n2", self.waits(seen, code=Code.PAUSED))
 
     def test_a_dead_nodes(self) -> None:
         """The pause of a dead node does not count."""
@@ -352,7 +352,7 @@ class UndecodableKeysTests(MembershipTests):
     def test_too_many(self) -> None:
         """Too many keys count as unreadable: some would be missed."""
         step = self.unclear(with_candidate(LACKING, 3), PREFIX)
-        self.assertIn("(/.e2d/: more keys than are read)", step.reason)
+        self.assertIn("too many", step.reason)
         self.assertIn("--keys-only /.e2d/", step.remedy)
 
     def test_on_each_node(self) -> None:

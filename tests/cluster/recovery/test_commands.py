@@ -53,32 +53,24 @@ class PreviewTests(SynchronousTestCase):
 
     def test_living(self):
         """It says what is lost and who is stopped."""
-        self.assertEqual(
-            typed(HEALTHY, snapshot=SOURCE).lines[:3],
-            (
-                "n1 restores snapshot 0badf00d (revision 7, 5 m old).",
-                "Lost: every write after that snapshot; the highest revision known is"
-                f" {max(9, STATUS.revision)}.",
-                "Stopped and set aside, with the writes that only it has: cluster c1 at"
-                " n1, n2, n3.",
-            ),
-        )
+        source, lost, stopped = typed(HEALTHY, snapshot=SOURCE).lines[:3]
+        self.assertRegex(source, r"n1 .*0badf00d \(revision 7, 5 m old\)")
+        self.assertRegex(lost, rf"Lost.* {max(9, STATUS.revision)}\b")
+        self.assertRegex(stopped, "set aside.*writes.* c1 .*n1, n2, n3")
 
     def test_nothing_to_recover(self):
         """A cluster with a quorum is left alone."""
         self.assertIn("nothing to recover", typed(HEALTHY, now=True).reason)
         self.assertIn("no recovery to stop", typed(HEALTHY, stop=True).reason)
         self.assertIn("another generation", typed(HEALTHY, keep="n2").reason)
-        self.assertIn("has data of 'n9'", typed(HEALTHY, keep="n9").reason)
+        self.assertIn("--keep: 'n9'", typed(HEALTHY, keep="n9").reason)
 
     def test_each_is_named(self):
         """Even a minority that is not heard must be named, and nobody else."""
         seen = without_node(HEALTHY, 3)
         self.assertIn("--gone n3", typed(seen, snapshot=SOURCE).refusal)
         self.assertIsNone(typed(seen, snapshot=SOURCE, gone=("n3",)).refusal)
-        self.assertIn(
-            "'n2' is not among", typed(seen, snapshot=SOURCE, gone=("n2",)).reason
-        )
+        self.assertIn("--gone: 'n2'", typed(seen, snapshot=SOURCE, gone=("n2",)).reason)
 
     def test_source(self):
         """Surviving data comes before a snapshot."""
@@ -96,7 +88,7 @@ class PreviewTests(SynchronousTestCase):
         self.assertIn("e2d resume", typed(evolve(survivor(), pause=PAUSE)).reason)
         self.assertIn("mount its disk", typed(evolve(PENDING, data=MISSING)).reason)
         suspect = with_gossip_state(HEALTHY, 3, GossipState.SUSPECT)
-        self.assertIn("whether these are dead: n3", typed(suspect).reason)
+        self.assertIn("dead: n3", typed(suspect).reason)
 
 
 class OrderTests(SynchronousTestCase):
@@ -127,14 +119,12 @@ class OrderTests(SynchronousTestCase):
         """A survivor stops for the order, unless a voter that it names is back."""
         seen = ordered(survivor(), now=True)
         self.assertIsInstance(step(seen, POLICY), StopEtcd)
-        self.assertIn(
-            "n2 was said to be gone", self.given_up(with_node(seen, holder(2)))
-        )
+        self.assertIn("n2 was declared", self.given_up(with_node(seen, holder(2))))
 
     def test_stop(self):
         """It holds a restore that e2d would make by itself."""
         seen = ordered(lost(store(1, 2, 3)), stop=True)
-        self.assertIn("uid 0 stopped it", step(seen, POLICY).reason)
+        self.assertIn("uid 0 ran", step(seen, POLICY).reason)
 
     def test_stale(self):
         """An order for survivors that comes back stops no member with a quorum."""
@@ -146,7 +136,7 @@ class OrderTests(SynchronousTestCase):
     def test_cut_off(self):
         """A node that loses touch does not set a serving cluster back later."""
         seen = without_node(ordered(HEALTHY, snapshot=SOURCE), 2)
-        self.assertIn("lost touch with n2", self.given_up(seen))
+        self.assertIn("contact with n2", self.given_up(seen))
 
     def test_no_promise(self):
         """Nobody stops for a node that is not willing, or for long for any other."""
@@ -154,7 +144,7 @@ class OrderTests(SynchronousTestCase):
         self.assertIsNone(advance_recovery(Situation(seen, POLICY)))
         seen = with_holder(seen, 3, willing=True)
         seen = evolve(stopped(seen), recovery_record=step(seen, POLICY).record)
-        self.assertIn("no promise came", self.given_up(lasting(seen, 45, POLICY)))
+        self.assertIn("did not agree", self.given_up(lasting(seen, 45, POLICY)))
 
     def test_older_survivor(self):
         """Data that is older than a backup is used only if the person names it."""

@@ -101,7 +101,7 @@ class MutantTests(SynchronousTestCase):
         seen = prepared(store(4, 5, 6, still_for=600), promises=(assumed,))
         seen = with_job(seen, RestoreClaim.of(assumed), result=True, ago=7.0)
         edit = ("restoring", "CLAIM_SECONDS = 8.0", "CLAIM_SECONDS = 0.0")
-        self.caught(edit, "commit generation", lasting(seen, 600, policy), policy)
+        self.caught(edit, "commit", lasting(seen, 600, policy), policy)
 
     def test_one_promise(self):
         """A node promises to one proposal of a generation."""
@@ -147,7 +147,7 @@ class MutantTests(SynchronousTestCase):
         seen = with_holder(seen, 3, willing=True, quota_bytes=4 << 20)
         edit = ("restoring", " or _too_large_elsewhere(situation, data)", "")
         self.caught(edit, PROPOSES, seen)
-        self.assertIn("on n3 the database has 15.0 MiB", step(seen, POLICY).what)
+        self.assertRegex(step(seen, POLICY).what, "on n3.* 15.0 MiB")
 
     def test_second_restore(self):
         """The heartbeat of a cluster that was fenced with proof is not watched."""
@@ -159,7 +159,7 @@ class MutantTests(SynchronousTestCase):
             store=evolve(HEALTHY.store, clusters=(before, evolve(own, generation=2))),
             recovery_record=RecoveryRecord(committed=last),
         )
-        self.assertNotIn("watched", " ".join(typed(seen, snapshot=SOURCE).lines))
+        self.assertNotIn("heartbeat", " ".join(typed(seen, snapshot=SOURCE).lines))
 
     def test_election(self):
         """Rule 16: nor is a single member that misses a read when the order comes."""
@@ -182,9 +182,7 @@ class MutantTests(SynchronousTestCase):
         policy = evolve(POLICY, restores_from_survivors=True)
         seen = with_empty(with_empty(survivor(store(4, 5, 6)), 2), 3)
         edit = ("orders", "or unaccounted(fences(situation))", "")
-        self.caught(
-            edit, "recover from the survivors", lasting(seen, 30, policy), policy
-        )
+        self.caught(edit, "surviving", lasting(seen, 30, policy), policy)
 
     def test_keys_differ(self):
         """A restore does not end while a member has other keys."""
@@ -195,4 +193,4 @@ class MutantTests(SynchronousTestCase):
             CompareKeys(member_ids(1, 2, 3)),
             result=("n2",),
         )
-        self.caught(("quarantine", "job.result == ()", "True"), "end the restore", seen)
+        self.caught(("quarantine", "job.result == ()", "True"), "same keys", seen)

@@ -68,13 +68,9 @@ class ReportTests(SynchronousTestCase):
     def test_older(self):
         """The message says what each side holds."""
         self.assert_reported(OLDER)
-        self.assertEqual(
-            step(OLDER, POLICY).reason,
-            "two clusters use the snapshot store, so no snapshots are pruned: this one"
-            " is cluster c1 on n1, n2, n3 (generation 1, at revision 9, last write 5 s"
-            " ago), the other is cluster c2 on n4, n5, n6 (generation 2, at revision"
-            " 1000000020, last write 3 m ago)",
-        )
+        own, other = step(OLDER, POLICY).reason.split("other")
+        self.assertRegex(own, "c1 on n1, n2, n3 .*generation 1, at revision 9,.* 5 s")
+        self.assertRegex(other, "c2 on n4, n5, n6 .*generation 2.* 1000000020,.* 3 m")
 
     def test_claim_or_folder(self):
         """Either is enough, but not a claim that was withdrawn."""

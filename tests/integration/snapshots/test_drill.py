@@ -193,7 +193,7 @@ class AlertTests(DaemonTestCase):
         status = node.wait_status(
             "a third snapshot", lambda s: s["snapshots"]["taken"] >= 3
         )
-        self.assertRegex(str(status["warnings"]), "a drill failed: .*out of order")
+        self.assertRegex(str(status["warnings"]), "drill failed: .*out of order")
         self.assertIn("e2d_drill_failed 1.0", node.get("/metrics")[1])
         self.assertIn("A drill failed", node.log())
 
