@@ -1,6 +1,12 @@
-"""Sphinx's settings: no theme and no extension that Sphinx does not bring itself."""
+"""Sphinx's settings: no theme and no extension that would have to be installed."""
+
+import sys
+from pathlib import Path
 
 from e2d import __version__
+
+sys.path.append(str(Path(__file__).parent))
+extensions = ["command_reference"]
 
 project = "e2d"
 author = "The e2d maintainers"
