@@ -22,26 +22,26 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} waits for a person."
+          summary: "{{ $labels.instance }} has halted and needs an operator: run e2d status there."
           manual: runbook/{{ $labels.code }}
       - alert: E2dTwoClusters
         expr: max by (job) (e2d_two_clusters) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Two clusters have the name of {{ $labels.job }}."
+          summary: "Two separate etcd clusters use the cluster name of {{ $labels.job }}."
           manual: disasters/two-clusters
       - alert: E2dRestoreDue
         expr: max by (job) (e2d_plan_code{code="E2D-W23"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} is lost, and a restore is due."
+          summary: "{{ $labels.job }} is lost, and e2d is about to restore it."
           manual: runbook/E2D-W23
       - alert: E2dDatabaseFull
         expr: max by (job) (e2d_etcd_alarm{alarm="NOSPACE"}) == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} takes no writes."
+          summary: "{{ $labels.job }} refuses writes: its database is full (NOSPACE)."
           manual: disasters/full
   - name: e2d-warning
     rules:
@@ -59,28 +59,28 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "etcd on {{ $labels.instance }} does not serve, and is no spare."
+          summary: "etcd on {{ $labels.instance }} does not serve, and the node is not a spare."
           manual: monitoring
       - alert: E2dVotersMissing
         expr: max by (job) (e2d_etcd_members{role="voter"}) < max by (job) (e2d_cluster_size)
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has a free seat."
+          summary: "{{ $labels.job }} has fewer voters than its target size."
           manual: disasters/machine-lost
       - alert: E2dLoopStuck
         expr: e2d_alive == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "e2d on {{ $labels.instance }} makes no decisions."
+          summary: "e2d on {{ $labels.instance }} is stuck: its control loop fails or hangs."
           manual: runbook/E2D-W10
       - alert: E2dDenied
         expr: e2d_etcd_denied == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "etcd on {{ $labels.instance }} does not let e2d in."
+          summary: "etcd on {{ $labels.instance }} denies e2d access."
           manual: runbook/E2D-W11
       - alert: E2dDatabaseLarge
         expr: e2d_etcd_db_size_bytes > 0.8 * 2 * 1024^3  # 2 GiB: etcd.quotaBackendBytes
@@ -117,14 +117,14 @@ groups:
         expr: max by (job) (e2d_drill_failed) == 1
         labels: {severity: warning}
         annotations:
-          summary: "A backup of {{ $labels.job }} could not be restored on trial."
+          summary: "A backup of {{ $labels.job }} failed its test restore."
           manual: drill
       - alert: E2dDrillOverdue
         expr: time() - max by (job) (e2d_drill_last_success_timestamp_seconds) > 2 * 86400
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "No backup of {{ $labels.job }} was proved in the last two days."
+          summary: "No backup of {{ $labels.job }} has passed a test restore in the last two days."
           manual: drill
       - alert: E2dPaused
         expr: e2d_paused == 1
@@ -138,14 +138,14 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "A configured address of {{ $labels.job }} does not answer."
+          summary: "A configured peer of {{ $labels.job }} does not answer gossip."
           manual: finding-nodes
       - alert: E2dGossipKeysDiffer
         expr: rate(e2d_gossip_packets_dropped_total{reason="sealed"}[10m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} hears a node with other gossip keys."
+          summary: "{{ $labels.instance }} receives gossip that it cannot decrypt: a node has other keys."
           manual: gossip-ring
       - alert: E2dCertificateEndsSoon
         # Lower this if certs.lifetime is less than 60 days.
@@ -153,12 +153,12 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} ends soon."
+          summary: "The {{ $labels.kind }} certificate of {{ $labels.instance }} expires soon."
           manual: tls
       - alert: E2dDiscoveryFails
         expr: e2d_discovery_failing == 1
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot list the machines; nor could a new one."
+          summary: "{{ $labels.instance }} cannot query discovery; a new node could not either."
           manual: discovery

@@ -105,8 +105,8 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then systemctl daemon-reload ||
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 if [ -S /run/e2d/e2d.sock ]; then
     /usr/bin/e2d reexec --socket /run/e2d/e2d.sock \
-        || echo "e2d: the new version does not run yet, and etcd was not touched." \
-            "When this member may stop for a moment: systemctl restart e2d"
+        || echo "e2d: the new version is installed but not running yet; etcd was not touched." \
+            "When this member can be stopped briefly, run: systemctl restart e2d"
 fi
 
 %files

@@ -198,13 +198,13 @@ def remove_stale_socket(path: str) -> None:
     try:
         if not stat.S_ISSOCK(os.lstat(path).st_mode):
             raise SocketRefused(
-                f"control socket {path}: there is a file that is no socket; remove it,"
-                " or set api.socket"
+                f"control socket {path}: a file that is not a socket is in the way; "
+                "remove it, or set api.socket"
             )
         if _somebody_listens(path):
             raise SocketRefused(
-                f"control socket {path}: another process answers there, perhaps another"
-                " e2d; end it, or set api.socket to another path"
+                f"control socket {path}: another process is listening on it, perhaps "
+                "another e2d; stop that process, or set api.socket to another path"
             )
         os.unlink(path)
     except FileNotFoundError:

@@ -56,7 +56,7 @@ ABSOLUTE_TARGET = re.compile(rb"https?://[^/]+(/.*)?", re.IGNORECASE | re.DOTALL
 """A request target as clients send it to proxies; group 1 is its path."""
 
 MALFORMED = "the request is malformed"
-TOO_LARGE = f"a body can have {BODY_LIMIT_BYTES} bytes"
+TOO_LARGE = f"the request body is larger than the limit of {BODY_LIMIT_BYTES} bytes"
 
 
 class BoundedRequest(Request):

@@ -46,8 +46,9 @@ class SocketPathTooLong(Exception):
 
     def __init__(self, path: str) -> None:
         super().__init__(
-            f"api.socket is {_length_bytes(path)} bytes long and a socket's path can"
-            f" have {MAX_SOCKET_PATH_BYTES}: choose a shorter one than {path}"
+            f"api.socket is {_length_bytes(path)} bytes long, but the limit for a "
+            f"socket's path is {MAX_SOCKET_PATH_BYTES}: choose a shorter path than "
+            f"{path}"
         )
         self.path = path
 

@@ -75,14 +75,16 @@ class ReportCollector(Collector):
         yield from _recovery(report)
         yield _labelled(
             "e2d_certificate_expiry_timestamp_seconds",
-            "When a certificate of this node ends.",
+            "When a certificate of this node expires.",
             "kind",
             [(each.kind, each.expires_at.timestamp()) for each in report.certificates],
         )
         if report.discovery is not None:
             failing = report.discovery.problem is not None
             yield _gauge(
-                "e2d_discovery_failing", "1 if the last lookup failed.", failing
+                "e2d_discovery_failing",
+                "Whether the last discovery lookup failed.",
+                failing,
             )
         if report.ring is not None:
             yield from ring_metrics(report.ring)
@@ -128,24 +130,24 @@ def _build(report: Report) -> Metric:
         "version": report.node.e2d_version,
         "etcd_version": report.child.version or "",
     }
-    return InfoMetricFamily("e2d_build", "What runs here.", value=labels)
+    return InfoMetricFamily("e2d_build", "The versions of e2d and etcd.", value=labels)
 
 
 def _loop(report: Report) -> Iterator[Metric]:
     loop = report.loop
-    yield _gauge("e2d_alive", "Whether the loop turns well.", loop.problem is None)
+    yield _gauge("e2d_alive", "Whether e2d's control loop works.", loop.problem is None)
     yield CounterMetricFamily(
-        "e2d_loop_turns_total", "Turns of the loop that ended.", value=loop.turns
+        "e2d_loop_turns_total", "Completed turns of the control loop.", value=loop.turns
     )
     yield CounterMetricFamily(
         "e2d_loop_failures_total",
-        "Turns of the loop that were abandoned.",
+        "Failed turns of the control loop.",
         value=loop.failures,
     )
     if loop.last_success_at is not None:
         yield _gauge(
             "e2d_loop_last_success_timestamp_seconds",
-            "When a turn of the loop last ended well.",
+            "When a turn of the control loop last succeeded.",
             loop.last_success_at.timestamp(),
         )
 
@@ -160,12 +162,12 @@ def _child(report: Report) -> Iterator[Metric]:
     )
     yield CounterMetricFamily(
         "e2d_etcd_child_starts_total",
-        "How often etcd was executed or adopted.",
+        "How often etcd was started or adopted.",
         value=child.starts,
     )
     yield _gauge(
         "e2d_etcd_child_failures_in_a_row",
-        "How often etcd failed since it last served for a while.",
+        "Failures of etcd since it last ran stably.",
         child.failures_in_a_row,
     )
 
@@ -184,7 +186,7 @@ def _snapshots(report: Report) -> Iterator[Metric]:
         if own.last_seconds is not None:
             yield _gauge(
                 "e2d_snapshot_seconds",
-                "How long the last one took that this node took.",
+                "The duration of this node's last snapshot.",
                 own.last_seconds,
             )
     if last is not None:
@@ -194,9 +196,15 @@ def _snapshots(report: Report) -> Iterator[Metric]:
             last.taken_at.timestamp(),
         )
         yield _gauge(
-            "e2d_snapshot_revision", "The revision that it holds.", last.revision
+            "e2d_snapshot_revision",
+            "The revision of the newest snapshot.",
+            last.revision,
         )
-        yield _gauge("e2d_snapshot_bytes", "Its size in the store.", last.stored_bytes)
+        yield _gauge(
+            "e2d_snapshot_bytes",
+            "The stored size of the newest snapshot.",
+            last.stored_bytes,
+        )
 
 
 def _drills(report: Report) -> Iterator[Metric]:
@@ -206,7 +214,9 @@ def _drills(report: Report) -> Iterator[Metric]:
     record = drill.record
     verified_at = None if record is None else record.verified_at
     yield CounterMetricFamily(
-        "e2d_drills_total", "Drills that passed on this node.", value=drill.passed
+        "e2d_drills_total",
+        "Drills (test restores) that passed on this node.",
+        value=drill.passed,
     )
     yield CounterMetricFamily(
         "e2d_drill_failures_total",
@@ -236,7 +246,9 @@ def _recovery(report: Report) -> Iterator[Metric]:
         "e2d_restores_total", "Restores that this node made.", value=recovery.restores
     )
     yield _gauge(
-        "e2d_two_clusters", "Whether two clusters have one name.", recovery.two_clusters
+        "e2d_two_clusters",
+        "Whether another cluster has the same name.",
+        recovery.two_clusters,
     )
     yield _labelled(
         "e2d_job_running",
@@ -247,7 +259,7 @@ def _recovery(report: Report) -> Iterator[Metric]:
     if recovery.generation is not None:
         yield _gauge(
             "e2d_cluster_generation",
-            "1, and higher after each restore.",
+            "The cluster's generation: 1 at first, and higher after each restore.",
             recovery.generation,
         )
 
@@ -260,7 +272,7 @@ def _cluster(report: Report) -> Iterator[Metric]:
     if cluster.quorum or cluster.denied is not None:
         yield _gauge(
             "e2d_etcd_denied",
-            "Whether etcd refused e2d for want of rights.",
+            "Whether etcd refused e2d for lack of permissions.",
             cluster.denied is not None,
         )
     if cluster.members is not None:
@@ -268,9 +280,7 @@ def _cluster(report: Report) -> Iterator[Metric]:
     if cluster.member_reports:
         yield _members_by_health(cluster.member_reports)
     if cluster.size is not None:
-        yield _gauge(
-            "e2d_cluster_size", "How many members there are to be.", cluster.size
-        )
+        yield _gauge("e2d_cluster_size", "The target number of voters.", cluster.size)
     yield _changes(cluster.changes)
     if cluster.status is not None:
         yield from _status(cluster.status)
@@ -290,7 +300,7 @@ def _members_by_health(members: Sequence[MemberReport]) -> Metric:
     counts = Counter(member.health for member in members)
     return _labelled(
         "e2d_members",
-        "Members of the cluster by what e2d holds them to be.",
+        "Members of the cluster by their health, as e2d sees it.",
         "standing",
         [(health, counts[health]) for health in sorted(counts)],
     )
@@ -333,7 +343,7 @@ def _status(status: EtcdStatus) -> Iterator[Metric]:
     if status.db_size_in_use_bytes is not None:
         yield _gauge(
             "e2d_etcd_db_size_in_use_bytes",
-            "What of the database file is in use.",
+            "Bytes of the database file that are in use.",
             status.db_size_in_use_bytes,
         )
 
@@ -341,12 +351,12 @@ def _status(status: EtcdStatus) -> Iterator[Metric]:
 def _plan(report: Report) -> Iterator[Metric]:
     yield _labelled(
         "e2d_plan_code",
-        "1 for the reason for which the loop waits or halts.",
+        "1 for the code that says why e2d waits or has halted.",
         "code",
         [(code.value, code.value == report.plan.code) for code in Code],
     )
     pause = pause_in_force(report)
-    yield _gauge("e2d_paused", "Whether a person asked for hands off.", bool(pause))
+    yield _gauge("e2d_paused", "Whether e2d is paused.", bool(pause))
     if pause is not None:
         yield _gauge(
             "e2d_pause_end_timestamp_seconds",
@@ -376,12 +386,12 @@ def ring_metrics(ring: RingReport) -> Iterator[Metric]:
     yield _ring_members(ring.ranks)
     yield GaugeMetricFamily(
         "e2d_gossip_health_score",
-        "0 for well; more: this node is slow, or its network.",
+        "0 if healthy; higher if this node or its network is slow.",
         value=ring.health_score,
     )
     yield GaugeMetricFamily(
         "e2d_gossip_queue_length",
-        "News that waits to be passed on.",
+        "Gossip messages that wait to be broadcast.",
         value=ring.queue_length,
     )
     yield GaugeMetricFamily(
@@ -391,7 +401,7 @@ def ring_metrics(ring: RingReport) -> Iterator[Metric]:
     )
     yield GaugeMetricFamily(
         "e2d_gossip_name_clashes",
-        "Names that two nodes claimed lately.",
+        "Names that two nodes have recently both used.",
         value=len(ring.clashes),
     )
 
@@ -399,7 +409,7 @@ def ring_metrics(ring: RingReport) -> Iterator[Metric]:
 def _ring_members(counts: Mapping[GossipState, int]) -> Metric:
     family = GaugeMetricFamily(
         "e2d_gossip_members",
-        "Nodes of the ring, this one included, by what it holds them to be.",
+        "Nodes in the gossip ring, this one included, by their state.",
         labels=["rank"],
     )
     for state, number in counts.items():
@@ -415,10 +425,14 @@ def _ring_traffic(traffic: RingTraffic) -> Iterator[Metric]:
         ("bytes_out", "Bytes of packets sent.", traffic.bytes_out),
         ("streams_in", "Connections that others opened.", traffic.streams_in),
         ("streams_out", "Connections that this node opened.", traffic.streams_out),
-        ("suspicions", "How often a node came to be suspected.", traffic.suspicions),
+        (
+            "suspicions",
+            "How often a node was suspected to be down.",
+            traffic.suspicions,
+        ),
         (
             "refutations",
-            "How often others were told that this node lives.",
+            "How often this node refuted that it is down.",
             traffic.refutations,
         ),
     )
@@ -430,7 +444,7 @@ def _ring_traffic(traffic: RingTraffic) -> Iterator[Metric]:
         traffic.packets_dropped,
     )
     yield _by_reason(
-        "streams_failed", "Connections that came to nothing.", traffic.streams_failed
+        "streams_failed", "Gossip connections that failed.", traffic.streams_failed
     )
 
 

@@ -91,7 +91,11 @@ class RetryingPort:
                 self._log.warn("{problem}", problem=self._problem, port=self._name)
         except Exception as error:  # noqa: BLE001 - awaits nothing; must be tried again
             if self._retry_later(f"{self._name}: {type(error).__name__}: {error}"):
-                self._log.failure("{port} is not listened on", port=self._name)
+                self._log.failure(
+                    "cannot listen on {port} because of an unexpected error; e2d "
+                    "retries",
+                    port=self._name,
+                )
         else:
             old, self._port = self._port, port
             if old is not None:
@@ -115,7 +119,7 @@ class RetryingPort:
             return
         if self._problem is None:
             self._log.warn(
-                "{port} was removed or hidden: listening again", port=self._name
+                "{port} was removed or hidden; e2d creates it again", port=self._name
             )
         self._try()
 
@@ -138,7 +142,7 @@ class RetryingPort:
         )
 
     def _not_closed(self, failure: Failure) -> None:
-        self._log.failure("{port} was not closed", failure=failure, port=self._name)
+        self._log.failure("could not close {port}", failure=failure, port=self._name)
 
 
 def listen_error_text(error: CannotListenError) -> str:

@@ -61,8 +61,8 @@ file_option = click.option(
     "path",
     metavar="FILE",
     type=click.Path(readable=False),
-    help="The file; - for standard input. Default: config.yaml here, else the packaged"
-    " service's.",
+    help="The configuration file; - for standard input. Default: ./config.yaml, else "
+    "the packaged service's file.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
@@ -283,7 +283,7 @@ def _key_errors(loaded: Loaded) -> Iterator[Problem]:
                 place=None,
                 key=key,
                 message=f"{key} {path}: {error}",
-                suggestion="put the right file there",
+                suggestion="replace the file, or correct the path",
             )
 
 

@@ -27,12 +27,12 @@ __all__ = ["discover"]
     "watched",
     metavar="ID",
     multiple=True,
-    help="Also ask whether this one is gone.",
+    help="Also ask whether this instance was terminated.",
 )
 @json_option
 def discover(path: str | None, watched: Sequence[str], *, as_json: bool) -> None:
     """
-    Ask the provider of discovery.type, and show its answer and its calls.
+    Query the provider in discovery.type, and show the machines and the calls made.
 
     This needs no daemon, and uses the credentials of whoever runs it. The exit code is
     1 if the provider refuses or can't be reached.
@@ -40,8 +40,8 @@ def discover(path: str | None, watched: Sequence[str], *, as_json: bool) -> None
     loaded = load_or_refuse(file_or_packaged(path), DISCOVER)
     if not loaded.configuration.discovery.is_asked:
         raise WrongUsage(
-            f"there is no provider to ask in {loaded.source}; name a file with -c that"
-            " has discovery.type and the key that it needs"
+            f"no discovery provider is configured in {loaded.source}; use -c to give "
+            "a file that sets discovery.type and the key that this type needs"
         )
     answer = run_with_reactor(
         lambda reactor: _ask(reactor, loaded.configuration, watched)

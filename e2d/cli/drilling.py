@@ -56,7 +56,9 @@ async def drill_by_hand(
     stored = backup.manifest is not None and not backup.copied
     if stored and (problem := await drill.mark(backup, wall_clock())):
         click.echo(
-            f"warning: the manifest is unchanged: {printable(problem)}", err=True
+            "warning: the drill passed, but this was not recorded in the manifest: "
+            f"{printable(problem)}",
+            err=True,
         )
     return result
 

@@ -59,7 +59,7 @@ COMMANDS: Mapping[str, Command] = {
     "recover": Command(
         "e2d.cli.recover",
         "recover",
-        "Bring a cluster back that has lost its quorum for good.",
+        "Recover a cluster that has lost its quorum for good.",
     ),
     "gossip": Command("e2d.cli.gossip", "gossip", "Show the gossip ring."),
     "discover": Command(
@@ -69,7 +69,9 @@ COMMANDS: Mapping[str, Command] = {
         "e2d.cli.control", "restart", "Stop etcd and start it again on its data."
     ),
     "reexec": Command(
-        "e2d.cli.reexec", "reexec", "Run the installed version of e2d; etcd runs on."
+        "e2d.cli.reexec",
+        "reexec",
+        "Switch to the installed e2d, without stopping etcd.",
     ),
     "pause": Command(
         "e2d.cli.control", "pause", "Keep e2d from making changes for a while."

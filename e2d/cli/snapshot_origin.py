@@ -66,13 +66,15 @@ async def find_origin(
     manifest = backup.manifest
     if manifest is not None:
         text = (
-            f"Snapshot {backup.title} is of cluster {manifest.cluster_name}, has"
-            f" revision {manifest.revision}, and was taken at"
-            f" {format_time(manifest.taken_at)}."
+            f"Snapshot {backup.title} is from cluster {manifest.cluster_name}, has "
+            f"revision {manifest.revision}, and was taken at "
+            f"{format_time(manifest.taken_at)}."
         )
         return Origin(text, manifest.revision, manifest.taken_at)
     if path is None:
-        return Origin(f"Snapshot {backup.title} is of Go e2d, and has no manifest.")
+        return Origin(
+            f"Snapshot {backup.title} was written by Go e2d, and has no manifest."
+        )
     file = os.stat(path)
     with progress_bar("checking", file.st_size) as progress:
         revision = await fetcher.verify(backup, progress)

@@ -66,15 +66,21 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
         unknown += len(catalogue.unknown)
     lines = []
     if original:
-        lines.append(Line("original  the snapshot of the original e2d"))
+        lines.append(Line("original  the snapshot that Go e2d wrote"))
     elif folder is None:
         lines.append(Line("there are no snapshots"))
     if unfinished:
         begun = format_count(unfinished, "snapshot")
-        lines.append(Line(f"{begun} begun and not finished", Tone.CAUTION))
+        lines.append(
+            Line(
+                f"{begun} incomplete: still being written, or interrupted", Tone.CAUTION
+            )
+        )
     if unknown:
         others, first = format_count(unknown, "object"), printable(first_unknown)
-        lines.append(Line(f"{others} that e2d did not write: {first}", Tone.CAUTION))
+        lines.append(
+            Line(f"{others} that e2d did not write, such as {first}", Tone.CAUTION)
+        )
     print_lines(lines)
 
 
@@ -127,7 +133,9 @@ def manifest_document(backup: Backup) -> Document:
 def manifest_lines(backup: Backup) -> list[Line]:
     """The content of a manifest for people."""
     document = manifest_document(backup)
-    document["sealed_for"] = ", ".join(document["sealed_for"]) or "nobody: not sealed"
+    document["sealed_for"] = (
+        ", ".join(document["sealed_for"]) or "nobody: not encrypted"
+    )
     if key_hash := document.pop("key_hash"):
         document["key_hash"] = f"{key_hash['value']} at revision {key_hash['revision']}"
     if verified_at := document.pop("verified_at"):

@@ -64,9 +64,10 @@ _config = click.option(
     "--config",
     metavar="FILE",
     type=click.Path(readable=False),
-    help="The configuration that says where snapshots are. Default: config.yaml here.",
+    help="The configuration file that names the snapshot store. Default: "
+    "./config.yaml.",
 )
-_json = click.option("--json", "as_json", is_flag=True, help="For machines.")
+_json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
 
 
@@ -88,7 +89,7 @@ def _key_options(command: Callable[..., Any]) -> Callable[..., Any]:
         metavar="FILE",
         type=click.Path(readable=False),
         multiple=True,
-        help="A file with a key that opens it, such as an older caKey.",
+        help="A file with a key that decrypts the snapshot, such as an older caKey.",
     )(decorated)
 
 
@@ -98,8 +99,8 @@ def snapshot() -> None:
     Take and restore snapshots of etcd.
 
     VERSION is a version as e2d snapshot list shows it, or the path of a file that was
-    copied from a store or written by etcdctl or the original e2d. Without VERSION, the
-    newest snapshot is meant.
+    copied from a store or written by etcdctl or Go e2d. The default is the newest
+    snapshot.
     """
 
 
@@ -156,7 +157,8 @@ def show(
     backup, _ = _with_backup(version, configuration, opening, _no_work)
     if backup.manifest is None:
         raise click.ClickException(
-            f"{backup.title} has no manifest: e2d snapshot verify reads it"
+            f"{backup.title} has no manifest to show; use e2d snapshot verify to "
+            "check the snapshot itself"
         )
     if as_json:
         print_json(manifest_document(backup))
@@ -167,7 +169,11 @@ def show(
 @snapshot.command()
 @_version
 @_config
-@click.option("--drill", is_flag=True, help="Also restore it on trial, and run etcd.")
+@click.option(
+    "--drill",
+    is_flag=True,
+    help="Also restore it into a scratch directory, and run etcd on it.",
+)
 @_json
 @_key_options
 def verify(
@@ -181,7 +187,7 @@ def verify(
     """
     Read a whole snapshot, and check everything that can be checked.
 
-    Use --open-with to test whether a key that is kept elsewhere opens it.
+    Use --open-with to test whether a key that is kept elsewhere decrypts it.
     """
 
     async def check(
@@ -208,12 +214,15 @@ def verify(
     text = f"{printable(backup.title)}: whole, revision {revision}"
     if drill:
         why = drilled["not_compared"]
-        text += "; restored on trial, "
+        text += "; the test restore passed, "
         text += f"keys not compared: {why}" if why else "with the same keys"
     if not backup.signed:
-        text += "; no key here signed it, so it was not checked for changes"
+        text += (
+            "; it is not signed by a key of this node, so tampering would not be "
+            "noticed"
+        )
     if opening[0] and backup.manifest is not None and not backup.manifest.keys:
-        text += "; it is not sealed, so no key was tried"
+        text += "; it is not encrypted, so no key was tried"
     click.echo(text)
 
 
@@ -274,8 +283,8 @@ def restore(
 
     The other nodes join it. A cluster that still runs is stopped once the snapshot is
     ready, and its data is set aside. Without a daemon, the data directory must be
-    empty. The command shows what would be lost, and asks. Ctrl-C withdraws the order,
-    unless the new cluster is committed already.
+    empty. The command shows what would be lost, and asks. Ctrl-C cancels the restore,
+    unless the new cluster is already committed.
     """
     from e2d.cli.restoring import RestoreByHand
     from e2d.cli.snapshot_origin import find_origin
@@ -288,8 +297,8 @@ def restore(
         name = None if backup.manifest is None else backup.manifest.cluster_name
         if version is None and name not in (None, loaded.configuration.cluster_name):
             raise click.ClickException(
-                f"the newest snapshot is of the cluster {name!a}: to restore it all the"
-                f" same, name it ({backup.title})"
+                f"the newest snapshot belongs to another cluster, {name!a}; to "
+                f"restore it anyway, give its version ({backup.title})"
             )
         fetcher.check_opens(backup)
         path = version if backup.copied else None
@@ -309,7 +318,7 @@ def restore(
 
 @snapshot.command()
 @_config
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @_json
 def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     """
@@ -347,7 +356,11 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
         versions = [each.version for each in pruning.removed]
         print_json({"removed": versions, "finished": pruning.is_finished})
         return
-    click.echo(removed if pruning.is_finished else f"{removed}; run it again for more")
+    click.echo(
+        removed
+        if pruning.is_finished
+        else f"{removed}; run the command again to remove more"
+    )
 
 
 @snapshot.command()
@@ -356,14 +369,17 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 @_key_options
 def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
     """
-    Make all snapshots open with the keys that are configured now.
+    Let the keys that are configured now decrypt all snapshots.
 
-    Give the keys that open them so far with --key. Only the manifests change; the
+    Give the old keys with --key. Only the manifests change; the
     snapshots are not uploaded again.
     """
     configuration = _configuration(config, needs.REKEY)
     if not configuration.snapshot.encryption:
-        raise WrongUsage("snapshot.encryption is off: there are no keys to seal for")
+        raise WrongUsage(
+            "snapshot.encryption is off, so there are no keys to change to; switch "
+            "it on first"
+        )
 
     async def change(
         pool: SnapshotThreads, store: ISnapshotStore
@@ -379,7 +395,7 @@ def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
     else:
         click.echo(f"changed {format_count(len(changed), 'snapshot')}")
     if problems:
-        stay = "stays as it was" if len(problems) == 1 else "stay as they were"
+        stay = "was not changed" if len(problems) == 1 else "were not changed"
         message = f"{format_count(len(problems), 'snapshot')} {stay}: {problems[0]}"
         raise click.ClickException(printable(message))
 
@@ -452,8 +468,8 @@ def _with_store(
     url = configuration.snapshot.file
     if url is None and path is None:
         raise WrongUsage(
-            "snapshot.file is not set: there is no place for snapshots; name the"
-            " daemon's configuration with -c FILE"
+            "snapshot.file is not set, so there is no snapshot store; give the "
+            "daemon's configuration with -c FILE"
         )
 
     async def run(reactor: IDaemonReactor) -> _T:

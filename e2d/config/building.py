@@ -131,9 +131,10 @@ class _Builder:
                 self.findings.error(
                     written.place,
                     path,
-                    f"`{path}` is on every address, but this host has none beyond "
-                    "loopback",
-                    f"write one, such as `{Address(_LOOPBACK, written.port)}`",
+                    f"`{path}` means this host's network address, but the host has "
+                    "only loopback addresses",
+                    "set a specific address, such as "
+                    f"`{Address(_LOOPBACK, written.port)}`",
                 )
             listen = Address(host_ip or _LOOPBACK, written.port)
         return Endpoint(listen=listen, advertise=listen)
@@ -172,8 +173,8 @@ class _Builder:
         self.findings.warn(
             self.settings.place(holder),
             holder,
-            f"`{holder}` has the default port of `api.addr`",
-            f"`api.addr: {address}` is used",
+            f"`{holder}` uses the default port of `api.addr`",
+            f"e2d uses `api.addr: {address}` instead",
         )
         return address
 
@@ -195,8 +196,8 @@ class _Builder:
             self.findings.error(
                 self.settings.place("discovery.initialPeers"),
                 "discovery.initialPeers",
-                f"`discovery.initialPeers`: {quoted(str(peer))} is this host, which "
-                "has no address beyond loopback",
+                f"`discovery.initialPeers`: {quoted(str(peer))} means this host's "
+                "network address, but the host has only loopback addresses",
             )
             return peer
         return Address(self.host.host_ip, peer.port)

@@ -76,7 +76,8 @@ def _check_size(node: Configuration, report: _Report) -> None:
     if size > 1 and alone and not broken:
         report.error(
             "requiredClusterSize",
-            f"`requiredClusterSize` is {size}, but nothing says where the others are",
+            f"`requiredClusterSize` is {size}, but e2d has no way to find the other "
+            "nodes",
             "give `discovery.initialPeers` or `discovery.type`",
         )
     for key, endpoint in (
@@ -86,14 +87,14 @@ def _check_size(node: Configuration, report: _Report) -> None:
         if size > 1 and is_loopback(endpoint.advertise.host):
             report.warn(
                 key,
-                f"`{key}`: {quoted(str(endpoint.advertise))} is loopback, so only "
-                "nodes on this host reach it",
+                f"`{key}`: {quoted(str(endpoint.advertise))} is a loopback address, "
+                "so only nodes on this host can reach it",
             )
         elif size > 1 and is_docker_bridge(endpoint.advertise.host):
             report.warn(
                 key,
-                f"`{key}`: {quoted(str(endpoint.advertise))} is on Docker's "
-                "bridge, so only this host reaches it, and other hosts have the same",
+                f"`{key}`: {quoted(str(endpoint.advertise))} is on Docker's bridge, "
+                "so other hosts cannot reach it, and may have the same address",
                 "set `advertise` to an address of the host, or a DNS name",
             )
 
@@ -118,7 +119,8 @@ def _check_discovery(node: Configuration, report: _Report) -> None:
         first = node.discovery.matches[0][0]
         report.warn(
             "discovery.matches",
-            f"DigitalOcean is asked for one tag only: {quoted(first)}",
+            "`discovery.matches` has several tags, but DigitalOcean is searched for "
+            f"only one: {quoted(first)}",
         )
     for kind in ("dns", "exec", "file"):
         key = _NEEDED_BY_TYPE[kind]
@@ -136,12 +138,12 @@ def _check_tls(node: Configuration, report: _Report) -> None:
     if node.ca_cert is None and node.ca_key is not None:
         report.error(
             "caKey",
-            "`caKey` without `caCert`",
-            "give both, or `caCert` alone where others issue the certificates",
+            "`caKey` is given without `caCert`",
+            "give both, or `caCert` alone if the certificates are issued elsewhere",
         )
     elif node.ca_cert is None and certs is not None:
         report.findings.error(
-            certs, "certs", "`certs` without `caCert`", "give `caCert`"
+            certs, "certs", "`certs` is given without `caCert`", "give `caCert`"
         )
     for cert, key in (
         ("certs.server.cert", "certs.server.key"),
@@ -152,7 +154,7 @@ def _check_tls(node: Configuration, report: _Report) -> None:
             given, other = (cert, key) if report.settings.given(cert) else (key, cert)
             report.error(
                 given,
-                f"`{given}` without `{other}`",
+                f"`{given}` is given without `{other}`",
                 "give both",
             )
     place = report.settings.place("certs.renewBefore")
@@ -184,7 +186,11 @@ def _check_gossip_keys(node: Configuration, report: _Report) -> None:
     report.refuse_both("gossip.keys", "gossip.keysFile")
     _check_number_of_keys(report, [parse_ring_key(key.reveal()) for key in ring.keys])
     if ring.insecure and (keyed or node.ca_key) and not node.gossip_migrates:
-        why = "there are keys" if keyed else "a key is derived from the CA's"
+        why = (
+            "gossip keys are configured"
+            if keyed
+            else "gossip is encrypted with a key derived from `caKey`"
+        )
         report.warn("gossip.insecure", f"`gossip.insecure` has no effect: {why}")
     if not ring.enabled or keyed or node.ca_key is not None:
         return
@@ -194,19 +200,20 @@ def _check_gossip_keys(node: Configuration, report: _Report) -> None:
         report.findings.error(
             report.settings.place("caCert"),
             "caCert",
-            "TLS without `caKey` leaves gossip without a key",
-            "give `gossip.keys` or `gossip.keysFile`, or accept it with "
-            "`gossip.insecure: true`",
+            "TLS is on, but without `caKey` there is no key to encrypt gossip",
+            "give `gossip.keys` or `gossip.keysFile`, or accept unencrypted gossip "
+            "with `gossip.insecure: true`",
             about=("gossip.keys",),
         )
         return
     # The original's 1.0 line encrypts all the same, with a key of zeros.
     zeros = ring.compat is GossipCompatibility.ORIGINAL
-    how = "sealed with a key that is no secret" if zeros else "not encrypted"
+    how = "encrypted with a publicly known key" if zeros else "not encrypted"
     report.findings.warn(
         None,
         "gossip.keys",
-        f"gossip is {how}: whoever reaches it can steer the membership",
+        f"gossip is {how}: anyone who can reach the gossip port can influence etcd's "
+        "membership",
         "give `caCert` and `caKey`, or `gossip.keys`",
     )
 
@@ -217,8 +224,7 @@ def _check_number_of_keys(report: _Report, keys: list[bytes]) -> None:
     if len(keys) > MAXIMUM_KEYS:
         report.error(
             "gossip.keys",
-            f"`gossip.keys` has {len(keys)} keys, and a ring has at most "
-            f"{MAXIMUM_KEYS}",
+            f"`gossip.keys` has {len(keys)} keys, but the limit is {MAXIMUM_KEYS}",
         )
 
 
@@ -226,8 +232,9 @@ def _check_gossip_label(node: Configuration, report: _Report) -> None:
     if node.gossip_ring.compat is not None and report.settings.given("gossip.label"):
         report.error(
             "gossip.label",
-            "`gossip.label` with `gossip.compat`: the original knows no labels",
-            "drop one of them",
+            "`gossip.label` cannot be used with `gossip.compat`, because Go e2d does "
+            "not support labels",
+            "remove one of them",
         )
 
 
@@ -236,14 +243,14 @@ def _check_auth(node: Configuration, report: _Report) -> None:
     auth, place = node.etcd.auth, report.settings.section_given("etcd.auth")
     if auth is None and place is not None:
         report.findings.error(
-            place, "etcd.auth.user", "`etcd.auth` without a user", "give `user`"
+            place, "etcd.auth.user", "`etcd.auth` has no user", "give `user`"
         )
     if auth is not None and auth.password is None and auth.password_file is None:
         report.findings.error(
             place,
             "etcd.auth.passwordFile",
-            "`etcd.auth` without a password",
-            "give `etcd.auth.passwordFile`, or drop `etcd.auth` and use a client "
+            "`etcd.auth` has no password",
+            "give `etcd.auth.passwordFile`, or remove `etcd.auth` and use a client "
             "certificate",
         )
 
@@ -266,8 +273,8 @@ def _check_snapshots(node: Configuration, report: _Report) -> None:
         report.findings.error(
             report.settings.section_given("snapshot.retention"),
             "snapshot.retention",
-            "`snapshot.retention` keeps nothing",
-            "keep at least the `last: 1`",
+            "`snapshot.retention` would keep no snapshots",
+            "set at least `last: 1`",
         )
     if snapshot.file is not None and snapshot.file.startswith("file://"):
         _check_path(report, snapshot.file)
@@ -283,14 +290,15 @@ def _check_recipients(node: Configuration, report: _Report) -> None:
     if not (node.ca_cert or node.ca_key or others or broken):
         report.error(
             "snapshot.encryption",
-            "`snapshot.encryption` needs a key to seal snapshots for",
+            "`snapshot.encryption` is on, but there is no key to encrypt snapshots "
+            "with",
             "give `caCert` and `caKey`, or `snapshot.keyFiles`, or switch it off",
         )
     elif not others and snapshot.file is not None:
         report.warn(
             "snapshot.encryption",
-            "`snapshot.encryption`: only the CA's key opens these snapshots, so they"
-            " are lost with the last copy of it",
+            "`snapshot.encryption`: only the CA's key can decrypt the snapshots, so "
+            "they are useless if that key is lost",
             "keep a copy of `caKey` elsewhere, or add a public key whose private key is"
             " elsewhere to `snapshot.keyFiles`",
         )
@@ -309,7 +317,7 @@ def _check_store_arguments(report: _Report) -> None:
                 report.settings.place(key),
                 path,
                 f"{quoted(path)} is unknown",
-                f"known is `{ROLE_SESSION_NAME}`",
+                f"the only supported name is `{ROLE_SESSION_NAME}`",
             )
 
 
@@ -340,7 +348,7 @@ def _check_recovery(node: Configuration, report: _Report) -> None:
     if node.recovery.require_snapshot and unstored:
         report.error(
             "recovery.requireSnapshot",
-            "`recovery.requireSnapshot` without a store could never be met",
+            "`recovery.requireSnapshot` needs a snapshot store",
             "give `snapshot.file`",
         )
     if node.membership.spares > 1:
@@ -354,13 +362,13 @@ def _check_dangers(node: Configuration, report: _Report) -> None:
     if node.etcd.unsafe_no_fsync:
         report.warn(
             "unsafeNoFsync",
-            "`unsafeNoFsync`: a power cut loses acknowledged writes",
+            "`unsafeNoFsync` is on, so a power cut loses acknowledged writes",
         )
     if not is_loopback(node.api.addr.host):
         report.warn(
             "api.addr",
             f"`api.addr`: {quoted(str(node.api.addr))} is open to the network",
-            f"`127.0.0.1:{node.api.addr.port}` is not",
+            f"use `127.0.0.1:{node.api.addr.port}` to keep it local",
         )
     if node.metrics is None and report.settings.given("metrics.disableAuth"):
         report.warn(
@@ -375,8 +383,8 @@ def _check_socket(node: Configuration, report: _Report) -> None:
     if path is not None and len(path.encode()) > _MAXIMUM_SOCKET_BYTES:
         report.error(
             "api.socket",
-            f"`api.socket` has {len(path.encode())} bytes, and a socket's path may "
-            f"have {_MAXIMUM_SOCKET_BYTES}",
+            f"`api.socket` has {len(path.encode())} bytes, but the limit for a "
+            f"socket's path is {_MAXIMUM_SOCKET_BYTES}",
             "choose a shorter one",
         )
 
@@ -399,8 +407,8 @@ def _check_link_local(node: Configuration, report: _Report) -> None:
         if is_link_local(address.host):
             report.warn(
                 key,
-                f"`{key}`: {quoted(str(address))} is link-local, and of no use "
-                "without a zone, which etcd does not take",
+                f"`{key}`: {quoted(str(address))} is link-local, so it needs a zone, "
+                "which etcd does not support",
                 "use another address of that host",
             )
 

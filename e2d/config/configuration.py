@@ -96,8 +96,8 @@ class Configuration:
         ),
         default=None,
         default_words="`discovery.matches.name` of an autoscaling group, else `e2d`",
-        about="The cluster's name. Nodes and snapshots of another name are never "
-        "joined, counted or restored.",
+        about="The cluster's name. e2d never joins or counts nodes with another "
+        "cluster name, and never restores their snapshots.",
     )
     required_cluster_size: int = key(
         "requiredClusterSize",
@@ -105,8 +105,9 @@ class Configuration:
         default=1,
         zero_is_default=True,
         since=ALPHA,
-        about="How many voting members a new cluster starts with. Once it runs, this "
-        "only proposes: the size in force is kept in etcd.",
+        about="How many voting members a new cluster starts with. A running cluster "
+        "keeps its target size in etcd, and a change of this key only proposes a "
+        "new one.",
     )
     client: Endpoint = derived_key(
         "clientAddr",
@@ -140,7 +141,7 @@ class Configuration:
         default=None,
         zero_is_default=True,
         since=ALPHA,
-        about="The certificate of the CA, PEM. It switches TLS on, with client "
+        about="The CA's certificate, in PEM. It switches TLS on, with client "
         "certificates required.",
     )
     ca_key: str | None = key(
@@ -149,8 +150,8 @@ class Configuration:
         default=None,
         zero_is_default=True,
         since=ALPHA,
-        about="The CA's private key: leaf certificates are then issued here, and the "
-        "keys of gossip and snapshots are derived from it.",
+        about="The CA's private key. With it, the node issues its own certificates, "
+        "and derives the keys for gossip and snapshots.",
     )
     evict_after: float = key(
         "evictAfter",
@@ -159,7 +160,7 @@ class Configuration:
         zero_is_default=True,
         since=ALPHA,
         alias="healthCheckTimeout",
-        about="How long after its loss a member is removed from etcd.",
+        about="How long a member may be down before it is removed from etcd.",
     )
     health_check_interval: float = key(
         "healthCheckInterval",
@@ -167,8 +168,8 @@ class Configuration:
         default=60.0,
         zero_is_default=True,
         since=ALPHA,
-        about="How often this node's own etcd is asked whether it is healthy. The "
-        "original ignored this key.",
+        about="How often e2d checks the health of this node's etcd. Go e2d ignored "
+        "this key.",
     )
     override_name: str | None = key(
         "overrideName",
@@ -190,7 +191,7 @@ class Configuration:
         default="info",
         zero_is_default=True,
         since=ALPHA,
-        about="The lowest level of gossip's events that are logged.",
+        about="The log level for gossip.",
     )
 
     @property
@@ -218,9 +219,9 @@ SECTIONS = {
     "": "The node.",
     "cluster": "The cluster this node belongs to.",
     "certs": "Leaf certificates. Needs `caCert`.",
-    "certs.server": "Shown to clients of etcd.",
-    "certs.peer": "Shown to other members.",
-    "certs.client": "Used by e2d itself against etcd.",
+    "certs.server": "The certificate that etcd presents to clients.",
+    "certs.peer": "The certificate that etcd presents to other members.",
+    "certs.client": "The certificate that e2d presents to etcd.",
     "discovery": "How other nodes are found.",
     "gossip": "The gossip ring.",
     "etcd": "The etcd process.",
@@ -229,11 +230,11 @@ SECTIONS = {
     "membership": "How members come and go.",
     "snapshot": "Backups.",
     "snapshot.retention": "Which snapshots are kept.",
-    "snapshot.drill": "When a backup is restored on trial.",
+    "snapshot.drill": "Drills, which are test restores of backups.",
     "snapshot.s3": "How a bucket is reached. Credentials are found as `aws` finds "
     "them: in `AWS_...`, in `~/.aws`, or from the host's role.",
     "recovery": "What happens when the cluster is lost.",
-    "api": "Where e2d itself answers.",
+    "api": "Where e2d's own API listens.",
 }
 """Every mapping that holds keys, by path, and what it is about."""
 

@@ -210,7 +210,7 @@ def parse(text: str, findings: Findings) -> MapNode | None:
         findings.error(
             None,
             "",
-            f"larger than {MAXIMUM_BYTES >> 20} MiB, the limit of a configuration",
+            f"the file is larger than the limit of {MAXIMUM_BYTES >> 20} MiB",
         )
         return None
     try:
@@ -225,13 +225,15 @@ def parse(text: str, findings: Findings) -> MapNode | None:
         findings.error(
             None,
             "",
-            "no configuration in it",
-            "a single node with all defaults is `kind: Configuration`",
+            "the file contains no configuration",
+            "for a single node with all defaults, write `kind: Configuration`",
         )
         return None
     if len(found) > 1:
         findings.warn(
-            _place(found[1]), "", "only the first document is read, this one is not"
+            _place(found[1]),
+            "",
+            "this YAML document is ignored, because only the first one is read",
         )
     return _root(found[0], findings)
 
@@ -279,7 +281,8 @@ def _report_syntax(error: yaml.MarkedYAMLError, findings: Findings) -> None:
         suggestion = "indent with spaces, not with tabs"
     elif mark is not None and _no_break_space(mark):
         suggestion = (
-            "type the space anew, here or in the line before: it is a no-break one"
+            "replace the no-break space in this line or the one before with a normal "
+            "space"
         )
     findings.error(place, "", f"not valid YAML: {problem}", suggestion)
 

@@ -49,7 +49,7 @@ _DOCKER_BRIDGE = ip_network("172.17.0.0/16")
 _NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]{0,251}[A-Za-z0-9_])?\.?", re.ASCII)
 _WITH_PORT = re.compile(r"([0-9.]+|\[.+\]):[0-9]+", re.ASCII)
 _MAXIMUM_PORT = 65535
-_NO_ZONE = "use an address that is not link-local: etcd takes no zone"
+_NO_ZONE = "use an address that is not link-local: etcd does not support zones"
 
 
 @frozen(kw_only=True)
@@ -230,7 +230,7 @@ def read_peer(text: str, port: int) -> Address:
     number = int(digits) if re.fullmatch("[0-9]{1,5}", digits, re.ASCII) else -1
     address = _peer(host, number, port)
     if address is None:
-        raise ValueError("is no address")
+        raise ValueError("is not an address")
     return address
 
 

@@ -29,15 +29,15 @@ __all__ = [
     "known_as",
 ]
 
-_DECIDES = "e2d decides it when it founds or joins a cluster"
-_DISCOVERY = "nodes are found by e2d: `discovery`"
+_DECIDES = "e2d sets it when it creates or joins a cluster"
+_DISCOVERY = "use e2d's `discovery`"
 _CERTIFICATES = "use `caCert` and `certs`"
-_LOG = "e2d reads etcd's log in a form of its own"
+_LOG = "e2d reads etcd's log, and needs it in a fixed place and format"
 
 OWNED_FLAGS: dict[str, str] = {
     "name": "use `overrideName`",
     "data-dir": "use `dataDir`",
-    "wal-dir": "log and data must be on one disk, so that they are swapped together",
+    "wal-dir": "the WAL must stay in `dataDir`, so that e2d moves it with the data",
     "listen-peer-urls": "use `peerAddr`",
     "initial-advertise-peer-urls": "use `advertise` in `peerAddr`",
     "listen-client-urls": "use `clientAddr`",
@@ -91,9 +91,9 @@ OWNED_FLAGS: dict[str, str] = {
     "log-level": "use `EtcdLogLevel`",
     "debug": "use `EtcdLogLevel`",
     "config-file": "etcd would ignore every other flag",
-    "version": "etcd would only print it",
-    "help": "etcd would only print it",
-    "h": "etcd would only print it",
+    "version": "etcd would print a text and exit",
+    "help": "etcd would print a text and exit",
+    "h": "etcd would print a text and exit",
 }
 """Flags that e2d sets or must never see set, and what to use instead."""
 
@@ -103,9 +103,9 @@ _MAXIMUM_FLAGS = 200
 _MAXIMUM_VALUE = 4096
 
 _OWNED_VARIABLES = {
-    "PATH": "name the program by `etcd.binary`",
-    "HOME": "etcd needs none",
-    "NOTIFY_SOCKET": "systemd is told by e2d alone",
+    "PATH": "set the program's path in `etcd.binary`",
+    "HOME": "etcd does not need it",
+    "NOTIFY_SOCKET": "only e2d notifies systemd",
     "LD_PRELOAD": "run a wrapper as `etcd.binary` if you must",
 }
 
@@ -133,7 +133,7 @@ def environment_refusal(name: str) -> str:
     if name in _OWNED_VARIABLES:
         return f"is set by e2d; {_OWNED_VARIABLES[name]}"
     if _VARIABLE.fullmatch(name) is None:
-        return "is not a name of a variable"
+        return "is not a valid variable name"
     return ""
 
 
@@ -171,7 +171,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
             findings.error(
                 item.place,
                 key,
-                f"`{key}` holds flags, not {shown(item)}",
+                f"`{key}` must contain flags, not {shown(item)}",
                 "write each as one item, `--flag=value`",
             )
             return None
@@ -185,7 +185,7 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
         name = re.sub("^--?", "", written)
         if reason := flag_refusal(name):
             findings.error(
-                place, key, f"`{key}` may not set `--{name}`, which e2d owns", reason
+                place, key, f"`{key}` may not set `--{name}`, which e2d manages", reason
             )
             return None
         if _FLAG.fullmatch(name) is None:
@@ -215,8 +215,8 @@ class FlagArguments(Kind[tuple[tuple[str, str | None], ...]]):
                 findings.warn(
                     place,
                     key,
-                    f"`{key}`: `--{other}` and `--{name}` are one flag, and the last"
-                    " counts",
+                    f"`{key}`: `--{other}` and `--{name}` are the same flag, so only "
+                    "the last one is used",
                     "give it once: e2d translates it for each version of etcd",
                 )
 

@@ -124,7 +124,9 @@ class Text(Kind[str]):
             self.refuse(node, key, findings)
             return None
         if not isinstance(node.value, str):
-            self.refuse(node, key, findings, f'in quotes it is text: "{node.text}"')
+            self.refuse(
+                node, key, findings, f'to make it text, quote it: "{node.text}"'
+            )
             return None
         if not self._fits(node.value):
             self.refuse(node, key, findings)
@@ -178,7 +180,8 @@ class SecretText(Kind[Secret]):
             findings.error(
                 node.place,
                 key,
-                f"`{key}` is `{MASK}`, which stands for a secret that was not shown",
+                f"`{key}` is `{MASK}`, the placeholder that `e2d config show` prints "
+                "for a secret",
                 "write the secret itself, or name a file that holds it",
             )
             return None
@@ -476,7 +479,7 @@ def _text_of(node: Node, path: str, findings: Findings) -> str | None:
             return ""
         if isinstance(node.value, str):
             return node.value
-        hint = f'in quotes it is text: "{node.text}"'
+        hint = f'to make it text, quote it: "{node.text}"'
     else:
         hint = ""
     findings.error(

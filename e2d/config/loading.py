@@ -116,7 +116,7 @@ def _warn_of_unused(
         if place is not None and not place.origin:
             unused.append(f"{each.node.place.origin} (`{each.key}`)")
     if unused:
-        findings.warn(None, "", f"takes precedence over {', '.join(unused)}")
+        findings.warn(None, "", f"this file takes precedence over {', '.join(unused)}")
 
 
 def _notice(given: Sequence[Given], settings: Settings) -> str:
@@ -125,7 +125,7 @@ def _notice(given: Sequence[Given], settings: Settings) -> str:
         return ""
     origins = dict.fromkeys(each.node.place.origin for each in used)
     written = in_one_line((each.key, settings.get(each.key)) for each in used)
-    return f"{', '.join(origins)}: the same in a file is {written}"
+    return f"{', '.join(origins)}: the equivalent in a configuration file is {written}"
 
 
 def default(
@@ -177,7 +177,9 @@ def read_configuration(
             return default(host, original, needs)
         raise _unusable(name, "there is no such file") from None
     except IsADirectoryError:
-        raise _unusable(name, "this is a directory", "name the file in it") from None
+        raise _unusable(
+            name, "this is a directory", "give the path of the configuration file"
+        ) from None
     except PermissionError:
         raise _unusable(name, "no permission to read it") from None
     except OSError as error:
@@ -193,7 +195,7 @@ def _read(
 ) -> Loaded:
     content = stream.read(MAXIMUM_BYTES + 1)
     if len(content) > MAXIMUM_BYTES:
-        limit = f"larger than {MAXIMUM_BYTES >> 20} MiB, the limit of a configuration"
+        limit = f"the file is larger than the limit of {MAXIMUM_BYTES >> 20} MiB"
         raise _unusable(source, limit)
     encoding = encoding_of(content)
     try:
@@ -205,7 +207,7 @@ def _read(
         name = "-".join(encoding.upper().split("-")[:2])
         raise _unusable(
             source,
-            f"not {name}: the byte 0x{byte:02x}",
+            f"the file is not valid {name}: it has the byte 0x{byte:02x}",
             "save it as UTF-8",
             place,
         ) from None

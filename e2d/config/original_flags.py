@@ -215,7 +215,7 @@ def _warn_of_others(environment: Mapping[str, str], findings: Findings) -> None:
             "is not a setting of e2d",
             f"did you mean `{_PREFIX}{meant}`?"
             if meant
-            else "`e2d config schema` lists what a file may say",
+            else "`e2d config schema` lists the configuration keys",
         )
 
 
@@ -282,8 +282,9 @@ def _discovery(written: Scalar, findings: Findings) -> Iterator[Given]:
         findings.error(
             written.place,
             "discovery.type",
-            f"{quoted(method)} finds no peers",
-            suggestion_for(method, _DISCOVERY) or "name them: --bootstrap-addrs",
+            f"{quoted(method)} is not a known discovery method",
+            suggestion_for(method, _DISCOVERY)
+            or "list the peers with --bootstrap-addrs",
         )
         return
     yield Given(key="discovery.type", node=_node(name, written.place))

@@ -27,7 +27,7 @@ Configuration
 e2d reads one YAML file: ``-c FILE``, or ``-c -`` for standard input. Without ``-c`` it
 is ``config.yaml`` in the working directory if there is one; without any file a single
 node runs on loopback only. ``e2d config check`` names every error of a file at once,
-each with its line and column; ``e2d config show`` prints what a file comes to, in the
+each with its line and column; ``e2d config show`` prints the effective values in the
 newest form, secrets as ``***``; ``e2d config schema`` prints a JSON Schema for editors.
 
 Without ``-c`` and ``config.yaml``, ``e2d config`` and ``e2d discover`` read the file of
@@ -48,12 +48,12 @@ unknown key still stops a command that writes certificates or changes the store.
 Versions
 --------
 
-``apiVersion`` is ``e2d.crit.sh/v1beta1``, or ``e2d.crit.sh/v1alpha1`` for files of the
-original e2d; without it, a file is v1alpha1. Every key may be used in both. A v1alpha1
+``apiVersion`` is ``e2d.crit.sh/v1beta1``, or ``e2d.crit.sh/v1alpha1`` for files of
+Go e2d; without it, a file is v1alpha1. Every key may be used in both. A v1alpha1
 file keeps its meaning: where a new default would change what is stored, deleted, or
 which members exist, its default is the old one, and ``e2d config show`` spells it out.
 
-The page :doc:`from-the-original` has what differs from the original.
+The page :doc:`from-the-original` lists the differences from Go e2d.
 
 Values
 ------
@@ -61,11 +61,11 @@ Values
 *Durations* are written as in Go, and with days: ``1h30m``, ``1.5s``, ``7d``. *Sizes*
 are bytes, or have a unit: ``512MiB``, ``2G``. An *endpoint* is ``host:port`` or a
 mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that others
-are told; an IPv6 address in ``host:port`` needs brackets. For ``0.0.0.0`` or ``::``
+connect to; an IPv6 address in ``host:port`` needs brackets. For ``0.0.0.0`` or ``::``
 without ``advertise``, e2d listens on this host's first address beyond loopback, IPv4
-before IPv6, and advertises it. Numbers and booleans may stand in quotes. A
-value of ``null`` counts as not given; so do ``0`` and an empty text for the keys of the
-original.
+before IPv6, and advertises it. Numbers and booleans may be quoted. A
+value of ``null`` counts as not given; so do ``0`` and an empty text for the keys that
+Go e2d has.
 
 Anchors, aliases and merge keys (``<<``) work. A file is UTF-8, UTF-16 or UTF-32. It may
 have 1 MiB and 10,000 values. Only its first document that holds something is read.

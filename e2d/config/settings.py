@@ -170,7 +170,9 @@ class _Reader:
         other = self._names.setdefault(key.path, path)
         if other != path:
             self._findings.error(
-                entry.place, path, f"`{path}` is another name of `{other}`: give one"
+                entry.place,
+                path,
+                f"`{path}` is another name for `{other}`: give only one of them",
             )
             return
         self._read_value(key, entry.node, path)

@@ -75,7 +75,8 @@ class Transaction(Block[Mode]):
         state = model._state  # noqa: SLF001 - a public name would hide a column
         if state.client is not self._client:
             raise UsageError(
-                f"table {state.keys.name} is of another connection: open it on this one"
+                f"table {state.keys.name} belongs to another connection: open it on "
+                "this one"
             )
         return Table(self._scope, state)
 
@@ -86,7 +87,7 @@ class Transaction(Block[Mode]):
     async def _enter(self) -> None:
         if self._scope.stm is not None:
             raise UsageError(
-                "this transaction is open already: take another from db.transaction()"
+                "this transaction is already open: get a new one from db.transaction()"
             )
         self._scope.stm = STM(self._committer)
         self._scope.stm.expect(*self._fences)

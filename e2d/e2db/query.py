@@ -142,12 +142,12 @@ class Selectable(InScope[Mode], Generic[Row, Mode]):
 
     def __bool__(self) -> NoReturn:
         raise UsageError(
-            "a table or a query has no truth value: ask first() or count()"
+            "a table or a query has no truth value: use first() or count()"
         )
 
     def __contains__(self, _item: object) -> NoReturn:
         raise UsageError(
-            '"in" does not work on a table or a query: ask get() or first()'
+            '"in" does not work on a table or a query: use get() or first()'
         )
 
     def __iter__(self) -> Iterator[Row]:
@@ -171,7 +171,7 @@ class Selectable(InScope[Mode], Generic[Row, Mode]):
     def _check_unlimited(self, what: str) -> None:
         if self._clauses.limit is not None or self._clauses.offset:
             raise UsageError(
-                f"{what} has no use for limit() and offset(): leave them out"
+                f"{what} does not support limit() and offset(): leave them out"
             )
 
     async def _at_most(self, count: int) -> list[Row]:

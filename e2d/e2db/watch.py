@@ -139,7 +139,9 @@ class Watch(Block[Mode], Generic[Row, Mode]):
 
     async def _next(self, seconds: float) -> Change[Row] | None:
         if not self._reading.acquire(blocking=False):
-            raise UsageError("this watch has a reader already: make one for each")
+            raise UsageError(
+                "this watch already has a reader: make a watch for each reader"
+            )
         try:
             return await self._take(self._client.runtime.now() + seconds)
         finally:

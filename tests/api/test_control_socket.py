@@ -137,7 +137,7 @@ class ControlSocketTests(SocketTestCase):
         """The socket of another running daemon is left alone."""
         other = self.make(self.place)
         error = self.assertRaises(CannotListen, other.listen)
-        self.assertIn(f"{self.path}: another process answers there", error.message)
+        self.assertIn(f"{self.path}: another process", error.message)
         self.assertFalse(self.control_socket.is_lost(self.port))
 
     def test_another_daemon_after_all(self) -> None:

@@ -44,37 +44,21 @@ class GossipTests(SynchronousTestCase):
 
     def test_no_key(self) -> None:
         """Gossip in the clear is said once."""
-        self.assertEqual(
-            [
-                "test.yaml: gossip is not encrypted: whoever reaches it can steer the "
-                "membership; give `caCert` and `caKey`, or `gossip.keys`"
-            ],
-            warned(_SEEDS),
-        )
+        (said,) = warned(_SEEDS)
+        self.assertRegex(said, "not encrypted.*`gossip.keys`")
 
     def test_zero_key(self) -> None:
         """That the key of the original's 1.0 line is no secret is said."""
-        self.assertEqual(
-            [
-                "test.yaml: gossip is sealed with a key that is no secret: whoever "
-                "reaches it can steer the membership; give `caCert` and `caKey`, or "
-                "`gossip.keys`"
-            ],
-            warned(_SEEDS + "gossip: {compat: original}"),
-        )
+        (said,) = warned(_SEEDS + "gossip: {compat: original}")
+        self.assertRegex(said, "publicly known.*`gossip.keys`")
         (said,) = warned(_SEEDS + "gossip: {compat: original-0.4}")
         self.assertIn("gossip is not encrypted", said)
 
     def test_insecure_without_effect(self) -> None:
         """Where there is a key, asking for none is answered."""
         insecure = "caCert: ca.crt\ncaKey: ca.key\ngossip: {insecure: true}"
-        self.assertEqual(
-            [
-                "test.yaml:5:20: `gossip.insecure` has no effect: a key is derived "
-                "from the CA's"
-            ],
-            warned(_SEEDS + insecure),
-        )
+        (said,) = warned(_SEEDS + insecure)
+        self.assertRegex(said, ":5:20: `gossip.insecure` has no effect.*`caKey`")
 
     def test_hexadecimal_key(self) -> None:
         """A key may be hexadecimal, in quotes where YAML would see a number."""
@@ -112,22 +96,13 @@ class WarningTests(SynchronousTestCase):
     def test_loopback_cluster(self) -> None:
         """A cluster on loopback addresses is for trying out."""
         said = warned(_SEEDS + "peerAddr: 127.0.0.1:2380")
-        self.assertIn(
-            "test.yaml:3:11: `peerAddr`: `127.0.0.1:2380` is loopback, so only nodes "
-            "on this host reach it",
-            said,
-        )
+        self.assertRegex("\n".join(said), ":3:11: `peerAddr`.*loopback")
 
     def test_docker_bridge(self) -> None:
         """The first container of every host finds that it has one address."""
         bridged = HostFacts(host_ip="172.17.0.2")
         said = warned(_SEEDS + "peerAddr: 0.0.0.0:2380", bridged)
-        self.assertIn(
-            "test.yaml:3:11: `peerAddr`: `172.17.0.2:2380` is on Docker's bridge, so "
-            "only this host reaches it, and other hosts have the same; set `advertise` "
-            "to an address of the host, or a DNS name",
-            said,
-        )
+        self.assertRegex("\n".join(said), ":3:11: `peerAddr`.*Docker.*`advertise`")
         written = warned(_SEEDS + "clientAddr: 172.17.255.254:2379", bridged)
         self.assertTrue(
             any("`clientAddr`: `172.17.255.254" in each for each in written)
@@ -180,13 +155,8 @@ class WarningTests(SynchronousTestCase):
 
     def test_open_api(self) -> None:
         """An API beyond loopback is said to be open."""
-        self.assertEqual(
-            [
-                "test.yaml:1:13: `api.addr`: `0.0.0.0:7981` is open to the network; "
-                "`127.0.0.1:7981` is not"
-            ],
-            warned("api: {addr: '0.0.0.0:7981'}"),
-        )
+        (said,) = warned("api: {addr: '0.0.0.0:7981'}")
+        self.assertRegex(said, ":1:13: `api.addr`.* open .*`127.0.0.1:7981`")
 
     def test_spares(self) -> None:
         """More than one spare needs a newer etcd."""

@@ -226,9 +226,9 @@ class PeerTests(SynchronousTestCase):
         for text, why in (
             ("", "has no port"),
             ("[n1]", "has no port"),
-            ("n1:65536", "is no address"),
-            ("n1:-1", "is no address"),
-            ("a b:80", "is no address"),
+            ("n1:65536", "not an address"),
+            ("n1:-1", "not an address"),
+            ("a b:80", "not an address"),
             ("fe80::1%eth0", "has too many colons"),
             ("fd00::2:7980", "needs brackets"),
         ):

@@ -33,7 +33,7 @@ class FlagTests(SynchronousTestCase):
 
     def test_wal_dir(self) -> None:
         """A log on another disk could not be swapped with the data."""
-        self.assertIn("one disk", flag_refusal("wal-dir"))
+        self.assertIn("`dataDir`", flag_refusal("wal-dir"))
 
 
 class EnvironmentTests(SynchronousTestCase):
@@ -106,4 +106,4 @@ class KnownAsTests(SynchronousTestCase):
         (warning,) = warned(
             "etcd: {extraArgs: {experimental-memory-mlock: true, memory-mlock: false}}"
         )
-        self.assertIn("are one flag, and the last counts", warning)
+        self.assertIn("same flag", warning)

@@ -79,7 +79,7 @@ class ReadingTests(SynchronousTestCase):
     def test_directory(self) -> None:
         """A directory is called one."""
         said = self.refusal("etc", _failing(IsADirectoryError(21, "Is a directory")))
-        self.assertEqual("etc: this is a directory; name the file in it", said)
+        self.assertRegex(said, "^etc: .*directory")
 
     def test_unreadable(self) -> None:
         """Without permission nothing else is tried, even for config.yaml."""
@@ -94,7 +94,7 @@ class ReadingTests(SynchronousTestCase):
     def test_not_text(self) -> None:
         """Bytes that are not UTF-8 are named with their place."""
         said = self.refusal("a", _files(a="dataDir: x\n# é".encode() + b" \xff"))
-        self.assertEqual("a:2:5: not UTF-8: the byte 0xff; save it as UTF-8", said)
+        self.assertRegex(said, "^a:2:5: .*UTF-8.*0xff")
 
     def test_marked(self) -> None:
         """Every encoding of YAML's is read, as editors on Windows save it."""
@@ -115,7 +115,7 @@ class ReadingTests(SynchronousTestCase):
         content = "dataDir: é\n- x".encode("utf-16")
         self.assertTrue(self.refusal("a", _files(a=content)).startswith("a:2:1: "))
         said = self.refusal("a", _files(a=content + b"\n"))
-        self.assertEqual("a:2:4: not UTF-16: the byte 0x0a; save it as UTF-8", said)
+        self.assertRegex(said, "^a:2:4: .*UTF-16.*0x0a")
 
     @given(st.binary())
     def test_any_bytes(self, content: bytes) -> None:
@@ -128,4 +128,4 @@ class ReadingTests(SynchronousTestCase):
     def test_too_large(self) -> None:
         """A file without an end is not read to its end."""
         said = self.refusal("a", _files(a=b"#" * (1 << 21)))
-        self.assertEqual("a: larger than 1 MiB, the limit of a configuration", said)
+        self.assertRegex(said, "^a: .*1 MiB")

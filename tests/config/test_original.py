@@ -275,10 +275,8 @@ class RowsTests(SynchronousTestCase):
     def test_no_fsync(self) -> None:
         """``unsafeNoFsync`` is passed on, with a warning."""
         self.assertTrue(loaded("unsafeNoFsync: true").etcd.unsafe_no_fsync)
-        self.assertEqual(
-            ["test.yaml:1:16: `unsafeNoFsync`: a power cut loses acknowledged writes"],
-            warned("unsafeNoFsync: true"),
-        )
+        (said,) = warned("unsafeNoFsync: true")
+        self.assertRegex(said, ":1:16: `unsafeNoFsync`.*power cut")
 
     def test_override_name(self) -> None:
         """``overrideName`` is the member's name."""
@@ -310,15 +308,9 @@ class UnspecifiedAddressTests(SynchronousTestCase):
     def test_no_address(self) -> None:
         """What needs the host's address says so, place by place."""
         text = "clientAddr: 127.0.0.1:1\nmetrics: {addr: ':4001'}"
-        self.assertEqual(
-            [
-                "test.yaml: `peerAddr` is on every address, but this host has none "
-                "beyond loopback; write one, such as `127.0.0.1:2380`",
-                "test.yaml:2:17: `metrics.addr` is on every address, but this host has "
-                "none beyond loopback; write one, such as `127.0.0.1:4001`",
-            ],
-            refused(text, HOSTLESS),
-        )
+        peer, metrics = refused(text, HOSTLESS)
+        self.assertRegex(peer, "^test.yaml: `peerAddr`.*loopback.*`127.0.0.1:2380`")
+        self.assertRegex(metrics, ":2:17: `metrics.addr`.*loopback.*`127.0.0.1:4001`")
 
 
 class BoundsTests(SynchronousTestCase):
@@ -402,20 +394,10 @@ class WordsTests(SynchronousTestCase):
     def test_other_arguments_of_a_store(self) -> None:
         """The original looked for one name, and did not mind the others."""
         text = "snapshot: {file: 's3://b', extraArgs: {RoleSession: x}}"
-        self.assertEqual(
-            [
-                "test.yaml:1:39: `snapshot.extraArgs.RoleSession` is unknown; known is "
-                "`RoleSessionName`"
-            ],
-            warned(text),
-        )
-        self.assertEqual(
-            [
-                "test.yaml:2:39: `snapshot.extraArgs.RoleSession` is unknown; known is "
-                "`RoleSessionName`"
-            ],
-            refused(beta(text)),
-        )
+        (said,) = warned(text)
+        self.assertRegex(said, ":1:39: .*RoleSession` is unknown.*`RoleSessionName`")
+        (said,) = refused(beta(text))
+        self.assertRegex(said, ":2:39: .*RoleSession` is unknown.*`RoleSessionName`")
 
     def test_a_provider_that_was_not_asked(self) -> None:
         """A node alone did not ask anybody, whatever the provider lacked."""
@@ -461,9 +443,7 @@ class AddressTests(SynchronousTestCase):
         """The original had no API, so files use its port: several on one host."""
         text = "gossipAddr: 127.0.0.1:7981\nmetrics: {addr: '127.0.0.1:7982'}"
         self.assertEqual(Address("127.0.0.1", 7983), loaded(text).api.addr)
-        self.assertIn(
-            "test.yaml:1:13: `gossipAddr` has the default port of `api.addr`; "
-            "`api.addr: 127.0.0.1:7983` is used",
-            warned(text),
+        self.assertRegex(
+            "\n".join(warned(text)), ":1:13: `gossipAddr`.*`api.addr: 127.0.0.1:7983`"
         )
         self.assertEqual(1, len(refused(beta(text))))

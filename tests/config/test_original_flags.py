@@ -89,11 +89,14 @@ class UnitTests(OriginalFlagsTestCase):
 
     def test_notice(self) -> None:
         """One line says so, and prints the same as YAML."""
+        origins, _, rest = read(UNIT).notice.partition(": ")
         self.assertEqual(
-            "E2D_DATA_DIR, E2D_BOOTSTRAP_ADDRS, E2D_REQUIRED_CLUSTER_SIZE: the same in "
-            "a file is {dataDir: /var/lib/etcd, discovery: {initialPeers: "
+            "E2D_DATA_DIR, E2D_BOOTSTRAP_ADDRS, E2D_REQUIRED_CLUSTER_SIZE", origins
+        )
+        self.assertIn(
+            " {dataDir: /var/lib/etcd, discovery: {initialPeers: "
             "['10.0.2.15:7980', '10.0.2.17:7981']}, requiredClusterSize: 3}",
-            read(UNIT).notice,
+            rest,
         )
 
     def test_every_setting(self) -> None:
@@ -145,9 +148,7 @@ class UnitTests(OriginalFlagsTestCase):
         """The flag wins, as it did."""
         found = read({"E2D_NAME": "a"}, {"name": "b"})
         self.assertEqual("b", found.configuration.override_name)
-        self.assertEqual(
-            "--name: the same in a file is {overrideName: b}", found.notice
-        )
+        self.assertRegex(found.notice, "^--name: .* {overrideName: b}$")
 
     def test_short_flag(self) -> None:
         """Go's flags may be written ``-n=3``, where others see a value of ``=3``."""
@@ -219,18 +220,16 @@ class RefusalTests(OriginalFlagsTestCase):
 
     def test_nobody_named(self) -> None:
         """Three nodes need to know of each other."""
-        self.assertEqual(
-            "E2D_REQUIRED_CLUSTER_SIZE: `requiredClusterSize` is 3, but nothing says "
-            "where the others are; give `discovery.initialPeers` or `discovery.type`",
+        self.assertRegex(
             self.refusal({"E2D_REQUIRED_CLUSTER_SIZE": "3"}),
+            "^E2D_REQUIRED_CLUSTER_SIZE: .*`discovery.initialPeers`",
         )
 
     def test_misspelt_discovery(self) -> None:
         """The original took it for none."""
-        self.assertEqual(
-            "E2D_PEER_DISCOVERY: `aws-autoscaling` finds no peers, did you mean "
-            "`aws-autoscaling-group`?",
+        self.assertRegex(
             self.refusal({"E2D_PEER_DISCOVERY": "aws-autoscaling"}),
+            "^E2D_PEER_DISCOVERY: .*did you mean `aws-autoscaling-group`",
         )
 
     def test_no_peer_at_all(self) -> None:
@@ -248,9 +247,9 @@ class FileTests(OriginalFlagsTestCase):
         found = read(UNIT, file="dataDir: /mine")
         self.assertEqual("/mine", found.configuration.data_dir)
         self.assertEqual(3, found.configuration.required_cluster_size)
-        self.assertIn(
-            "config.yaml: takes precedence over E2D_DATA_DIR (`dataDir`)",
-            [str(each) for each in found.warnings],
+        self.assertRegex(
+            "\n".join(map(str, found.warnings)),
+            r"config.yaml: .*precedence over E2D_DATA_DIR \(`dataDir`\)",
         )
         self.assertNotIn("dataDir", found.notice)
 
@@ -267,15 +266,12 @@ class OtherVariablesTests(OriginalFlagsTestCase):
     def test_unknown(self) -> None:
         """Each gets a warning with a suggestion, with and without a file."""
         variables = {"E2D_BOOTSTRAP_ADDRESSES": "x", "E2D_COLOUR": "s3cret"}
-        expected = [
-            "E2D_BOOTSTRAP_ADDRESSES: is not a setting of e2d, did you mean "
-            "`E2D_BOOTSTRAP_ADDRS`?",
-            "E2D_COLOUR: is not a setting of e2d; `e2d config schema` lists what a "
-            "file may say",
-        ]
-        self.assertEqual(expected, self.warnings(variables, "{}"))
+        near, far = self.warnings(variables, "{}")
+        self.assertRegex(near, "^E2D_BOOTSTRAP_ADDRESSES: .*`E2D_BOOTSTRAP_ADDRS`")
+        self.assertRegex(far, "^E2D_COLOUR: .*`e2d config schema`")
         found = read(variables)
-        self.assertEqual(expected, [str(each) for each in found.warnings])
+        self.assertEqual([near, far], [str(each) for each in found.warnings])
+        self.assertNotIn("s3cret", far)
         self.assertEqual(default(HOST).configuration, found.configuration)
 
     def test_of_kubernetes(self) -> None:

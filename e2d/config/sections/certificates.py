@@ -89,8 +89,9 @@ class Certificates:
         "certs.renewBefore",
         Duration(minimum=10.0),
         default=30 * DAY,
-        about="How long before its end a certificate is warned of, a third of its"
-        " lifetime at most. e2d renews its own somewhat earlier.",
+        about="How long before a certificate expires e2d warns of it; a third of its "
+        "lifetime at most. Certificates that e2d issues are renewed somewhat "
+        "earlier.",
     )
     alt_names: tuple[str, ...] = key(
         "certs.altNames",
@@ -115,9 +116,9 @@ class Certificates:
         "certs.jsonGateway",
         Boolean(),
         default=False,
-        about="Whether clients use etcd's JSON gateway, as Patroni does. With TLS it"
-        " runs only if the server certificate is good for a client too: e2d then issues"
-        " such a one, or warns.",
+        about="Whether clients use etcd's JSON gateway, as Patroni does. With TLS it "
+        "runs only if the server certificate is also valid as a client "
+        "certificate. e2d issues one that is, or warns if it cannot.",
     )
     migration: Migration | None = key(
         "certs.migration",

@@ -50,8 +50,8 @@ class Discovery:
         default=1800.0,
         zero_is_default=True,
         since=ALPHA,
-        about="How long a new cluster waits for a peer that nobody reaches, before it "
-        "starts without it.",
+        about="How long a new cluster waits for an unreachable peer before it starts "
+        "without it.",
     )
     type: str | None = key(
         "discovery.type",
@@ -67,7 +67,7 @@ class Discovery:
         "discovery.interval",
         Duration(minimum=1.0),
         default=30.0,
-        about="How often other nodes are looked up. The original did it only once.",
+        about="How often other nodes are looked up. Go e2d did it only once.",
     )
     matches: tuple[tuple[str, str], ...] = key(
         "discovery.matches",
@@ -109,7 +109,7 @@ class Discovery:
         PATH,
         default=None,
         default_words="the variable `DIGITALOCEAN_ACCESS_TOKEN`",
-        about="The file with the token that `digitalocean/tags` asks with.",
+        about="The file with the API token for `digitalocean/tags`.",
     )
 
     @property

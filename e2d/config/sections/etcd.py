@@ -77,8 +77,8 @@ class EtcdOptions:
         FlagArguments(),
         default=(),
         about="Further flags of etcd, and its feature gates, by the name that they "
-        "have in any version: e2d translates them for the etcd that runs. Flags that "
-        "e2d owns are refused.",
+        "have in any version: e2d translates them for the etcd that runs. Flags "
+        "that e2d manages are refused.",
     )
     env: tuple[tuple[str, str], ...] = key(
         "etcd.env",
@@ -143,7 +143,7 @@ class EtcdOptions:
         default=MetricsDetail.BASIC,
         zero_is_default=True,
         since=ALPHA,
-        about="How detailed etcd's metrics are. The original ignored this key.",
+        about="How detailed etcd's metrics are. Go e2d ignored this key.",
     )
 
     @property

@@ -81,12 +81,12 @@ def parse_ring_keys(text: str) -> tuple[bytes, ...]:
         except ValueError as error:
             raise ValueError(f"line {number}: a key {error}") from None
         if key in keys:
-            raise ValueError(f"line {number}: the key is there twice")
+            raise ValueError(f"line {number}: the key occurs twice")
         keys.append(key)
     if not keys:
-        raise ValueError("there is no key in it")
+        raise ValueError("the file has no key")
     if len(keys) > MAXIMUM_KEYS:
-        raise ValueError(f"there are more than {MAXIMUM_KEYS} keys in it")
+        raise ValueError(f"the file has more than {MAXIMUM_KEYS} keys")
     return tuple(keys)
 
 
@@ -125,17 +125,16 @@ class Gossip:
             single=True,
         ),
         default=(),
-        default_words="derived from the CA's key; with `gossip.compat` the original's "
-        "key",
-        about="Keys of 16, 24 or 32 bytes in base64 or hexadecimal; the first seals, "
-        "all open. At most 16.",
+        default_words="derived from the CA's key; with `gossip.compat`, Go e2d's key",
+        about="Keys of 16, 24 or 32 bytes in base64 or hexadecimal, 16 at most. The "
+        "first encrypts, and all decrypt.",
     )
     keys_file: str | None = key(
         "gossip.keysFile",
         PATH,
         default=None,
         about="A file of such keys, one in each line, instead of `gossip.keys`. Empty "
-        "lines, and lines that begin with `#`, are passed over.",
+        "lines, and lines that begin with `#`, are ignored.",
     )
     label: str | None = key(
         "gossip.label",
@@ -154,14 +153,14 @@ class Gossip:
         "gossip.insecure",
         Boolean(),
         default=False,
-        about="Gossip without encryption where there is TLS, but no key for gossip.",
+        about="Allows unencrypted gossip if TLS is on but there is no key for gossip.",
     )
     compat: GossipCompatibility | None = key(
         "gossip.compat",
         Choice(choices=GossipCompatibility),
         default=None,
-        about="Share the ring with the original while it is replaced: `original` for "
-        "its 1.0 line, `original-0.4`. Without `gossip.keys` the key is what the "
-        "original derives from the CA's; without a CA's key, 1.0 has a key of zeros, "
-        "which is no secret, and 0.4 has none.",
+        about="Shares the gossip ring with Go e2d during a migration: `original` for "
+        "its 1.0 line, `original-0.4` for 0.4. Without `gossip.keys`, the key is "
+        "derived from the CA's key as Go e2d does it. Without a CA's key, 1.0 "
+        "uses a key of zeros, which is not secret, and 0.4 does not encrypt.",
     )

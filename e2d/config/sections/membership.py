@@ -39,7 +39,8 @@ class Membership:
         "membership.onEviction",
         Choice(choices=Eviction),
         default=Eviction.REJOIN,
-        about="What a node does that was removed from etcd: join anew, or exit.",
+        about="What a node does after its member was removed from etcd: join again, or "
+        "exit.",
     )
     learners: bool = key(
         "membership.learners",

@@ -45,13 +45,14 @@ class Recovery:
         Duration(),
         default=None,
         none_word="never",
-        about="How long the old cluster must be silent before it counts as lost.",
+        about="How long the old cluster must be unreachable before it counts as lost.",
     )
     require_snapshot: bool = key(
         "recovery.requireSnapshot",
         Boolean(),
         default=False,
-        about="Never found an empty cluster. Advised after the first day.",
+        about="Never create an empty cluster. Recommended once the cluster has its "
+        "first backup.",
     )
     max_age: float | None = key(
         "recovery.maxAge",

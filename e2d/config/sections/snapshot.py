@@ -58,9 +58,12 @@ def url_problem(url: str) -> tuple[str, str]:
     """
     scheme, separator, rest = url.partition("://")
     if scheme != "file" and "@" in rest.partition("/")[0]:
-        return "holds credentials", "leave them to the environment or the host's role"
+        return (
+            "contains credentials",
+            "leave them to the environment or the host's role",
+        )
     if f"{scheme}{separator}" not in _SCHEMES:
-        return "has no scheme that e2d knows", (
+        return "has an unsupported scheme", (
             "write `file:///path`, `s3://bucket/path` or "
             "`https://<region>.digitaloceanspaces.com/<bucket>/path`"
         )
@@ -87,7 +90,7 @@ def _bucket_problem(bucket: str) -> tuple[str, str]:
     if not bucket:
         return "names no bucket", ""
     if _BUCKET.fullmatch(bucket) is None:
-        return f"names a bucket {quoted(bucket)}, which can't exist", ""
+        return f"names a bucket {quoted(bucket)}, which is not a valid bucket name", ""
     return "", ""
 
 
@@ -204,7 +207,7 @@ class Drills:
         Boolean(),
         default=True,
         old=False,
-        about="A follower proves backups by restoring them into a scratch directory.",
+        about="A follower tests backups by restoring them into a scratch directory.",
     )
     interval: float = key(
         "snapshot.drill.interval",
@@ -223,7 +226,7 @@ class Drills:
         "snapshot.drill.delay",
         Duration(minimum=1.0),
         default=600.0,
-        about="How long a node waits with drills after its start, or after a restore.",
+        about="How long after its start, or after a restore, a node runs no drills.",
     )
     timeout: float = key(
         "snapshot.drill.timeout",
@@ -244,7 +247,7 @@ class S3Options:
         ),
         default=None,
         default_words="Amazon's, or what `AWS_ENDPOINT_URL_S3` says",
-        about="The URL of another store with the interface of S3.",
+        about="The URL of an S3-compatible store.",
     )
     region: str | None = key(
         "snapshot.s3.region",
@@ -326,8 +329,9 @@ class Snapshots:
         Boolean(),
         default=False,
         since=ALPHA,
-        about="Snapshots are sealed for the CA's key, and for those of "
-        "`snapshot.keyFiles` and `snapshot.passphraseFile`. Needs one of them.",
+        about="Snapshots are encrypted for the CA's key, and for the keys in "
+        "`snapshot.keyFiles` and `snapshot.passphraseFile`. At least one of them "
+        "is needed.",
     )
     retention: Retention
     drill: Drills
@@ -336,22 +340,22 @@ class Snapshots:
         "snapshot.keyFiles",
         ListOf(item=PATH, what="paths", single=True),
         default=(),
-        about="Files of further keys that open snapshots: a public key or certificate "
-        "(PEM), whose private key is kept elsewhere; a private key; or a secret of 32 "
-        "bytes in hexadecimal or base64.",
+        about="Files of further keys that decrypt snapshots: a public key or "
+        "certificate (PEM), whose private key is kept elsewhere; a private key; "
+        "or a secret of 32 bytes in hexadecimal or base64.",
     )
     passphrase_file: str | None = key(
         "snapshot.passphraseFile",
         PATH,
         default=None,
-        about="A file whose first line is a passphrase that opens snapshots.",
+        about="A file whose first line is a passphrase that decrypts snapshots.",
     )
     limit_rate: int | None = key(
         "snapshot.limitRate",
         Size(minimum=1024, per=" per second"),
         default=None,
         none_word="none",
-        about="How fast snapshots are uploaded at most.",
+        about="The highest rate at which snapshots are uploaded.",
     )
     extra_args: tuple[tuple[str, str], ...] = key(
         "snapshot.extraArgs",

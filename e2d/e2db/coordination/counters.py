@@ -60,5 +60,5 @@ def parse_counter(entry: Entry | None) -> int:
         return int(entry.value)
     except ValueError:
         raise CorruptData(
-            f"{entry.key.decode()} is no number: write one, or delete the key"
+            f"{entry.key.decode()} does not hold a number: write one, or delete the key"
         ) from None

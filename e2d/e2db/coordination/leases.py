@@ -153,7 +153,7 @@ class Lease(Block[Mode]):
     async def _enter(self) -> None:
         if self.alive:
             raise UsageError(
-                "this lease is granted already: take another from db.lease()"
+                "this lease is already granted: get a new one from db.lease()"
             )
         if self._session is not None:
             self._session.ended.set()  # a late renewal would keep it for ever

@@ -47,7 +47,7 @@ _PING_TIMEOUT = ("grpc.http2.ping_timeout_ms", 5_000)
 _FIRST_BACKOFF_SECONDS = 0.002
 _MAX_BACKOFF_DOUBLINGS = 6
 
-_LIMITS = "give connect() the max_txn_ops and max_request_bytes that etcd has"
+_LIMITS = "set max_txn_ops and max_request_bytes in connect() to etcd's own limits"
 # The texts are those of etcd's api/v3rpc/rpctypes/error.go, and one of gRPC.
 _REFUSALS: Sequence[tuple[str, type[Error], str]] = (
     ("has been compacted", Compacted, "begin again, or read with page()"),

@@ -93,8 +93,8 @@ class Mutexes:
                     return
                 holder = awaited[0].thread
         raise UsageError(
-            "this call would wait for the one that it is part of: a function in"
-            " update() should neither write nor use its transaction"
+            "this call would deadlock with the call that it runs in: a function in "
+            "update() must neither write nor use its transaction"
         )
 
     async def _wait(self, request: _Request) -> None:

@@ -100,7 +100,10 @@ def _parse_endpoint(text: str, settings: Settings) -> Endpoint:
     scheme, host, port = _split(text)
     has_files = settings.ca_cert is not None or settings.cert_cert is not None
     if scheme == "http" and has_files:
-        raise UsageError(f"{text} has no TLS: write https://, or give no certificates")
+        raise UsageError(
+            f"{text} does not use TLS, but TLS is configured: write https://, or give "
+            "no certificates"
+        )
     return Endpoint(
         host, port, _checked_ca(settings) if has_files or scheme == "https" else None
     )
@@ -108,13 +111,15 @@ def _parse_endpoint(text: str, settings: Settings) -> Endpoint:
 
 def _split(text: str) -> tuple[str, str, int]:
     if "@" in text:
-        raise UsageError("an endpoint has a login in it: use user= and password=")
+        raise UsageError("an endpoint contains credentials: use user= and password=")
     with suppress(ValueError):
         url = urlsplit(text if "://" in text else f"//{text}")
         host = url.hostname or ""
         if _ENDPOINT.fullmatch(text) and not host.isdigit() and url.port != 0:
             return url.scheme, host, url.port or _CLIENT_PORT
-    raise UsageError(f"{text!r} is no endpoint: write host:port, or https://host:port")
+    raise UsageError(
+        f"{text!r} is not an endpoint: write host:port, or https://host:port"
+    )
 
 
 def _checked_ca(settings: Settings) -> str:
@@ -170,5 +175,7 @@ def check_timeout(timeout: float | None) -> float:
 def check_count(name: str, value: object, least: int) -> int:
     """Refuse an argument that is not a whole number, or too small."""
     if not isinstance(value, int) or value < least:
-        raise UsageError(f"{name} must be a whole number from {least}, not {value!r}")
+        raise UsageError(
+            f"{name} must be a whole number of at least {least}, not {value!r}"
+        )
     return value

@@ -49,8 +49,8 @@ class Entry(NamedTuple):
 def conflict() -> Error:
     """The error for a read that is out of date."""
     return Conflict(
-        "what this transaction had read was changed, by another writer or by a call"
-        " that does not go through it: run it again"
+        "data that this transaction read was changed, by another writer or by a call "
+        "outside the transaction: run it again"
     )
 
 
@@ -213,7 +213,9 @@ class STM:
             except Error as error:
                 raise outcome_unknown(error) from None
             raise _restored()
-        raise outcome_unknown("etcd was restored between its reads and its commit")
+        raise outcome_unknown(
+            "etcd was restored between the transaction's reads and its commit"
+        )
 
     def _all_comparisons(self) -> list[Fields]:
         compare: list[Fields] = [

@@ -46,8 +46,8 @@ def _parse_key(given: str | bytes, place: int) -> bytes:
         if len(key) == _KEY_BYTES:
             return key
     raise UsageError(
-        f"keys[{place}] is not {_KEY_BYTES} bytes, as such or in base64:"
-        " make one with e2db.generate_key()"
+        f"keys[{place}] is not {_KEY_BYTES} bytes, raw or in base64: make one with "
+        "e2db.generate_key()"
     )
 
 

@@ -122,8 +122,8 @@ class Layout:
             )
         except _DECODING_ERRORS as error:
             raise CorruptData(
-                f"the value of {entry.key.decode(errors='replace')} is no"
-                f" {self.model.name} ({error!s:.200}): migrate it, or delete() it"
+                f"the value of {entry.key.decode(errors='replace')} is not a valid "
+                f"{self.model.name} ({error!s:.200}): migrate it, or delete() it"
             ) from error
 
     def decode_all(self, entries: Sequence[Entry]) -> list[Value]:

@@ -94,7 +94,7 @@ class Model:
                 else f"a {type(kind).__name__} object"
             )
             raise InvalidModel(
-                f"{what} is no model: give a dataclass or an attrs class"
+                f"{what} is not a model: give a dataclass or an attrs class"
             )
         self.kind = kind
         self.name = kind.__name__

@@ -170,7 +170,7 @@ class Record:
         start, kind = self.kind.__name__ + what, type(error).__name__
         if self._secret or any(self.fields[name].has(Encrypted) for name in names):
             raise InvalidValue(
-                f"{start}: {kind}, whose text may have a secret"
+                f"{start}: {kind} (its text is hidden, since it may contain a secret)"
             ) from None
         # The validators of attrs add the whole attribute to their text.
         text = (
@@ -317,7 +317,10 @@ def _container(
 
 def _nested(hint: Hint, outer: Sequence[Record]) -> Declared:
     if len(outer) > _MAX_NESTED_CLASSES:
-        raise Mismatch("has a type without end: give it the arguments of its class")
+        raise Mismatch(
+            "has a generic type that nests endlessly: give it the same type "
+            "arguments as its class"
+        )
     for depth, record in enumerate(outer):
         if record.hint == hint:
             return Declared(ValueType(f"recursive({depth})", record.dump, record.load))

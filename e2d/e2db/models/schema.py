@@ -123,7 +123,9 @@ class Schema:
             )
         self.check_stays_encrypted(table, model, version + 1)
         self.check_enums(table, model, version + 1)
-        remedy = f"declare it as it is, or give version={version + 1} to migrate it"
+        remedy = (
+            f"declare it as it is stored, or give version={version + 1} to migrate it"
+        )
         if self.encrypted != model.encrypted:
             raise SchemaError(f"table {table} has encrypted={self.encrypted}: {remedy}")
         declared = _describe(model)
@@ -166,8 +168,8 @@ def _is_plain(model: Model, name: str) -> bool:
 
 def _step_remedy(version: int) -> str:
     return (
-        f"declare it as it is, or give version={version} and a migration step that"
-        f" converts the rows, as in migrations={{{version}: function}}"
+        f"declare it as it is stored, or give version={version} and a migration step "
+        f"that converts the rows, as in migrations={{{version}: function}}"
     )
 
 

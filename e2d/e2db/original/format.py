@@ -66,7 +66,8 @@ class OriginalTable:
         """
         if not isinstance(name, str) or not name or "/" in name:
             raise UsageError(
-                f"{name!r} is not a table of the original: give the name of the Go type"
+                f"{name!r} is not the name of a Go e2db table: give the name of the "
+                "Go type"
             )
         if not isinstance(namespace, str):
             raise UsageError('the namespace must be text: give "" if there was none')
@@ -119,8 +120,8 @@ class OriginalTable:
             return _decode_definition(data, self._name)
         except ValueError as error:
             raise ValueError(
-                f"{_quoted(self.definition_key)} does not define a table of the "
-                f"original: {error}; check the namespace and the name"
+                f"{_quoted(self.definition_key)} does not define a Go e2db table: "
+                f"{error}; check the namespace and the name"
             ) from None
 
     def _row(self, definition: _Definition, key: bytes, value: bytes) -> dict[str, Any]:
@@ -182,7 +183,7 @@ def _decode_definition(data: bytes, table: str) -> _Definition:
         case {"Name": name, "Fields": dict(fields)} if name == table:
             return {key: _tags(field) for key, field in fields.items()}
         case _:
-            raise ValueError("a gob of something else")
+            raise ValueError("the gob is not this table's definition")
 
 
 def _tags(field: object) -> list[object]:
@@ -190,7 +191,7 @@ def _tags(field: object) -> list[object]:
         case {"Tags": list(tags)} if all(isinstance(tag, dict) for tag in tags):
             return [tag.get("Name") for tag in tags]
         case _:
-            raise ValueError("a field without a list of tags")
+            raise ValueError("a field has no list of tags")
 
 
 def _digest(data: bytes) -> bytes:

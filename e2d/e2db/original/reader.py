@@ -42,8 +42,8 @@ class OriginalRows(Connected[Mode]):
         definition = await stm.get(key)
         if definition is None:
             raise SchemaError(
-                f"the original has no table at {key.decode()}: check the namespace and"
-                " the name"
+                f"there is no Go e2db table at {key.decode()}: check the namespace "
+                "and the name"
             )
         return definition.value
 

@@ -100,9 +100,9 @@ class _Combination(Condition):
         for each in given:
             if not isinstance(each, Condition):
                 raise UsageError(
-                    f"a {type(each).__name__} is no condition: compare a column, as in"
-                    ' users.age > 17 or users.note == None; write users["count"]'
-                    " if a method has its name"
+                    f"a {type(each).__name__} is not a condition: compare a column, "
+                    "as in users.age > 17 or users.note == None; write "
+                    'users["count"] if a method has its name'
                 )
             parts += each.parts if isinstance(each, cls) else [each]
         return cls(parts)

@@ -177,8 +177,8 @@ class Selection:
             if packed.startswith(check):
                 return packed.removeprefix(check)
         raise UsageError(
-            "after is no page.cursor of this query since the last migration:"
-            " give None to begin at the first page"
+            "after= is not a page.cursor of this query, or is from before the last "
+            "migration: give None to begin at the first page"
         )
 
     def _cursor_check(self) -> bytes:

@@ -56,8 +56,8 @@ def check_migrations(version: int, migrations: Mapping[int, Migration]) -> None:
         for each, step in migrations.items()
     ):
         raise UsageError(
-            "migrations must map each version from 2 to the table's to the function"
-            " that leads to it, as in version=2, migrations={2: function}"
+            "migrations must map each version, from 2 up to the table's, to the "
+            "function that migrates to it, as in version=2, migrations={2: function}"
         )
 
 
@@ -254,8 +254,8 @@ class _Rewrite:
 
     def _failure(self, reason: str) -> MigrationError:
         return MigrationError(
-            f"table {self._state.keys.name} stays at version {self._old.version}"
-            f" ({reason}): mend the migration or the row"
+            f"table {self._state.keys.name} stays at version {self._old.version} "
+            f"({reason}): fix the migration or the row"
         )
 
 

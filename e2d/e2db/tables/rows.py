@@ -309,7 +309,10 @@ class Rows:
         rows = [key for key in writes if key.startswith(self.layout.rows)]
         for key, entry in zip(rows, await stm.peek(rows), strict=True):
             if entry is None or Entry(key, entry.value, entry.lease) != writes[key]:
-                raise Restored("etcd was restored, and the new row was changed at once")
+                raise Restored(
+                    "etcd was restored, and another writer has already changed the "
+                    "new row"
+                )
             stm.expect(Expectation(single(key), entry.mod_revision))
         stm.expect(*self.state.writable(self.layout))
         stm.writes |= dict.fromkeys(writes)

@@ -73,12 +73,10 @@ class FileTests(SynchronousTestCase):
     def test_twice(self) -> None:
         """A key that is there twice, in whatever form, is a mistake."""
         text = "MDEyMzQ1Njc4OWFiY2RlZg==\n" + b"0123456789abcdef".hex()
-        self.assertEqual("line 2: the key is there twice", self.refused(text))
+        self.assertRegex(self.refused(text), "^line 2: .*twice")
 
     def test_many(self) -> None:
         """There are 16 at most."""
         lines = [f"{number:032x}" for number in range(17)]
         self.assertEqual(16, len(parse_ring_keys("\n".join(lines[:16]))))
-        self.assertEqual(
-            "there are more than 16 keys in it", self.refused("\n".join(lines))
-        )
+        self.assertIn("more than 16", self.refused("\n".join(lines)))

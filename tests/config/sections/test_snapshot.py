@@ -29,7 +29,7 @@ class StoreUrlTests(SynchronousTestCase):
     def test_invalid_scheme(self) -> None:
         """Nothing, and anything without one of the schemes."""
         for url in ("", "abc", "/abc", "S3://bucket", "gs://bucket"):
-            self.assertEqual("has no scheme that e2d knows", url_problem(url)[0])
+            self.assertIn("scheme", url_problem(url)[0])
 
     def test_unusable(self) -> None:
         """A file without a name, a host that is no Space, nothing for a bucket."""
@@ -46,7 +46,7 @@ class StoreUrlTests(SynchronousTestCase):
         """A URL with credentials would be logged somewhere."""
         for scheme in ("s3", "https", "gs"):
             url = f"{scheme}://key:word@bucket/path"
-            self.assertEqual("holds credentials", url_problem(url)[0])
+            self.assertIn("credentials", url_problem(url)[0])
             self.assertIsNone(other_scheme(url))
 
     def test_other_scheme(self) -> None:

@@ -261,8 +261,8 @@ class RefusalTests(SynchronousTestCase):
 
     def test_no_record(self) -> None:
         """A model is a class that is made from its annotated fields."""
-        self.refused(dict, "dict is no model")
-        self.refused(Node(1), "a Node object is no model")
+        self.refused(dict, "dict is not a model")
+        self.refused(Node(1), "a Node object is not a model")
         self.refused(attrs.make_class("Row", ["x"]), "Row.x has no type")
         self.refused(model_with(InitVar[int]), "Row can't be made from its fields")
 
@@ -279,7 +279,7 @@ class RefusalTests(SynchronousTestCase):
         self.refused(model_with(int | str), "Row.x is a union of several types")
         self.refused(model_with(Enum("E", {"A": 1, "B": ""})), "Row.x must have values")
         self.refused(model_with(Box), "Box.item has the type variable T")
-        self.refused(model_with(Endless[int]), "Endless.inner has a type without end")
+        self.refused(model_with(Endless[int]), "Endless.inner has a generic type")
 
     def test_mistyped(self) -> None:
         """Python does not check annotations."""

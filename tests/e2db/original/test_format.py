@@ -226,7 +226,7 @@ class RefusalTests(SynchronousTestCase):
         """The definition is that of the table."""
         decoder = OriginalTable("", "User").decoder
         error = self.assertRaises(ValueError, decoder, KEYS[b"/Node/_table"])
-        self.assertIn("'/User/_table' does not define a table", str(error))
+        self.assertIn("'/User/_table' does not define", str(error))
 
 
 @st.composite

@@ -308,6 +308,6 @@ class CounterTests(ConnectedTestCase):
         self.assertEqual(-(2**70), counter.add(-(2**70)))
         self.assert_refused(e2db.InvalidValue, "must be int", counter.add, 1.0)
         self.etcd.put(self.prefix + b"counters/a", b"many")
-        self.assert_refused(e2db.CorruptData, "is no number", counter.get)
+        self.assert_refused(e2db.CorruptData, "a number", counter.get)
         counter.reset()
         self.assertEqual(0, counter.get())

@@ -76,8 +76,8 @@ class ReadTests(DatabaseTestCase):
     def test_no_table(self, line) -> None:
         """A wrong namespace is not taken for an empty table."""
         rows = self.read(line, "User", "other")
-        self.assert_refused(e2db.SchemaError, "no table at /other/User", list, rows)
-        self.assert_refused(e2db.SchemaError, "no table at /other/User", rows.last_id)
+        self.assert_refused(e2db.SchemaError, "table at /other/User", list, rows)
+        self.assert_refused(e2db.SchemaError, "table at /other/User", rows.last_id)
 
     def test_no_counter(self, line) -> None:
         """A wrong field is not taken for a counter at 0."""

@@ -73,7 +73,7 @@ class RpmTests(PodmanTestCase):
         """When the package is replaced, etcd and the configuration stay."""
         self.start()
         before = self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml")
-        self.assertNotIn("does not run yet", self.inside(f"{INSTALL} --replacepkgs"))
+        self.assertNotIn("not running yet", self.inside(f"{INSTALL} --replacepkgs"))
         self.wait_status("serving: single member")
         self.assertEqual(self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml"), before)
 

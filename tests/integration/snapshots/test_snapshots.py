@@ -170,7 +170,7 @@ class CommandTests(DaemonTestCase):
         node.configure(snapshot={**settings, "keyFiles": str(new)})
         done = node.e2d("snapshot", "rekey", "--key", str(node.root / "ca.key"))
         self.assertEqual((done.code, done.out), (1, "changed 1 snapshot\n"))
-        self.assertIn("1 snapshot stays as it was", done.err)
+        self.assertIn("1 snapshot was not changed", done.err)
         self.assertIn("whole", self.done(node, "verify"))
 
     def test_interrupted(self) -> None:
