@@ -38,7 +38,9 @@ from e2d.cli.terminal import run_with_reactor
 from e2d.config import HostFacts, read_configuration
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.keys import load_keys
-from e2d.tap.backups import SnapshotThreads, make_client, make_store, make_taker
+from e2d.tap.backups import make_client, make_taker
+from e2d.tap.stores import make_store
+from e2d.tap.threads import SnapshotThreads
 
 MEGABYTES = 100
 ROUNDS = 5

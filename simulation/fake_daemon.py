@@ -53,6 +53,7 @@ __all__ = [
     "ring_member",
     "serving_report",
     "starting_report",
+    "unnamed_node",
 ]
 
 MEMBER = EtcdMember(
@@ -127,6 +128,11 @@ def serving_report() -> Report:
         pause=None,
         safe_to_stop=False,
     )
+
+
+def unnamed_node() -> NodeReport:
+    """A node before the first turn of its loop."""
+    return evolve(serving_report().node, name=None, node_id=None)
 
 
 def starting_report() -> Report:

@@ -1,23 +1,29 @@
 """
-Commands of the control socket about gossip keys, etcd members, snapshots and recovery.
+The commands of the control socket, by path. Each feature offers one group of them.
 
-Each method takes the body of a request and the peer that sent it, and returns the
-answer. `e2d.api.service` says at which paths they are.
+A command gets the body of the request and who sent it, and returns the answer.
 """
 
 from __future__ import annotations
 
-from attrs import asdict, frozen
+from collections.abc import Callable, Sequence
+from datetime import datetime
 
-from e2d.api.answers import Answer, json_answer
-from e2d.api.documents import Document, preview_document, snapshot_document
-from e2d.api.http_server import Peer
+from attrs import asdict
+
+from e2d.api.documents import (
+    Document,
+    pause_document,
+    preview_document,
+    snapshot_document,
+)
 from e2d.api.request_parsing import (
     parse_empty,
     parse_given_order,
     parse_key,
     parse_key_name,
     parse_member,
+    parse_pause,
     parse_recovery,
     parse_restart_order,
     parse_size,
@@ -25,7 +31,9 @@ from e2d.api.request_parsing import (
 )
 from e2d.interfaces import (
     ClusterChangeRefused,
+    Command,
     IClusterControl,
+    IDaemonControl,
     IRecoveryControl,
     IRestartControl,
     IRingKeys,
@@ -36,61 +44,99 @@ from e2d.interfaces import (
 from e2d.model import KeySurvey, NodeKeys, format_id
 
 __all__ = [
-    "KeyCommands",
-    "MemberCommands",
-    "RecoveryCommands",
-    "RestartCommands",
-    "RotationCommands",
-    "SnapshotCommands",
+    "key_commands",
+    "member_commands",
+    "node_commands",
+    "recovery_commands",
+    "reexec_commands",
+    "restart_commands",
+    "rotation_commands",
+    "snapshot_commands",
 ]
 
 
-@frozen
-class KeyCommands:
+def node_commands(
+    node: IDaemonControl, wall_clock: Callable[[], datetime]
+) -> dict[str, Command]:
+    """Commands about this node's e2d and etcd."""
+
+    async def pause(body: bytes, by: str) -> Document:
+        wanted = parse_pause(body, now_at=wall_clock(), by=by)
+        await node.pause(wanted)
+        return {"pause": pause_document(wanted)}
+
+    async def resume(body: bytes, by: str) -> Document:
+        parse_empty(body)
+        return {"pause": None, "ended": pause_document(await node.resume(by))}
+
+    async def restart(body: bytes, by: str) -> Document:
+        parse_empty(body)
+        return {"stopped": True, "not_applied": list(await node.restart_etcd(by))}
+
+    return {
+        "/pause": Command("pause", pause),
+        "/resume": Command("resume", resume),
+        "/restart": Command("restart etcd", restart),
+    }
+
+
+def reexec_commands(request: Callable[[], Sequence[str]]) -> dict[str, Command]:
+    """:param request: has the daemon re-executed; returns the jobs that end first."""
+
+    async def reexec(body: bytes, _by: str) -> Document:
+        parse_empty(body)
+        return {"after_jobs": list(request())}
+
+    return {"/reexec": Command("re-execute e2d", reexec)}
+
+
+def key_commands(keys: IRingKeys | None) -> dict[str, Command]:
     """
-    Changes the gossip keys on all nodes. Answers name keys, but never contain them.
+    Commands about the gossip keys of all nodes. Answers name keys, and contain none.
 
     :param keys: None if this node takes part in no gossip ring.
     """
 
-    _keys: IRingKeys | None
-
-    async def survey(self, body: bytes, _peer: Peer) -> Answer:
-        """Answer which keys each node has."""
+    async def survey(body: bytes, _by: str) -> Document:
         parse_empty(body)
-        return json_answer(_survey_document(await self._require_ring().survey()))
+        return _survey_document(await _ring(keys).survey())
 
-    async def add(self, body: bytes, peer: Peer) -> Answer:
-        """Make all nodes accept a key."""
+    async def add(body: bytes, by: str) -> Document:
         key = parse_key(body)
-        return json_answer({"added": await self._require_ring().add(key, str(peer))})
+        return {"added": await _ring(keys).add(key, by)}
 
-    async def use(self, body: bytes, peer: Peer) -> Answer:
-        """Make all nodes encrypt with a key that they accept already."""
+    async def use(body: bytes, by: str) -> Document:
         name = parse_key_name(body)
-        await self._require_ring().use(name, str(peer))
-        return json_answer({"used": name})
+        await _ring(keys).use(name, by)
+        return {"used": name}
 
-    async def remove(self, body: bytes, peer: Peer) -> Answer:
-        """Make all nodes forget a key."""
+    async def remove(body: bytes, by: str) -> Document:
         name = parse_key_name(body)
-        await self._require_ring().remove(name, str(peer))
-        return json_answer({"removed": name})
+        await _ring(keys).remove(name, by)
+        return {"removed": name}
 
-    async def rotate(self, body: bytes, peer: Peer) -> Answer:
-        """Replace the key in use on all nodes by a new one, step by step."""
+    async def rotate(body: bytes, by: str) -> Document:
         key = parse_key(body)
-        return json_answer({"used": await self._require_ring().rotate(key, str(peer))})
+        return {"used": await _ring(keys).rotate(key, by)}
 
-    async def abort(self, body: bytes, peer: Peer) -> Answer:
-        """Abort a change of keys, and go back to the old key."""
+    async def abort(body: bytes, by: str) -> Document:
         parse_empty(body)
-        return json_answer({"used": await self._require_ring().abort(str(peer))})
+        return {"used": await _ring(keys).abort(by)}
 
-    def _require_ring(self) -> IRingKeys:
-        if self._keys is None:
-            raise KeyChangeRefused("this node takes part in no gossip ring")
-        return self._keys
+    return {
+        "/gossip/keys": Command("list the gossip keys", survey),
+        "/gossip/keys/add": Command("add a gossip key", add),
+        "/gossip/keys/use": Command("use a gossip key", use),
+        "/gossip/keys/remove": Command("remove a gossip key", remove),
+        "/gossip/keys/rotate": Command("rotate the gossip key", rotate),
+        "/gossip/keys/abort": Command("abort a change of gossip keys", abort),
+    }
+
+
+def _ring(keys: IRingKeys | None) -> IRingKeys:
+    if keys is None:
+        raise KeyChangeRefused("this node is in no gossip ring, so it has no keys")
+    return keys
 
 
 def _survey_document(survey: KeySurvey) -> Document:
@@ -112,136 +158,113 @@ def _node_keys_document(keys: NodeKeys) -> Document:
     }
 
 
-@frozen
-class MemberCommands:
-    """
-    Changes the members of etcd. Each answer has a ``message`` on what will happen.
+def member_commands(cluster: IClusterControl) -> dict[str, Command]:
+    """Commands about etcd's members. A ``message`` says what will happen."""
 
-    :param cluster: None if this node manages no cluster.
-    """
-
-    _cluster: IClusterControl | None
-
-    async def remove(self, body: bytes, peer: Peer) -> Answer:
-        """Request the removal of a member."""
+    async def remove(body: bytes, by: str) -> Document:
         member = parse_member(body)
-        message = await self._require_cluster().remove_member(member, str(peer))
-        return json_answer({"member": member, "message": message})
+        return {"member": member, "message": await cluster.remove_member(member, by)}
 
-    async def replace(self, body: bytes, peer: Peer) -> Answer:
-        """Request the removal of a member once a replacement is ready."""
+    async def replace(body: bytes, by: str) -> Document:
         member = parse_member(body)
-        message = await self._require_cluster().replace_member(member, str(peer))
-        return json_answer({"member": member, "message": message})
+        return {"member": member, "message": await cluster.replace_member(member, by)}
 
-    async def scale(self, body: bytes, peer: Peer) -> Answer:
-        """Change how many members the cluster should have."""
+    async def scale(body: bytes, by: str) -> Document:
         size, chosen = parse_size(body)
-        message = await self._require_cluster().scale(size, str(peer), chosen)
-        return json_answer({"size": size, "message": message})
+        return {"size": size, "message": await cluster.scale(size, by, chosen)}
 
-    async def members_to_remove(self, body: bytes, peer: Peer) -> Answer:  # noqa: ARG002 - a page
-        """Answer which members `scale` would remove, and change nothing."""
+    async def preview(body: bytes, _by: str) -> Document:
         size, chosen = parse_size(body)
-        members = self._require_cluster().members_to_remove(size, chosen)
         leaving = [
             {"member_id": format_id(each.member_id), "name": each.name}
-            for each in members
+            for each in cluster.members_to_remove(size, chosen)
         ]
-        return json_answer({"size": size, "leaving": leaving})
+        return {"size": size, "leaving": leaving}
 
-    def _require_cluster(self) -> IClusterControl:
-        if self._cluster is None:
-            raise ClusterChangeRefused(
-                "this node acts for no cluster: ask another node"
-            )
-        return self._cluster
+    return {
+        "/member/remove": Command("remove a member", remove),
+        "/member/replace": Command("replace a member", replace),
+        "/scale": Command("scale the cluster", scale),
+        "/scale/leaving": Command("preview a change of the cluster's size", preview),
+    }
 
 
-@frozen
-class SnapshotCommands:
-    """
-    Takes snapshots on request.
+def snapshot_commands(snapshots: ISnapshotControl | None) -> dict[str, Command]:
+    """:param snapshots: None if no store is configured."""
 
-    :param snapshots: None if no store is configured.
-    """
-
-    _snapshots: ISnapshotControl | None
-
-    async def save(self, body: bytes, peer: Peer) -> Answer:  # noqa: ARG002 - a page
-        """Take a snapshot unless the newest is up to date; answer once it is stored."""
+    async def save(body: bytes, _by: str) -> Document:
         parse_empty(body)
-        if self._snapshots is None:
-            return json_answer({"taken": False, "newest": None})
-        newest, taken = await self._snapshots.save_changes()
-        return json_answer({"taken": taken, "newest": snapshot_document(newest)})
+        if snapshots is None:
+            return {"taken": False, "newest": None}
+        newest, taken = await snapshots.save_changes()
+        return {"taken": taken, "newest": snapshot_document(newest)}
+
+    return {"/snapshot": Command("take a snapshot", save)}
 
 
-@frozen
-class RecoveryCommands:
-    """Restores the cluster, or stops that."""
+def recovery_commands(recovery: IRecoveryControl) -> dict[str, Command]:
+    """Commands that restore the cluster, or stop that."""
 
-    _recovery: IRecoveryControl
+    async def order(body: bytes, by: str) -> Document:
+        return preview_document(await recovery.order(*parse_recovery(body, by)))
 
-    async def preview(self, body: bytes, peer: Peer) -> Answer:
-        """Answer what a command would do, and change nothing."""
-        command, _ = parse_recovery(body, str(peer))
-        return json_answer(preview_document(await self._recovery.preview(command)))
+    async def preview(body: bytes, by: str) -> Document:
+        command, _ = parse_recovery(body, by)
+        return preview_document(await recovery.preview(command))
 
-    async def order(self, body: bytes, peer: Peer) -> Answer:
-        """Take a command; answer once it is on disk."""
-        taken = await self._recovery.order(*parse_recovery(body, str(peer)))
-        return json_answer(preview_document(taken))
+    async def withdraw(body: bytes, _by: str) -> Document:
+        return {"outcome": (await recovery.withdraw(parse_given_order(body))).value}
 
-    async def withdraw(self, body: bytes, _peer: Peer) -> Answer:
-        """Withdraw one order if that is still possible, and no other."""
-        outcome = await self._recovery.withdraw(parse_given_order(body))
-        return json_answer({"outcome": outcome.value})
+    return {
+        "/recover": Command("recover the cluster", order),
+        "/recover/preview": Command("preview a recovery", preview),
+        "/recover/withdraw": Command("withdraw an order for a recovery", withdraw),
+    }
 
 
-@frozen
-class RestartCommands:
-    """Orders and cancels a rolling restart. The status has its progress."""
+def restart_commands(restarts: IRestartControl) -> dict[str, Command]:
+    """Commands about a rolling restart. The status has its progress."""
 
-    _restarts: IRestartControl
-
-    async def order(self, body: bytes, peer: Peer) -> Answer:
-        """Order one, or answer with the one that is under way."""
+    async def order(body: bytes, by: str) -> Document:
         parse_empty(body)
-        order, new = await self._restarts.order(str(peer))
-        return json_answer({"order": order, "new": new})
+        number, new = await restarts.order(by)
+        return {"order": number, "new": new}
 
-    async def cancel(self, body: bytes, peer: Peer) -> Answer:
-        """Cancel the one that is under way, if any."""
+    async def cancel(body: bytes, by: str) -> Document:
         parse_empty(body)
-        return json_answer({"cancelled": await self._restarts.cancel(str(peer))})
+        return {"cancelled": await restarts.cancel(by)}
 
-    async def withdraw(self, body: bytes, peer: Peer) -> Answer:
-        """Cancel one order if it is under way, and no other."""
-        cancelled = await self._restarts.cancel(str(peer), parse_restart_order(body))
-        return json_answer({"cancelled": cancelled})
+    async def withdraw(body: bytes, by: str) -> Document:
+        return {"cancelled": await restarts.cancel(by, parse_restart_order(body))}
+
+    return {
+        "/restart/rolling": Command("restart all members", order),
+        "/restart/cancel": Command("cancel a rolling restart", cancel),
+        "/restart/withdraw": Command(
+            "withdraw an order for a rolling restart", withdraw
+        ),
+    }
 
 
-@frozen
-class RotationCommands:
+def rotation_commands(rotation: IRotationControl | None) -> dict[str, Command]:
     """
-    Orders the steps in a rotation of the CA. The status has their progress.
+    Commands about a rotation of the CA. The status has its progress.
 
     :param rotation: None without TLS.
     """
 
-    _rotation: IRotationControl | None
-
-    async def preview(self, body: bytes, _peer: Peer) -> Answer:
-        """Answer what would be ordered, and change nothing."""
-        return json_answer(asdict(await self._require_tls().preview(parse_stage(body))))
-
-    async def order(self, body: bytes, peer: Peer) -> Answer:
-        """Order a step; answer once that is on disk."""
-        ordered = await self._require_tls().order(parse_stage(body), str(peer))
-        return json_answer(asdict(ordered))
-
-    def _require_tls(self) -> IRotationControl:
-        if self._rotation is None:
+    def rotator() -> IRotationControl:
+        if rotation is None:
             raise ClusterChangeRefused("this node has no caCert, so no CA to rotate")
-        return self._rotation
+        return rotation
+
+    async def order(body: bytes, by: str) -> Document:
+        return asdict(await rotator().order(parse_stage(body), by))
+
+    async def preview(body: bytes, _by: str) -> Document:
+        return asdict(await rotator().preview(parse_stage(body)))
+
+    return {
+        "/certs/rotate": Command("rotate the CA", order),
+        "/certs/rotate/preview": Command("preview a rotation of the CA", preview),
+    }

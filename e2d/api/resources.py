@@ -7,7 +7,7 @@ answers POST requests, on the control socket only.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Protocol
 from urllib.parse import unquote_to_bytes
@@ -22,10 +22,11 @@ from twisted.web.server import NOT_DONE_YET, Request
 
 from e2d.api.answers import Answer, error_answer, json_answer, text_answer
 from e2d.api.documents import decisions_document, readiness_document, status_document
-from e2d.api.http_server import Peer
+from e2d.api.http_server import peer_of
 from e2d.api.request_parsing import BadRequest
 from e2d.interfaces import (
     ClusterChangeRefused,
+    Command,
     ConfigurationRefused,
     DataDirectoryError,
     IDaemonView,
@@ -34,13 +35,13 @@ from e2d.interfaces import (
 )
 
 __all__ = [
-    "CommandHandler",
     "CommandPage",
     "Page",
     "PathResource",
     "ReadHandler",
     "ReadHandlers",
     "ReadPage",
+    "command_pages",
     "read_pages",
 ]
 
@@ -48,13 +49,13 @@ ReadHandler = Callable[[str], Answer]
 """Answers a GET request, given its ``Accept``."""
 
 INDEX = """\
-e2d keeps an etcd member alive here. To read:
+This is e2d, which runs an etcd member on this machine. Its pages:
 
-/status     this node, its etcd, cluster and ring, what is wanted next and why (JSON)
-/decisions  the last decisions and what they were made from (JSON)
-/healthz    200 while the daemon's loop turns well, else 503
-/readyz     200 while etcd serves here with quorum, else 503
-/metrics    for Prometheus
+/status     this node, its etcd, the cluster and gossip, and e2d's next step (JSON)
+/decisions  the last decisions, and the facts behind them (JSON)
+/healthz    200 while e2d itself works, otherwise 503
+/readyz     200 while etcd serves here with quorum, otherwise 503
+/metrics    metrics for Prometheus
 """
 
 
@@ -124,10 +125,6 @@ def _status_code(well: bool) -> int:
     return HTTPStatus.OK if well else HTTPStatus.SERVICE_UNAVAILABLE
 
 
-CommandHandler = Callable[[bytes, Peer], Awaitable[Answer]]
-"""Carries out a command, given the body of the request and the peer that sent it."""
-
-
 class Page(Protocol):
     """Answers the requests for one path."""
 
@@ -170,10 +167,11 @@ class PathResource(Resource):
         if page is not None:
             return page.render(request)
         if not path:
-            message = "the target must be a path"
+            message = "the request target must be a path, such as /status"
             return send(request, error_answer(HTTPStatus.BAD_REQUEST, message))
         return send(
-            request, error_answer(HTTPStatus.NOT_FOUND, "no such path; / lists all")
+            request,
+            error_answer(HTTPStatus.NOT_FOUND, "no such path; GET / lists the paths"),
         )
 
 
@@ -215,23 +213,13 @@ class _AnswerSender:
 
 
 class CommandPage:
-    """
-    A command, which is carried out even if the client disconnects meanwhile.
-
-    :param name: what the log calls the command, as in "could not *pause*".
-    :param handler: carries out the command.
-    :param peer_of: finds out who sent a request.
-    """
+    """A command, which is carried out even if the client disconnects meanwhile."""
 
     methods = ("POST",)
     _log = Logger()
 
-    def __init__(
-        self, name: str, handler: CommandHandler, peer_of: Callable[[Request], Peer]
-    ) -> None:
-        self._name = name
-        self._handler = handler
-        self._peer_of = peer_of
+    def __init__(self, command: Command) -> None:
+        self._name, self._run = command
 
     def render(self, request: Request) -> int:
         """Start the command, and answer when it has ended."""
@@ -244,7 +232,7 @@ class CommandPage:
         return NOT_DONE_YET
 
     async def _answer(self, request: Request) -> Answer:
-        peer = self._peer_of(request)
+        peer = peer_of(request)
         assert request.content is not None
         body = request.content.read()
         self._log.info(
@@ -254,7 +242,7 @@ class CommandPage:
             command=self._name,
         )
         try:
-            return await self._handler(body, peer)
+            return json_answer(await self._run(body, str(peer)))
         except BadRequest as error:
             return error_answer(HTTPStatus.BAD_REQUEST, error.message)
         except KeyChangeRefused as error:
@@ -280,7 +268,9 @@ class CommandPage:
 
     def _handle_defect(self, failure: Failure, sender: _AnswerSender) -> None:
         self._log.failure("Could not {command}", failure=failure, command=self._name)
-        message = "a defect of e2d's: its log has the details"
+        message = (
+            "e2d failed because of a bug: report it with the traceback in e2d's log"
+        )
         sender.send(error_answer(HTTPStatus.INTERNAL_SERVER_ERROR, message))
 
 
@@ -293,10 +283,17 @@ def read_pages(handlers: Mapping[str, ReadHandler]) -> dict[str, Page]:
     return {path: ReadPage(handler) for path, handler in handlers.items()}
 
 
+def command_pages(commands: Mapping[str, Command]) -> dict[str, Page]:
+    """Make the pages of commands, which are given by their paths."""
+    return {path: CommandPage(command) for path, command in commands.items()}
+
+
 def not_allowed(request: Request, methods: str) -> Answer:
     """Answer 405, with the header ``Allow`` that HTTP demands."""
     request.setHeader("allow", methods)
-    return error_answer(HTTPStatus.METHOD_NOT_ALLOWED, f"only {methods} here")
+    return error_answer(
+        HTTPStatus.METHOD_NOT_ALLOWED, f"method not allowed; use {methods}"
+    )
 
 
 def send(request: Request, answer: Answer) -> bytes:

@@ -19,9 +19,10 @@ from e2d.snapshots.drill.room import DrillSkipped
 from e2d.snapshots.drill.trial import DrillResult
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import load_keys
-from e2d.tap.backups import SnapshotThreads, make_store, store_of_file
 from e2d.tap.drills import drill_directory, make_drill
 from e2d.tap.etcd import wall_clock
+from e2d.tap.stores import make_store, store_of_file
+from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["drill_by_hand"]
 

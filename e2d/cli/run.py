@@ -61,7 +61,7 @@ def run(
     the original e2d are used for what the configuration does not set.
     """
     # Collecting garbage would take a tenth of the start, and find nothing, since loaded
-    # modules stay. `Composition` enables it when etcd has started.
+    # modules stay. `e2d.tap.api` enables it when etcd has started.
     gc.disable()
     from e2d.tap import run_foreground
 

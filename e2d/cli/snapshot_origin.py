@@ -19,7 +19,8 @@ from e2d.cli.text import format_time
 from e2d.interfaces import StoreError
 from e2d.model import SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher, find_manifest
-from e2d.tap.backups import SnapshotThreads, make_store
+from e2d.tap.stores import make_store
+from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration

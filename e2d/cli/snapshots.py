@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from e2d.model import Revision
     from e2d.snapshots.maintenance import Pruning
     from e2d.snapshots.taking import TakenSnapshot
-    from e2d.tap.backups import SnapshotThreads
+    from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["snapshot"]
 
@@ -473,7 +473,8 @@ def _with_store(
         )
 
     async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.tap.backups import SnapshotThreads, make_store, store_of_file
+        from e2d.tap.stores import make_store, store_of_file
+        from e2d.tap.threads import SnapshotThreads
 
         pool = SnapshotThreads(reactor)
         pool.threads.start()

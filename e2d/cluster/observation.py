@@ -129,6 +129,7 @@ class Observation:
     :param refuses_plaintext: etcd is to serve both schemes, and serves only TLS.
     :param ca_file: None without TLS, and before it was read.
     :param store: the last answer of the snapshot store; None if there is none yet.
+    :param store_fails: whether the last heartbeat could not be written.
     :param early_claims: while there is none, the claims that have been read so far.
     :param recovery_record: this node's record of recoveries.
     :param recovery_problem: why that cannot be read; it is an empty one then.
@@ -185,6 +186,7 @@ class Observation:
     refuses_plaintext: bool = False
     ca_file: CAFile | None = None
     store: StoreAnswer | None = None
+    store_fails: bool = False
     early_claims: tuple[RestoreClaim, ...] = ()
     recovery_record: RecoveryRecord = RecoveryRecord()
     recovery_problem: str | None = None

@@ -103,6 +103,7 @@ class Observer:
     :param refuses_plaintext: as in `Observation`.
     :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
+    :param store_fails: as in `Observation`.
     :param jobs: the last job of each kind.
     :param instances: what discovery says now; None without a provider.
     :param watch: tells discovery which instances are silent.
@@ -122,6 +123,7 @@ class Observer:
     _refuses_plaintext: Callable[[], bool] = lambda: False
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
+    _store_fails: Callable[[], bool] = lambda: False
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
@@ -219,6 +221,7 @@ class Observer:
             ca_file=self._ca_file(),
             store=None if store and store.is_partial else store,
             early_claims=store.claims if store and store.is_partial else (),
+            store_fails=self._store_fails(),
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
             restore_files=self._restore_files,

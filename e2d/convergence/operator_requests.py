@@ -6,7 +6,7 @@ They are written to etcd, and the coordinator carries them out.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Sequence
 from typing import TypeVar
 
 from attrs import define
@@ -30,9 +30,16 @@ from e2d.cluster.membership.requests import (
     size_refusal,
 )
 from e2d.cluster.wording import list_names
-from e2d.interfaces import ClusterChangeRefused, EtcdError, IClusterControl, IEtcdClient
+from e2d.interfaces import (
+    ClusterChangeRefused,
+    EtcdError,
+    IClusterControl,
+    IEtcdClient,
+    ILoop,
+)
 from e2d.model import EtcdMember, EtcdRole
-from e2d.status.report import Report
+from e2d.status.node_status import cluster_report
+from e2d.status.report import ClusterReport
 
 __all__ = ["OperatorRequests"]
 
@@ -46,15 +53,12 @@ class OperatorRequests:
     Writes requests to etcd.
 
     :param client: of this node's own member.
-    :param report: the status of this node.
     :param configured_size: ``requiredClusterSize``.
-    :param wake: starts a turn of the loop.
     """
 
     _client: IEtcdClient
-    _report: Callable[[], Report]
+    _loop: ILoop
     _configured_size: int
-    _wake: Callable[[], None]
 
     _log = Logger()
 
@@ -80,7 +84,7 @@ class OperatorRequests:
         self, size: int, chosen: Sequence[str]
     ) -> Sequence[EtcdMember]:
         """See `IClusterControl.members_to_remove`."""
-        cluster = self._report().cluster
+        cluster = self._cluster()
         refused = size_refusal(
             size, cluster.members, cluster.size, unclear=cluster.size_undecodable
         )
@@ -100,7 +104,7 @@ class OperatorRequests:
     async def scale(self, size: int, by: str, chosen: Sequence[str] = ()) -> str:
         """See `IClusterControl.scale`."""
         to_remove = self.members_to_remove(size, chosen)
-        cluster = self._report().cluster
+        cluster = self._cluster()
         before = cluster.size
         if size == before and not chosen:
             return f"the cluster has a size of {size} already"
@@ -113,7 +117,7 @@ class OperatorRequests:
         )
         await _or_refuse(self._client.put(SIZE, encode_size(wanted), None))
         self._log.info("A size of {size} was asked for by {by}", size=size, by=by)
-        self._wake()
+        self._loop.wake()
         if before is not None and to_remove:
             return (
                 f"members are removed one after the other until {size} are left:"
@@ -124,10 +128,13 @@ class OperatorRequests:
             return f"the cluster has a size of {size} from now on"
         return f"nodes with empty disks are added one after the other, up to {size}"
 
+    def _cluster(self) -> ClusterReport:
+        return cluster_report(self._loop.last_situation(), {})
+
     async def _request_removal(
         self, member: str, request: RemovalRequest
     ) -> EtcdMember:
-        cluster = self._report().cluster
+        cluster = self._cluster()
         found = find_member(member, cluster.members, cluster.member_reports)
         if isinstance(found, Refusal):
             raise ClusterChangeRefused(found.reason)
@@ -144,7 +151,7 @@ class OperatorRequests:
             member=title(found),
             what="replaced" if request.replace else "removed",
         )
-        self._wake()
+        self._loop.wake()
         return found
 
 

@@ -1,24 +1,30 @@
-"""The daemon as its API sees it: its status, and an operator's commands."""
+"""The daemon as its features and its API see it: loop, status, and commands."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
 
-from zope.interface import Interface
+from zope.interface import Attribute, Interface
 
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
+from e2d.cluster.situation import Situation
 from e2d.model import EtcdMember, Pause
 from e2d.model.trust import Stage
 from e2d.status.report import Decision, Report, RotationReport
+from e2d.status.warnings import StatusWarning
 
 __all__ = [
     "ClusterChangeRefused",
+    "Command",
     "ConfigurationRefused",
     "IClusterControl",
     "IDaemonControl",
     "IDaemonView",
+    "IFeature",
+    "ILoop",
     "IRecoveryControl",
     "IRestartControl",
     "IRotationControl",
@@ -53,6 +59,47 @@ class ConfigurationRefused(Exception):
 
 class SnapshotFailed(Exception):
     """No snapshot was taken. The message says why, in one line."""
+
+
+class ILoop(Interface):
+    """The loop as a feature sees it. It exists before any feature is made."""
+
+    def last_situation() -> Situation | None:
+        """What the last turn has seen; None before the first."""
+
+    async def next_situation() -> Situation:
+        """Take a turn, and return what it has seen. Turns that act are passed over."""
+
+    def wake() -> None:
+        """Take a turn now."""
+
+
+class Command(NamedTuple):
+    """
+    A command of the control socket.
+
+    :param name: what the log calls it, as in "could not *pause*".
+    :param run: gets the body of the request and who sent it, such as ``uid 0``, and
+        returns the JSON object of the answer.
+    """
+
+    name: str
+    run: Callable[[bytes, str], Awaitable[dict[str, Any]]]
+
+
+class IFeature(Interface):
+    """A part of the daemon beside the loop. Its methods never block and never fail."""
+
+    services = Attribute("Its services, in the order in which they start.")
+
+    def report(report: Report) -> Report:
+        """The status, with this feature's part filled in."""
+
+    def warnings() -> Iterable[StatusWarning]:
+        """What an operator should know of it now."""
+
+    def commands() -> Mapping[str, Command]:
+        """Its commands by path. Called once, after etcd was started."""
 
 
 class IDaemonView(Interface):

@@ -6,14 +6,11 @@ docs/discovery-plugins.rst.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
+from typing import Any
 
 from zope.interface import Attribute, Interface
 
 from e2d.model import Instance
-
-if TYPE_CHECKING:
-    from e2d.discovery.context import ProviderContext
 
 __all__ = ["DiscoveryFailed", "DiscoveryRefused", "IDiscovery", "IDiscoveryPlugin"]
 
@@ -64,9 +61,10 @@ class IDiscoveryPlugin(Interface):
 
     name = Attribute("That value.")
 
-    def make(context: ProviderContext) -> IDiscovery:
+    def make(context: Any) -> IDiscovery:
         """
         Make the provider. It is called in a thread, and again later if it fails.
 
+        :param context: an `e2d.discovery.context.ProviderContext`.
         :raises DiscoveryFailed: the settings are of no use.
         """

@@ -212,12 +212,17 @@ def _word(child: ChildState) -> str:
     return word
 
 
-def cluster_report(situation: Situation, changes: Mapping[str, int]) -> ClusterReport:
+def cluster_report(
+    situation: Situation | None, changes: Mapping[str, int]
+) -> ClusterReport:
     """
     Report what etcd answered, and how e2d judges it.
 
+    :param situation: None before the first turn.
     :param changes: how many changes this node has made to the membership, by kind.
     """
+    if situation is None:
+        return ClusterReport(status=None, members=None, alarms=None)
     observation = situation.observation
     membership = situation.membership
     keys = observation.keys

@@ -12,6 +12,7 @@ from e2d.cluster.recovery.two_clusters import other_cluster
 from e2d.cluster.situation import Situation
 from e2d.model import Job, JobKind
 from e2d.status.report import JobReport, RecoveryReport
+from e2d.status.warnings import StatusWarning, WarningCode
 
 __all__ = ["job_reports", "recovery_report", "recovery_warnings"]
 
@@ -54,21 +55,26 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     )
 
 
-def recovery_warnings(situation: Situation, code: str | None) -> Iterator[str]:
+def recovery_warnings(
+    situation: Situation, code: str | None
+) -> Iterator[StatusWarning]:
     """
-    What an operator should know about the last restore, a line each.
+    What an operator should know about the last restore.
 
     :param code: that of the plan, whose reason is not repeated.
     """
     other = other_cluster(situation)
     if other is not None and code != Code.TWO_IN_STORE.value:
-        yield (
-            f"{generation_of(situation, other)} uses the snapshot store too, so no"
-            f" snapshots are pruned: see e2d explain {Code.TWO_IN_STORE.value}"
+        yield StatusWarning(
+            Code.TWO_IN_STORE,
+            f"another cluster, {generation_of(situation, other)}, also uses the"
+            " snapshot store, so old snapshots are not pruned: see e2d explain"
+            f" {Code.TWO_IN_STORE.value}",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:
-        yield (
-            f"the keys of {', '.join(compared.result)} differ from those that this node"
-            " restored: replace them (e2d member replace)"
+        yield StatusWarning(
+            WarningCode.KEYS_DIFFER,
+            f"the keys on {', '.join(compared.result)} differ from the keys that this"
+            " node restored: replace these members with e2d member replace",
         )

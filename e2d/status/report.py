@@ -21,6 +21,7 @@ from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import Alarm, CertificateExpiry, EtcdMember, EtcdStatus, MemberID, Pause
 from e2d.status.ring_report import RingReport
+from e2d.status.warnings import StatusWarning
 
 __all__ = [
     "ChildReport",
@@ -324,7 +325,7 @@ class Report:
     The whole status, at one moment.
     :param data: the state of the data directory in a line.
     :param safe_to_stop: stopping this node leaves a serving majority.
-    :param warnings: what an operator should know, a line each.
+    :param warnings: what an operator should know.
     :param ring: the gossip ring; None: this node does not take part in any.
     :param snapshots: None: no store is configured.
     :param ca_rotation: None: the CA was never rotated, or not known.
@@ -341,7 +342,7 @@ class Report:
     loop: LoopReport
     pause: Pause | None
     safe_to_stop: bool
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[StatusWarning, ...] = ()
     ring: RingReport | None = None
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None

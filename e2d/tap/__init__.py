@@ -255,7 +255,7 @@ class Daemon(Service):
             self._reload_on_signal()
 
     def _reload_or_refuse(self) -> Sequence[str]:
-        """Reload before etcd is restarted; see `ConvergenceService`."""
+        """Reload before etcd is restarted."""
         try:
             return self._reload()
         except ConfigurationError as error:

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import secrets
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
@@ -15,47 +13,42 @@ from attrs import define, field, frozen
 from twisted.application.service import IService
 
 from e2d import __version__
-from e2d.api.listen_addresses import SocketLocation, exposure_warning, socket_location
-from e2d.cluster.snapshots import member_instances
+from e2d.api.listen_addresses import exposure_warning
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
-from e2d.convergence.act import StepRunner
 from e2d.convergence.etcd_queries import EtcdQueries
-from e2d.convergence.handover import Handover
-from e2d.convergence.membership_changes import MembershipChanger
+from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
-from e2d.convergence.operator_requests import OperatorRequests
-from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
-from e2d.convergence.restarts import RestartOrders, RestartRunner
-from e2d.convergence.service import ConvergenceService, NodeSettings
+from e2d.convergence.reporter import Reporter
 from e2d.etcd.client.access import (
     password_file_warnings,
 )
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import (
-    IClusterControl,
+    Command,
     IDaemonReactor,
-    IRecoveryControl,
-    IRestartControl,
-    IRingKeys,
-    ISnapshotControl,
+    IFeature,
+    ILoop,
 )
 from e2d.jobs import JobRunner
 from e2d.model import NodeKeys, NodeName
-from e2d.services import DelayedStart, OrderedServices, ResourceService
+from e2d.services import OrderedServices, ResourceService
+from e2d.status.report import NodeReport
+from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.tap.api import ApiParts, socket_of
 from e2d.tap.configuration import default_name, etcd_url, policy_of
-from e2d.tap.etcd import EtcdParts, etcd_parts, released, wall_clock
+from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
+from e2d.tap.feature import Feature
+from e2d.tap.loop import loop_parts
 from e2d.tap.reexec import Reexec
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
-    from e2d.api.service import ApiService
-    from e2d.etcd.certs.rotator import CARotator
     from e2d.tap.backups import BackupParts
     from e2d.tap.ring import RingParts
+    from e2d.tap.rotation import RotationParts
 
 __all__ = ["Composition", "CompositionError", "DaemonParts"]
 
@@ -70,11 +63,9 @@ class DaemonParts:
     The complete daemon.
 
     :param services: all its services, in order.
-    :param gossip_keys: returns the keys that gossip uses now; None: none.
     """
 
     _services: Sequence[IService]
-    gossip_keys: Callable[[], NodeKeys | None]
     observer: Observer
     recovery: RecoveryRunner
     _etcd: EtcdParts
@@ -92,6 +83,10 @@ class DaemonParts:
         """Those that do nothing by themselves: the lock, threads and connections."""
         return [each for each in self._services if isinstance(each, ResourceService)]
 
+    def gossip_keys(self) -> NodeKeys | None:
+        """The keys that gossip uses now; None: none."""
+        return None if self._ring is None else self._ring.current_keys()
+
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
         self._etcd.reconfigure(configuration)
@@ -108,6 +103,25 @@ class DaemonParts:
             self._backups.reconnect()
 
 
+@frozen
+class _ProcessParts(Feature):
+    """What concerns e2d's own process: its configuration, and ``e2d reexec``."""
+
+    _configuration_warnings: Callable[[], Sequence[str]]
+    _reexec: Reexec | None
+    _jobs: JobRunner
+
+    def warnings(self) -> Sequence[StatusWarning]:
+        return coded(WarningCode.CONFIGURATION, *self._configuration_warnings())
+
+    def commands(self) -> Mapping[str, Command]:
+        from e2d.api.control_commands import reexec_commands
+
+        if self._reexec is None:
+            return {}
+        return reexec_commands(partial(self._reexec.request, self._jobs.jobs))
+
+
 @define(eq=False, kw_only=True)
 class Composition:
     """
@@ -117,9 +131,9 @@ class Composition:
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
     :param stop_with_failure: ends the daemon with an exit code that says that something
         failed.
-    :param reload_configuration: as for `ConvergenceService`.
-    :param reload_if_changed: as for `SystemdNotifier`.
-    :param reexec: executes the daemon anew; None if it can't be.
+    :param reload_configuration: as for `e2d.convergence.node_control.NodeControl`.
+    :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
+    :param reexec: re-executes the daemon; None if it can't be.
     """
 
     _reactor: IDaemonReactor
@@ -129,8 +143,6 @@ class Composition:
     _reload_configuration: Callable[[], Sequence[str]]
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
-    _api: ApiService | None = field(default=None, init=False)
-    _rotator: CARotator | None = field(default=None, init=False)
     _warnings: tuple[str, ...] | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
 
@@ -140,24 +152,19 @@ class Composition:
 
     def build(self) -> DaemonParts:
         """
-        Make all parts. The services start in the order of the list below, and stop in
+        Make all parts. The features start in the order of the list below, and stop in
         the reverse order.
 
         :raises CompositionError: the configuration can't be carried out.
         """
-        configuration = self._loaded.configuration
-        reactor = self._reactor
-        ring_parts = self._make_ring()
-        ring = None if ring_parts is None else ring_parts.gossip
-        etcd = etcd_parts(reactor, configuration, ring)
-        backups = self._make_backups(etcd.client, lambda: loop)
-        if configuration.tls:
-            # Imported here: without TLS there is no need to load cryptography.
-            from e2d.tap.rotation import make_rotator
-
-            self._rotator = make_rotator(
-                reactor, configuration, etcd, ring_parts, lambda: loop
-            )
+        reactor, configuration = self._reactor, self._loaded.configuration
+        loop = LoopState(reactor, wall_clock)
+        self._jobs.subscribe(loop.wake)
+        ring = self._make_ring()
+        gossip = None if ring is None else ring.gossip
+        etcd = etcd_parts(reactor, configuration, gossip)
+        backups = self._make_backups(etcd.client, loop)
+        rotation = self._make_rotation(etcd, ring, loop)
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
             server=etcd.server,
@@ -168,77 +175,63 @@ class Composition:
             restorer=restorer,
             claims=None if backups is None else backups.claims,
         )
-        observer = self._make_observer(etcd, ring_parts, backups)
-        loop = self._make_loop(etcd, ring_parts, observer, backups, recovery)
-        self._jobs.subscribe(loop.wake)
-        orders = RecoveryOrders(
-            situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
+        observer = self._make_observer(etcd, ring, backups, rotation)
+        turns = loop_parts(
+            reactor,
+            configuration,
+            loop=loop,
+            etcd=etcd,
+            ring=gossip,
+            jobs=self._jobs,
+            observer=observer,
+            recovery=recovery,
+            skipped_seconds=self._skipped_seconds,
+            stop_with_failure=self._stop_with_failure,
+            reload_configuration=self._reload_configuration,
         )
-        requests = OperatorRequests(
-            client=etcd.client,
-            report=loop.report,
-            configured_size=configuration.required_cluster_size,
-            wake=loop.wake,
+        process = _ProcessParts((), self.warnings, self._reexec, self._jobs)
+        api = ApiParts((), reactor, configuration, self._reload_if_changed)
+        # The ring stops after etcd, so that the other nodes hear of that first.
+        listed = (process, etcd, ring, turns, rotation, backups, api)
+        features: list[IFeature] = [each for each in listed if each is not None]
+        view = Reporter(
+            clock=reactor,
+            wall_clock=wall_clock,
+            loop=loop,
+            step_runner=turns.step_runner,
+            server=etcd.server,
+            node=self._node_report(),
+            client_url=etcd_url(configuration, configuration.client.advertise),
+            peer_url=etcd_url(configuration, configuration.peer.advertise),
+            binary=lambda: self._loaded.configuration.etcd.binary or "etcd",
+            ring=gossip,
+            jobs=self._jobs.jobs,
+            features=features,
         )
-        restarts = RestartOrders(
-            client=etcd.client, situation=loop.next_situation, wake=loop.wake
-        )
-        services: list[IService] = [
-            *etcd.services,
-            # Stopped after etcd, so that the ring hears of that first.
-            *(() if ring_parts is None else ring_parts.services),
-            released(etcd.server.stop),
-            released(self._jobs.stop),
-            loop,
-            *filter(None, [self._rotator]),
-            *(() if backups is None else backups.services),
-            *self._reporting_services(
-                loop,
-                etcd.server,
-                lambda: self._make_api(
-                    loop,
-                    None if ring_parts is None else ring_parts.keys,
-                    requests,
-                    None if backups is None else backups.snapshots,
-                    orders,
-                    restarts,
-                ),
-            ),
-        ]
-        gossip_keys = (lambda: None) if ring_parts is None else ring_parts.current_keys
-        return DaemonParts(
-            services,
-            gossip_keys,
-            observer,
-            recovery,
-            etcd,
-            restorer,
-            backups,
-            ring_parts,
-        )
+        services = [service for each in features for service in each.services]
+        services += api.serving(view, features, etcd.server)
+        return DaemonParts(services, observer, recovery, etcd, restorer, backups, ring)
 
-    def _make_backups(
-        self, client: EtcdClient, loop: Callable[[], ConvergenceService]
-    ) -> BackupParts | None:
+    def _make_backups(self, client: EtcdClient, loop: ILoop) -> BackupParts | None:
         if self._loaded.configuration.snapshot.file is None:
             return None
         # Imported here: without snapshots there is no need to load the compressors.
-        from e2d.tap.backups import LoopCallbacks, backup_parts
+        from e2d.tap.backups import backup_parts
 
         return backup_parts(
-            self._reactor,
-            lambda: self._loaded.configuration,
-            client,
-            self._jobs,
-            LoopCallbacks(
-                takes_snapshots=lambda: loop().takes_snapshots(),
-                heartbeat_content=lambda: loop().heartbeat_content(),
-                instances=lambda: member_instances(loop().last_situation()),
-                drill_view=lambda: loop().drill_view(),
-                may_prune=lambda: loop().may_prune(),
-                wake=lambda: loop().wake(),
-            ),
+            self._reactor, lambda: self._loaded.configuration, client, self._jobs, loop
         )
+
+    def _make_rotation(
+        self, etcd: EtcdParts, ring: RingParts | None, loop: ILoop
+    ) -> RotationParts | None:
+        configuration = self._loaded.configuration
+        if not configuration.tls:
+            return None
+        # Imported here: without TLS there is no need to load cryptography.
+        from e2d.tap.rotation import rotation_parts
+
+        return rotation_parts(self._reactor, configuration, etcd, ring, loop)
 
     def _make_ring(self) -> RingParts | None:
         if not self._loaded.configuration.gossip_ring.enabled:
@@ -259,6 +252,7 @@ class Composition:
         etcd: EtcdParts,
         ring: RingParts | None,
         backups: BackupParts | None,
+        rotation: RotationParts | None,
     ) -> Observer:
         discovery = None if ring is None else ring.discovery
         configuration = self._loaded.configuration
@@ -281,92 +275,24 @@ class Composition:
             watch=(lambda _ids: None) if discovery is None else discovery.watch,
             certificates=etcd.certificates.findings,
             refuses_plaintext=etcd.server.refuses_plaintext,
-            ca_file=lambda: self._rotator.ca_file() if self._rotator else None,
+            ca_file=(lambda: None) if rotation is None else rotation.rotator.ca_file,
             store=_no_store if backups is None else backups.store_check.current_answer,
+            store_fails=bool if backups is None else backups.store_fails,
             jobs=self._jobs.jobs,
         )
 
-    def _make_loop(
-        self,
-        etcd: EtcdParts,
-        ring_parts: RingParts | None,
-        observer: Observer,
-        backups: BackupParts | None,
-        recovery: RecoveryRunner,
-    ) -> ConvergenceService:
-        ring = None if ring_parts is None else ring_parts.gossip
-        lookups = None if ring_parts is None else ring_parts.discovery
-        policy = policy_of(self._loaded.configuration)
-        changer = MembershipChanger(
-            clock=self._reactor,
-            client=etcd.client,
-            peers=etcd.peers,
-            node_id=observer.node_id,
-            skipped_seconds=self._skipped_seconds,
-        )
-        handover = Handover(clock=self._reactor, client=etcd.client)
-        return ConvergenceService(
-            clock=self._reactor,
-            wall_clock=wall_clock,
-            policy=policy,
-            settings=self._node_settings(),
-            observer=observer,
-            step_runner=StepRunner(
-                clock=self._reactor,
-                server=etcd.server,
-                directory=etcd.directory,
-                client=etcd.client,
-                changer=changer,
-                peer_url=policy.peer_url,
-                stop_with_failure=self._stop_with_failure,
-                recovery=recovery,
-                restarts=RestartRunner(
-                    server=etcd.server,
-                    client=etcd.client,
-                    handover=handover,
-                    node_id=observer.node_id,
-                    check_fresh=changer.check_fresh,
-                    restart_problem=etcd.server.restart_problem,
-                    reload_configuration=self._reload_configuration,
-                ),
-            ),
-            handover=handover,
-            server=etcd.server,
-            directory=etcd.directory,
-            binary=lambda: self._loaded.configuration.etcd.binary or "etcd",
-            extra_warnings=lambda: (
-                *self.warnings(),
-                *etcd.directory.warnings,
-                *(
-                    [f"discovery fails: {lookups.problem}"]
-                    if lookups and lookups.problem
-                    else []
-                ),
-                *(() if etcd.renewer is None else etcd.renewer.warnings),
-                *(() if backups is None else backups.warnings()),
-                *(() if self._rotator is None else self._rotator.warnings()),
-                *self._api_warnings(),
-            ),
-            reload_configuration=self._reload_configuration,
-            ring=ring,
-            snapshots=_no_snapshots if backups is None else backups.report,
-            store_fails=lambda: backups is not None and backups.store_fails(),
-            ca_rotation=lambda: self._rotator.report() if self._rotator else None,
-            discovery=lambda: None if lookups is None else lookups.report(),
-            expiries=lambda: etcd.certificates.expiries,
-            jobs=self._jobs.jobs,
-        )
-
-    def _node_settings(self) -> NodeSettings:
+    def _node_report(self) -> NodeReport:
         configuration = self._loaded.configuration
-        return NodeSettings(
+        return NodeReport(
+            name=None,
+            node_id=None,
             cluster_name=configuration.cluster_name,
             e2d_version=__version__,
             pid=os.getpid(),
             started_at=wall_clock(),
+            data_dir=os.path.abspath(configuration.data_dir),
             config=_absolute_source(self._loaded.source),
-            socket=self._socket_path().path,
-            client_url=etcd_url(configuration, configuration.client.advertise),
+            socket=socket_of(configuration).path,
         )
 
     def use_configuration(self, loaded: Loaded) -> None:
@@ -391,84 +317,6 @@ class Composition:
             *filter(None, [exposure_warning(configuration.api.addr)]),
         )
 
-    def _socket_path(self) -> SocketLocation:
-        user_runtime = f"/run/user/{os.geteuid()}"
-        configuration = self._loaded.configuration
-        return socket_location(
-            configured=configuration.api.socket,
-            runtime_directory=os.environ.get("RUNTIME_DIRECTORY"),
-            data_dir=os.path.abspath(configuration.data_dir),
-            uid=os.geteuid(),
-            user_runtime=user_runtime if os.path.isdir(user_runtime) else None,
-        )
-
-    def _reporting_services(
-        self,
-        loop: ConvergenceService,
-        server: EtcdSupervisor,
-        make_api: Callable[[], IService],
-    ) -> Sequence[IService]:
-        services: list[IService] = [
-            DelayedStart(clock=self._reactor, server=server, make_service=make_api)
-        ]
-        if os.environ.get("NOTIFY_SOCKET"):
-            services.append(self._make_notifier(loop))
-        return services
-
-    def _make_api(
-        self,
-        loop: ConvergenceService,
-        keys: IRingKeys | None,
-        cluster_control: IClusterControl,
-        snapshots: ISnapshotControl | None,
-        recovery: IRecoveryControl,
-        restarts: IRestartControl,
-    ) -> IService:
-        gc.enable()  # e2d run disabled it, for a faster start
-        # Imported here: these take a tenth of a second to load, and etcd starts first.
-        from e2d.api.control_socket import link_directories
-        from e2d.api.service import ApiService, ApiSettings
-
-        # A reexec compares configurations, when the files are of the next version.
-        import_module("e2d.config.writing")
-        runtime_directory = os.environ.get("XDG_RUNTIME_DIR")
-        self._api = ApiService(
-            self._reactor,
-            loop,
-            loop,
-            wall_clock,
-            ApiSettings(
-                address=self._loaded.configuration.api.addr,
-                socket=self._socket_path(),
-                link_directories=link_directories(os.geteuid(), runtime_directory),
-            ),
-            keys,
-            cluster_control,
-            snapshots,
-            recovery,
-            None
-            if self._reexec is None
-            else partial(self._reexec.request, self._jobs.jobs),
-            restarts,
-            self._rotator,
-        )
-        return self._api
-
-    def _api_warnings(self) -> Sequence[str]:
-        return () if self._api is None else self._api.warnings
-
-    def _make_notifier(self, loop: ConvergenceService) -> IService:
-        from e2d.api.systemd import NotifySocket, SystemdNotifier
-
-        microseconds = os.environ.get("WATCHDOG_USEC", "")
-        return SystemdNotifier(
-            clock=self._reactor,
-            view=loop,
-            notify=NotifySocket(),
-            watchdog=int(microseconds) / 1e6 if microseconds.isdigit() else None,
-            reload_if_changed=self._reload_if_changed,
-        )
-
 
 def _absolute_source(source: str) -> str:
     """The absolute path of a configuration file, or the source in words."""
@@ -477,7 +325,3 @@ def _absolute_source(source: str) -> str:
 
 def _no_store(_max_age: float) -> None:
     """The answer of the store where none is configured."""
-
-
-def _no_snapshots() -> None:
-    """The report on snapshots where no store is configured."""

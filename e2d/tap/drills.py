@@ -12,10 +12,11 @@ from e2d.config.configuration import Configuration
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.drill.room import free_room
 from e2d.snapshots.keys import SnapshotKeys
+from e2d.tap.restoring import make_tools
+from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.snapshots.drill.trial import Drill
-    from e2d.tap.backups import SnapshotThreads
 
 __all__ = ["drill_directory", "drill_schedule", "make_drill"]
 
@@ -41,9 +42,8 @@ def make_drill(
     directory: str,
 ) -> Drill:
     """Make a drill whose programs have the lowest priority."""
-    # Imported late, to keep them off the daemon's start.
+    # Imported late, to keep it off the daemon's start.
     from e2d.snapshots.drill.trial import Drill
-    from e2d.tap.restoring import make_tools
 
     return Drill(
         clock=pool.reactor,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
 from random import SystemRandom
 from typing import TYPE_CHECKING, TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
@@ -40,7 +40,10 @@ from e2d.interfaces import (
 )
 from e2d.model import Address, NodeMeta, mark_cluster
 from e2d.services import ResourceService
+from e2d.status.report import Report
+from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.configuration import etcd_url
+from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.renewer import CertificateRenewer
@@ -61,15 +64,13 @@ def released(release: Callable[[], Awaitable[None]]) -> IService:
 
 
 @frozen
-class EtcdParts:
+class EtcdParts(Feature):
     """
-    This node's etcd.
+    This node's etcd. Its services are the lock, the threads and the connections.
 
-    :param services: the lock, the threads and the connections, in that order.
     :param renewer: None without ``caKey``.
     """
 
-    services: Sequence[IService]
     directory: DataDirectory
     server: EtcdSupervisor
     client: EtcdClient
@@ -77,6 +78,16 @@ class EtcdParts:
     certificates: CertificateMonitor
     renewer: CertificateRenewer | None
     on_disk: RunInPool
+
+    def report(self, report: Report) -> Report:
+        """Add when the certificates expire."""
+        return evolve(report, certificates=self.certificates.expiries)
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """Records and certificates that could not be written."""
+        yield from coded(WarningCode.NOT_RECORDED, *self.directory.warnings)
+        if self.renewer is not None:
+            yield from coded(WarningCode.CERTIFICATE, *self.renewer.warnings)
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""

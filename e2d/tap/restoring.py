@@ -11,7 +11,6 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import define
 
@@ -26,9 +25,7 @@ from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdTools, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.work_directory import WorkDirectory
-
-if TYPE_CHECKING:
-    from e2d.tap.backups import SnapshotThreads
+from e2d.tap.threads import SnapshotThreads
 
 __all__ = ["LazyRestorer", "make_restorer", "make_tools"]
 
@@ -80,7 +77,7 @@ class LazyRestorer:
         from e2d.snapshots.keys import load_keys
         from e2d.snapshots.restoring import Restorer
         from e2d.snapshots.thread_calls import ThreadCalls
-        from e2d.tap.backups import SnapshotThreads, make_store
+        from e2d.tap.stores import make_store
 
         reactor, configuration = self._reactor, self._configuration
         pool = SnapshotThreads(reactor)

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from random import SystemRandom
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import (
     FilteringLogObserver,
@@ -41,14 +40,17 @@ from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import RejoinScheduler, RejoinSettings
 from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
-from e2d.interfaces import IDaemonReactor
+from e2d.interfaces import Command, IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
 from e2d.services import ResourceService
+from e2d.status.report import Report
+from e2d.status.warnings import StatusWarning, WarningCode
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN
 from e2d.tap.discovery import discovery_parts
 from e2d.tap.etcd import wall_clock
+from e2d.tap.feature import Feature
 
 __all__ = ["RingParts", "check_metadata_length", "ring_parts", "ring_settings"]
 
@@ -83,22 +85,38 @@ _LOOPBACK = "127.0.0.1"
 
 
 @frozen
-class RingParts:
+class RingParts(Feature):
     """
     The parts of a daemon that take part in a ring.
 
-    :param services: in the order in which they start.
     :param current_keys: returns the keys that gossip uses now; None: none.
     :param derived_keys: None unless the key derives from ``caKey``.
     """
 
-    services: tuple[IService, ...]
     discovery: DiscoveryService | None
     gossip: GossipService
     keys: RingKeysService
     current_keys: Callable[[], NodeKeys | None]
     derived_keys: DerivedKeys | None
     _rejoining: RejoinService
+
+    def report(self, report: Report) -> Report:
+        """Add what discovery answers."""
+        return evolve(
+            report,
+            discovery=None if self.discovery is None else self.discovery.report(),
+        )
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """Why the last lookup of discovery failed."""
+        if self.discovery is not None and (problem := self.discovery.problem):
+            yield StatusWarning(WarningCode.DISCOVERY, f"discovery fails: {problem}")
+
+    def commands(self) -> Mapping[str, Command]:
+        """Those about gossip keys."""
+        from e2d.api.control_commands import key_commands
+
+        return key_commands(self.keys)
 
     def look_for_peers(self, seeds: tuple[Address, ...]) -> None:
         """Replace the seeds, and ask them and discovery at once."""

@@ -2,43 +2,68 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
+from attrs import evolve, frozen
+
 from e2d.config.configuration import Configuration
-from e2d.convergence.service import ConvergenceService
 from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.certs.rotator import CARotator
-from e2d.interfaces import IDaemonReactor
+from e2d.interfaces import Command, IDaemonReactor, ILoop
+from e2d.status.report import Report
+from e2d.status.warnings import StatusWarning
 from e2d.tap.etcd import EtcdParts, wall_clock
+from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
     from e2d.tap.ring import RingParts
 
-__all__ = ["make_rotator"]
+__all__ = ["RotationParts", "rotation_parts"]
 
 
-def make_rotator(
+@frozen
+class RotationParts(Feature):
+    """The rotation of the CA."""
+
+    rotator: CARotator
+
+    def report(self, report: Report) -> Report:
+        """Add the last rotation."""
+        return evolve(report, ca_rotation=self.rotator.report())
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """See `CARotator.warnings`."""
+        return self.rotator.warnings()
+
+    def commands(self) -> Mapping[str, Command]:
+        """Those of ``e2d certs rotate``."""
+        from e2d.api.control_commands import rotation_commands
+
+        return rotation_commands(self.rotator)
+
+
+def rotation_parts(
     reactor: IDaemonReactor,
     configuration: Configuration,
     etcd: EtcdParts,
     ring: RingParts | None,
-    loop: Callable[[], ConvergenceService],
-) -> CARotator:
+    loop: ILoop,
+) -> RotationParts:
     """Make it for a node with TLS; ``ring`` is None where that does not gossip."""
     keys = None if ring is None else ring.derived_keys
-    return CARotator(
+    rotator = CARotator(
         clock=reactor,
         files=CADirectory(configuration),
         run_in_pool=etcd.on_disk,
         utc_now=wall_clock,
-        situation=lambda: loop().last_situation(),
-        wake=lambda: loop().wake(),
+        loop=loop,
         child=etcd.server.state,
         started_with=etcd.server.trusted_cas,
         accept_keys=_nothing if keys is None else keys.accept,
         use_key=_nothing if keys is None else keys.use,
     )
+    return RotationParts([rotator], rotator)
 
 
 async def _nothing(*_ignored: object) -> None:

@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from threading import Thread
-from typing import Any
+from typing import Any, TypeVar
 
+from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
-__all__ = ["DaemonThreadPool"]
+from e2d.interfaces import IDaemonReactor
+
+__all__ = ["DaemonThreadPool", "SnapshotThreads", "StoreThreads"]
+
+_T = TypeVar("_T")
+
+MAX_THREADS = 12
+"""
+Three for the parts of an upload, and one each for a drill, heartbeats, claims and the
+check of the store. The others are for calls that were cancelled and still hang.
+"""
 
 
 class _DaemonThread(Thread):
@@ -23,3 +35,37 @@ class DaemonThreadPool(ThreadPool):
     def stop_without_waiting(self) -> None:
         """Let each thread end when its call returns."""
         _DaemonThread(target=self.stop).start()
+
+
+class SnapshotThreads:
+    """
+    Threads for the blocking calls of snapshots.
+
+    :ivar threads: the pool, which the caller starts.
+    """
+
+    def __init__(self, reactor: IDaemonReactor) -> None:
+        self.reactor = reactor
+        self.threads = DaemonThreadPool(
+            minthreads=0, maxthreads=MAX_THREADS, name="snapshots"
+        )
+
+    async def run(self, function: Callable[[], _T]) -> _T:
+        """See `e2d.files.RunInPool`."""
+        return await deferToThreadPool(self.reactor, self.threads, function)
+
+    def stop(self) -> None:
+        """Stop the threads without waiting: a store that hangs must not delay etcd."""
+        self.threads.stop_without_waiting()
+
+
+class StoreThreads(SnapshotThreads):
+    """Threads for the calls of a store. These may hang, so other work has its own."""
+
+    async def run(self, function: Callable[[], _T]) -> _T:
+        """Drop a call that is cancelled before it has a thread: it would come late."""
+        waiting = [function]
+        try:
+            return await super().run(lambda: waiting.pop()())  # noqa: PLW0108 - in the thread
+        finally:
+            waiting.clear()

@@ -11,7 +11,6 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
-from e2d.cluster.snapshots import member_instances
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.claims import StoreClaims
@@ -65,10 +64,7 @@ def make_backups(
     world, nonce = daemon.simulation.world, daemon.simulation.random.randbytes
     store = StoreAccess(clock, simulated, machine.name)
     client = SnapshottingClient(world=world, origin=machine, url=machine.client_url)
-
-    def is_responsible() -> bool:
-        return daemon.service.takes_snapshots()
-
+    duties = daemon.parts.duties(daemon.loop)
     taker = SnapshotTaker(
         clock=clock,
         client=daemon.client(client),
@@ -94,10 +90,10 @@ def make_backups(
             nonce=nonce,
             cluster_name=policy.cluster_name,
             interval=heartbeat_interval(policy.snapshot_interval),
-            instances=lambda: member_instances(daemon.service.last_situation()),
+            instances=duties.instances,
         ),
-        is_responsible=is_responsible,
-        content=lambda: daemon.service.heartbeat_content(),  # noqa: PLW0108 - made later
+        is_responsible=duties.takes_snapshots,
+        content=duties.heartbeat_content,
         log=log,
     )
     snapshots = SnapshotService(
@@ -106,8 +102,8 @@ def make_backups(
         taker=taker,
         store=store,
         pruner=Pruner(store, _RETENTION),
-        is_responsible=is_responsible,
-        may_prune=lambda: daemon.service.may_prune(),  # noqa: PLW0108 - made later
+        is_responsible=duties.takes_snapshots,
+        may_prune=duties.may_prune,
         on_taken=heartbeats.beat,
         url=store.url,
         interval=policy.snapshot_interval,

@@ -23,16 +23,18 @@ from twisted.internet.task import Clock, deferLater
 from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 
 from e2d.cluster.policy import Policy
-from e2d.cluster.situation import Situation
 from e2d.convergence.act import StepRunner
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
+from e2d.convergence.loop_state import LoopState
 from e2d.convergence.membership_changes import MembershipChanger
+from e2d.convergence.node_control import NodeControl
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.reporter import Reporter
 from e2d.convergence.restarts import RestartOrders, RestartRunner
-from e2d.convergence.service import ConvergenceService, NodeSettings
+from e2d.convergence.service import ConvergenceService
 from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import (
     EtcdError,
@@ -45,6 +47,7 @@ from e2d.interfaces import (
 from e2d.jobs import JobRunner
 from e2d.model import ChildFailed, ChildState, MemberID, NodeName, Serving, Starting
 from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.store_check import StoreCheck
 from simulation.cluster.backups import Backups, make_backups
 from simulation.cluster.ring import NodeContext
@@ -52,6 +55,7 @@ from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 from simulation.etcd.peers import WorldPeers
 from simulation.etcd.restorer import FakeRestorer, SyncingDirectory
 from simulation.etcd.server import WorldServer
+from simulation.fake_daemon import unnamed_node
 
 if TYPE_CHECKING:
     from simulation.cluster.simulation import ClusterSimulation, Host
@@ -76,6 +80,7 @@ class DaemonParts:
     recovery: type[RecoveryRunner] = RecoveryRunner
     orders: type[RecoveryOrders] = RecoveryOrders
     restarts: type[RestartRunner] = RestartRunner
+    duties: type[SnapshotDuties] = SnapshotDuties
     store_check: type[StoreCheck] = StoreCheck
     claims: type[StoreClaims] = StoreClaims
     directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
@@ -206,7 +211,10 @@ class SimulatedDaemon:
     unseen: float = field(default=0.0, init=False)
     defects: list[str] = field(factory=list, init=False)
     membership: IGossipRing = field(init=False)
+    loop: LoopState = field(init=False)
     service: ConvergenceService = field(init=False)
+    view: Reporter = field(init=False)
+    control: NodeControl = field(init=False)
     server: WorldServer = field(init=False)
     orders: RecoveryOrders = field(init=False)
     restarts: RestartOrders = field(init=False)
@@ -221,6 +229,7 @@ class SimulatedDaemon:
         world = simulation.world
         self.clock.advance(world.clock.seconds())
         self._logger = Logger(observer=cast("ILogObserver", self._note), namespace=name)
+        self.loop = LoopState(self.clock, self.wall_clock, self._logger)
         self.membership = self._enter()
         self.server = _Server(world, world.machines[name], lag=self._lag)
         self._jobs = JobRunner(self.clock, self._logger)
@@ -241,7 +250,7 @@ class SimulatedDaemon:
 
     def wake(self) -> None:
         """Start a turn of the loop."""
-        self.service.wake()
+        self.loop.wake()
 
     def wall_clock(self) -> datetime:
         """Its time of day."""
@@ -347,9 +356,6 @@ class SimulatedDaemon:
 
     # -- inside ---------------------------------------------------------------------
 
-    async def _next_situation(self) -> Situation:
-        return await self.service.next_situation()
-
     def _lag(self) -> float:
         return self.simulation.now - self.clock.seconds()
 
@@ -405,50 +411,63 @@ class SimulatedDaemon:
         handover = parts.handover(clock=self.clock, client=client, log=self._logger)
         self.restarts = RestartOrders(
             client=client,
-            situation=self._next_situation,
+            situation=self.loop.next_situation,
             wake=self.wake,
             log=self._logger,
         )
+        step_runner = parts.step_runner(
+            clock=self.clock,
+            server=self.server,
+            directory=directory,
+            client=client,
+            changer=changer,
+            peer_url=self.policy.peer_url,
+            stop_with_failure=self.defects.append,
+            recovery=self._compose_recovery(client, peers),
+            restarts=parts.restarts(
+                server=self.server,
+                client=client,
+                handover=handover,
+                node_id=observer.node_id,
+                check_fresh=changer.check_fresh,
+                reload_configuration=tuple,
+            ),
+        )
+        self._compose_beside_loop(observer, step_runner, directory)
         return parts.service(
             clock=self.clock,
             wall_clock=self.wall_clock,
-            policy=self.policy,
-            settings=NodeSettings(
-                cluster_name=self.policy.cluster_name,
-                e2d_version="0",
-                pid=1,
-                started_at=self.wall_clock(),
-                config="/etc/e2d/e2d.yaml",
-                socket="/run/e2d/e2d.sock",
-                client_url=world.machines[name].client_url,
-            ),
+            state=self.loop,
             observer=observer,
-            step_runner=parts.step_runner(
-                clock=self.clock,
-                server=self.server,
-                directory=directory,
-                client=client,
-                changer=changer,
-                peer_url=self.policy.peer_url,
-                stop_with_failure=self.defects.append,
-                recovery=self._compose_recovery(client, peers),
-                restarts=parts.restarts(
-                    server=self.server,
-                    client=client,
-                    handover=handover,
-                    node_id=observer.node_id,
-                    check_fresh=changer.check_fresh,
-                    reload_configuration=tuple,
-                ),
-            ),
+            step_runner=step_runner,
             handover=handover,
             server=self.server,
-            directory=directory,
-            binary=lambda: "etcd",
-            extra_warnings=tuple,
-            snapshots=backups.snapshots.report if backups else lambda: None,
-            jobs=self._jobs.jobs,
+            policy=self.policy,
             ring=self.membership,
+        )
+
+    def _compose_beside_loop(
+        self, observer: Observer, step_runner: StepRunner, directory: IEtcdDataDirectory
+    ) -> None:
+        self.view = Reporter(
+            clock=self.clock,
+            wall_clock=self.wall_clock,
+            loop=self.loop,
+            step_runner=step_runner,
+            server=self.server,
+            node=unnamed_node(),
+            client_url=self.host.machine.client_url,
+            peer_url=self.policy.peer_url,
+            ring=self.membership,
+            jobs=self._jobs.jobs,
+        )
+        self.control = NodeControl(
+            wall_clock=self.wall_clock,
+            loop=self.loop,
+            observer=observer,
+            server=self.server,
+            directory=directory,
+            policy=self.policy,
             log=self._logger,
         )
 
@@ -468,7 +487,7 @@ class SimulatedDaemon:
             log=self._logger,
         )
         self.orders = self.parts.orders(
-            situation=self._next_situation,
+            situation=self.loop.next_situation,
             runner=runner,
             log=self._logger,
         )

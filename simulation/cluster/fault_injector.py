@@ -343,7 +343,7 @@ class FaultInjector(FounderFaults):
             return
         self._note(f"paused: {host.number}")
         disk.pause = Pause(until_at=FOR_EVER, by="uid 0")
-        host.daemon.service.wake()
+        host.daemon.loop.wake()
         self._checks.hold(host)
         self._later(partial(self._let_go, host))
 
@@ -352,7 +352,7 @@ class FaultInjector(FounderFaults):
         for disk in host.machine.disks:
             disk.pause = None
         if host.daemon is not None:
-            host.daemon.service.wake()
+            host.daemon.loop.wake()
 
     def _roll_out_size(self) -> None:
         """An operator changes ``requiredClusterSize`` node by node."""

@@ -282,7 +282,7 @@ class ClusterInvariants:
             run, since = self._paused.get(host.number, (None, 0.0))
             if run is None or run is not host.daemon or since >= early:
                 continue
-            missing = run.service.report().data.startswith("missing")
+            missing = run.view.report().data.startswith("missing")
             if host.machine.mount.disk.pause is not None and not missing:
                 self._violated("pause", f"{daemon.host.name} sends {call}")
 

@@ -102,7 +102,7 @@ def _discontent(
             continue
         if host.daemon is None:
             return f"no e2d runs at {host.name}"
-        report = host.daemon.service.report()
+        report = host.daemon.view.report()
         held = host.machine.mount.disk.etcd
         member = held is not None and held.cluster_id == consensus.cluster_id
         runs = host.machine.process is not None
@@ -151,7 +151,7 @@ def keep_one_node(simulation: ClusterSimulation) -> None:
 
 
 def _code(host: Host) -> str | None:
-    return None if host.daemon is None else host.daemon.service.report().plan.code
+    return None if host.daemon is None else host.daemon.view.report().plan.code
 
 
 STEP = 5.0
@@ -342,11 +342,8 @@ class UnfoundedScenario(ClusterScenario):
         simulation.run(self.formed)
         for host in simulation.hosts:
             daemon = None if host.gone else host.daemon
-            if (
-                daemon is not None
-                and daemon.service.report().plan.code != self.why.value
-            ):
-                plan = daemon.service.report().plan
+            if daemon is not None and daemon.view.report().plan.code != self.why.value:
+                plan = daemon.view.report().plan
                 detail = f"{host.name}: {plan.kind}: {plan.reason}"
                 raise self._violated(simulation, "told", detail)
         return 0.0

@@ -9,9 +9,8 @@ sees the machines through the real interfaces. The methods of `EtcdWorld` inject
     world = EtcdWorld(clock, Random(seed))
     for name in ("n1", "n2", "n3"):
         world.add(name)
-        service = ConvergenceService(server=world.server(name),
-            directory=world.directory(name), client=world.client(name),
-            peers=world.peers(name), ...)
+        runner = StepRunner(server=world.server(name),
+            directory=world.directory(name), client=world.client(name), ...)
     clock.advance(60)
     write = world.put("n1")         # a user's write; None if it is not acknowledged
     world.split(["n1"], ["n2", "n3"])

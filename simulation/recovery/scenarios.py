@@ -131,7 +131,7 @@ class RecoveryScenario:
 def _plans(simulation: ClusterSimulation) -> Iterator[str]:
     for host in simulation.hosts:
         if host.daemon is not None:
-            report = host.daemon.service.report()
+            report = host.daemon.view.report()
             plan = report.plan
             yield f"{host.name} ({report.data}) {plan.kind}: {plan.reason}"
 

@@ -291,7 +291,7 @@ def not_stopped(run: RecoveryRun) -> None:
         run.checks.violated("deleted", "a backup, while there were two clusters")
     for host in run.hosts:
         assert host.daemon is not None
-        if host.daemon.service.report().plan.code != Code.TWO_IN_STORE.value:
+        if host.daemon.view.report().plan.code != Code.TWO_IN_STORE.value:
             run.checks.violated("untold", f"{host.name} does not report two clusters")
     kept, lost = (second, old) if run.simulation.seed % 2 else (first, new)
     if kept == first:
@@ -402,7 +402,7 @@ def only_cut_off(run: RecoveryRun) -> None:
     run.command(alone, evolve(RECOVER, keep=alone.name, now=True))
     run.expect_no_restore(HEARD)
     assert alone.daemon is not None
-    reason = alone.daemon.service.report().plan.reason
+    reason = alone.daemon.view.report().plan.reason
     if not reason.startswith("the cluster still serves"):
         run.checks.violated("unwanted", f"the node that is cut off says: {reason}")
     run.simulation.heal()
@@ -427,7 +427,7 @@ def removed_while_cut_off(run: RecoveryRun) -> None:
 
 
 def _serves(host: Host) -> bool:
-    return host.daemon is not None and host.daemon.service.report().ready
+    return host.daemon is not None and host.daemon.view.report().ready
 
 
 def stale_survivor(run: RecoveryRun) -> None:

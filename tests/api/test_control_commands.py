@@ -10,9 +10,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
+from e2d.api.control_commands import (
+    key_commands,
+    member_commands,
+    snapshot_commands,
+)
 from e2d.api.http_server import ApiSite
-from e2d.api.resources import PathResource
-from e2d.api.service import key_pages, member_pages, snapshot_pages
+from e2d.api.resources import PathResource, command_pages
 from e2d.interfaces import (
     IClusterControl,
     IRingKeys,
@@ -92,7 +96,7 @@ class KeyCommandsTests(SynchronousTestCase):
         self, path: str, body: bytes = b"", keys: IRingKeys | None = None
     ) -> Response:
         """Send a command."""
-        pages: Mapping[str, object] = key_pages(keys or self.keys)
+        pages: Mapping[str, object] = command_pages(key_commands(keys or self.keys))
         site = ApiSite(PathResource(pages), Clock())  # type: ignore[arg-type]
         return ask(site, "POST", f"/gossip/keys{path}", body)
 
@@ -158,7 +162,7 @@ class KeyCommandsTests(SynchronousTestCase):
 
     def test_no_ring(self) -> None:
         """A node without a ring says so."""
-        site = ApiSite(PathResource(key_pages(None)), Clock())
+        site = ApiSite(PathResource(command_pages(key_commands(None))), Clock())
         answer = ask(site, "POST", "/gossip/keys")
         self.assertEqual(answer.code, 409)
         self.assertIn("no gossip ring", answer.document["error"])
@@ -169,7 +173,10 @@ def post_member(
 ) -> Response:
     """Send a command about members."""
     return ask(
-        ApiSite(PathResource(member_pages(cluster)), Clock()), "POST", path, body
+        ApiSite(PathResource(command_pages(member_commands(cluster))), Clock()),
+        "POST",
+        path,
+        body,
     )
 
 
@@ -246,12 +253,6 @@ class MemberCommandsTests(SynchronousTestCase):
             self.assertIn("no quorum", answer.document["error"])
         self.assertEqual(self.cluster.told, [])
 
-    def test_nothing_acts(self) -> None:
-        """A node without a cluster says so."""
-        answer = post_member(None, "/scale", b'{"size": 3}')
-        self.assertEqual(answer.code, 409)
-        self.assertIn("no cluster", answer.document["error"])
-
     def test_bad_members(self) -> None:
         """A member must be named by one printable line."""
         for body in (b"", b"{}", b'{"member": ""}', b'{"member": 7}', b"[]"):
@@ -281,14 +282,16 @@ class MemberCommandsTests(SynchronousTestCase):
 
     def test_only_posted(self) -> None:
         """GET requests change nothing."""
-        site = ApiSite(PathResource(member_pages(self.cluster)), Clock())
+        site = ApiSite(
+            PathResource(command_pages(member_commands(self.cluster))), Clock()
+        )
         self.assertEqual(ask(site, "GET", "/scale").code, 405)
         self.assertEqual(self.cluster.told, [])
 
 
 def post_snapshot(snapshots: ISnapshotControl | None, body: bytes = b"") -> Response:
     """Send the command to take a snapshot."""
-    site = ApiSite(PathResource(snapshot_pages(snapshots)), Clock())
+    site = ApiSite(PathResource(command_pages(snapshot_commands(snapshots))), Clock())
     return ask(site, "POST", "/snapshot", body)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from inspect import signature
 from pathlib import Path
 from typing import Any
 
@@ -11,16 +12,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.api import control_commands
 from e2d.api.documents import decisions_document, readiness_document, status_document
 from e2d.api.metrics import ReportCollector
 from e2d.api.resources import ReadHandlers
-from e2d.api.service import (
-    command_pages,
-    key_pages,
-    member_pages,
-    recovery_pages,
-    snapshot_pages,
-)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.model import CertificateExpiry, Pause
 from e2d.status.report import (
@@ -131,13 +126,7 @@ class DocumentedNamesTests(SynchronousTestCase):
         reads = set(ReadHandlers(daemon).by_path())
         acts = {
             f"POST {path}"
-            for pages in (
-                command_pages(daemon, lambda: daemon.current.at),
-                key_pages(None),
-                member_pages(None),
-                snapshot_pages(None),
-                recovery_pages(None),
-            )
-            for path in pages
+            for make in map(vars(control_commands).get, control_commands.__all__)
+            for path in make(*[None] * len(signature(make).parameters))
         }
         self.assertEqual([], sorted((reads | acts) - LITERALS))

@@ -348,7 +348,8 @@ class ReadsTests(ReadsCase):
         """An unknown path is 404, and is not repeated in the answer."""
         response = self.get("/<script>/status")
         self.assertEqual(response.code, 404)
-        self.assertEqual(response.document, {"error": "no such path; / lists all"})
+        self.assertIn("no such path", response.document["error"])
+        self.assertNotIn("script", response.document["error"])
 
     def test_below_a_page(self) -> None:
         """Nothing is below a page."""

@@ -19,10 +19,13 @@ from twisted.logger import LogPublisher, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from e2d.api.control_commands import (
+    node_commands,
+)
 from e2d.api.http_server import ApiSite
 from e2d.api.listen_addresses import SocketLocation, exposure_warning
-from e2d.api.resources import PathResource, ReadHandlers, read_pages
-from e2d.api.service import ApiService, ApiSettings, command_pages
+from e2d.api.resources import PathResource, ReadHandlers, command_pages, read_pages
+from e2d.api.service import ApiService, ApiSettings
 from e2d.interfaces import DataDirectoryError, IDaemonControl, IDaemonView
 from e2d.model import Address
 from simulation.fake_daemon import FakeDaemon
@@ -47,7 +50,7 @@ class DaemonCommandsTests(SynchronousTestCase):
         """Given the control socket's site."""
         self.daemon = FakeDaemon()
         reads = read_pages(ReadHandlers(self.daemon).by_path())
-        acts = command_pages(self.daemon, lambda: NOW)
+        acts = command_pages(node_commands(self.daemon, lambda: NOW))
         self.site = ApiSite(PathResource({**reads, **acts}), Clock())
 
     def post(self, path: str, body: bytes = b"") -> Response:
@@ -152,7 +155,7 @@ class DaemonCommandsTests(SynchronousTestCase):
         """A command is completed even if the client disconnects."""
         stopped: Deferred[None] = Deferred()
         daemon = SlowDaemon(stopped)
-        pages = command_pages(daemon, lambda: NOW)
+        pages = command_pages(node_commands(daemon, lambda: NOW))
         connection = Connection(ApiSite(PathResource(pages), Clock())).open()
         head = b"POST /restart HTTP/1.1\r\nHost: e2d\r\nContent-Length: 0\r\n\r\n"
         self.assertEqual(connection.send(head), b"")
@@ -240,8 +243,7 @@ class ApiServiceTests(SynchronousTestCase):
         self.service = ApiService(
             self.reactor,
             daemon,
-            daemon,
-            lambda: NOW,
+            node_commands(daemon, lambda: NOW),
             ApiSettings(address=Address("127.0.0.1", 25000), socket=self.place),
         )
 

@@ -12,6 +12,7 @@ from e2d.cli.explain import page_text, read_pages
 from e2d.cli.program import program
 from e2d.cli.text import WIDTH
 from e2d.cluster.codes import Code
+from e2d.status.warnings import WarningCode
 
 PAGE = """\
 E2D-W99: nothing
@@ -55,7 +56,8 @@ class ExplainTests(SynchronousTestCase):
     def test_list(self) -> None:
         """Without a code, all codes are listed."""
         lines = explain().output.splitlines()
-        self.assertEqual({line[:7] for line in lines}, {code.value for code in Code})
+        codes = {code.value for code in (*Code, *WarningCode)}
+        self.assertEqual({line[:7] for line in lines}, codes)
         self.assertIn("E2D-W07  paused", lines)
 
     def test_typo(self) -> None:

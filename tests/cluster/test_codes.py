@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.program import program
 from e2d.cluster.codes import Code
+from e2d.status.warnings import WarningCode
 
 PLANNED = {
     *("certs", "discover", "gossip", "member", "recover", "replay", "scale"),
@@ -29,7 +30,7 @@ class RunbookTests(SynchronousTestCase):
     def test_each_code_has_its_page_and_each_page_its_code(self) -> None:
         """The runbook's pages are exactly the codes."""
         pages = {page.stem for page in RUNBOOK.glob("E2D-*.rst")}
-        self.assertEqual(pages, {code.value for code in Code})
+        self.assertEqual(sorted(pages), sorted(e.value for e in (*Code, *WarningCode)))
 
     def test_no_code_has_a_second_meaning(self) -> None:
         """What was once looked up under a code is never another reason."""

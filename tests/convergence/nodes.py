@@ -15,16 +15,19 @@ from e2d.cluster.policy import Policy
 from e2d.convergence.act import StepRunner
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
+from e2d.convergence.loop_state import LoopState
 from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.observe import Observer
 from e2d.convergence.operator_requests import OperatorRequests
-from e2d.convergence.service import ConvergenceService, NodeSettings
+from e2d.convergence.reporter import Reporter
+from e2d.convergence.service import ConvergenceService
 from e2d.model import EtcdRole, NodeMeta, NodeName, NodeStatus
 from simulation.etcd.server import WorldServer
 from simulation.etcd.world import EtcdWorld
+from simulation.fake_daemon import unnamed_node
 from simulation.membership import MemoryMembership, MemoryRing
 
-__all__ = ["POLICY", "START", "Node", "NodesCase", "settings_of"]
+__all__ = ["POLICY", "START", "Node", "NodesCase"]
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -36,19 +39,6 @@ POLICY = Policy(
     keep_seat=240.0,
 )
 """Of each node, but for where it is."""
-
-
-def settings_of(client_url: str) -> NodeSettings:
-    """What a node tells of itself."""
-    return NodeSettings(
-        cluster_name="e2d",
-        e2d_version="0",
-        pid=1,
-        started_at=START,
-        config="c",
-        socket="s",
-        client_url=client_url,
-    )
 
 
 @define(eq=False)
@@ -67,6 +57,8 @@ class Node:
     server: WorldServer = field(init=False)
     handover: Handover = field(init=False)
     service: ConvergenceService = field(init=False)
+    loop: LoopState = field(init=False)
+    view: Reporter = field(init=False)
     requests: OperatorRequests = field(init=False)
     ended: list[str] = field(factory=list, init=False)
     stopped: bool = field(default=False, init=False)
@@ -91,35 +83,41 @@ class Node:
             nonce=self.world.random.randbytes,
             ring=self.membership,
         )
-        self.service = ConvergenceService(
+        step_runner = StepRunner(
             clock=clock,
-            wall_clock=self.wall_clock,
-            policy=self.policy,
-            settings=settings_of(f"http://{self.host}:2379"),
-            observer=observer,
-            step_runner=StepRunner(
-                clock=clock,
-                server=self.server,
-                directory=directory,
-                client=client,
-                changer=MembershipChanger(
-                    clock=clock, client=client, peers=peers, node_id=observer.node_id
-                ),
-                peer_url=self.policy.peer_url,
-                stop_with_failure=self.ended.append,
-            ),
-            handover=self.handover,
             server=self.server,
             directory=directory,
-            binary=lambda: "etcd",
-            extra_warnings=tuple,
-            ring=self.membership,
+            client=client,
+            changer=MembershipChanger(
+                clock=clock, client=client, peers=peers, node_id=observer.node_id
+            ),
+            peer_url=self.policy.peer_url,
+            stop_with_failure=self.ended.append,
+        )
+        self.loop = LoopState(clock, self.wall_clock)
+        shared = {
+            "clock": clock,
+            "wall_clock": self.wall_clock,
+            "step_runner": step_runner,
+            "server": self.server,
+            "ring": self.membership,
+        }
+        self.service = ConvergenceService(
+            **shared,
+            state=self.loop,
+            observer=observer,
+            handover=self.handover,
+            policy=self.policy,
+        )
+        self.view = Reporter(
+            **shared,
+            loop=self.loop,
+            node=unnamed_node(),
+            client_url=f"http://{self.host}:2379",
+            peer_url=self.policy.peer_url,
         )
         self.requests = OperatorRequests(
-            client=client,
-            report=self.service.report,
-            configured_size=self.policy.required_size,
-            wake=self.service.wake,
+            client=client, loop=self.loop, configured_size=self.policy.required_size
         )
 
     def wall_clock(self) -> datetime:
@@ -129,7 +127,7 @@ class Node:
     @property
     def code(self) -> str | None:
         """Of what it is about."""
-        return self.service.report().plan.code
+        return self.view.report().plan.code
 
 
 class NodesCase(SynchronousTestCase):
@@ -176,7 +174,7 @@ class NodesCase(SynchronousTestCase):
         hosts = [self.start(**changes) for _ in range(3)]
         self.run_for(20)
         for host in hosts:
-            self.assertTrue(self.nodes[host].service.report().ready)
+            self.assertTrue(self.nodes[host].view.report().ready)
         return hosts
 
     def run_for(self, seconds: float) -> None:

@@ -12,9 +12,12 @@ from e2d.cluster.policy import Policy
 from e2d.convergence.act import StepRunner
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
+from e2d.convergence.loop_state import LoopState
 from e2d.convergence.membership_changes import MembershipChanger
+from e2d.convergence.node_control import NodeControl
 from e2d.convergence.observe import Observer
-from e2d.convergence.service import ConvergenceService, NodeSettings
+from e2d.convergence.reporter import Reporter
+from e2d.convergence.service import ConvergenceService
 from e2d.model import (
     BootstrapProposal,
     BootstrapRecord,
@@ -31,6 +34,7 @@ from simulation.etcd.data_directory import (
 )
 from simulation.etcd.server import FakeEtcdServer
 from simulation.etcd.world import EtcdWorld
+from simulation.fake_daemon import unnamed_node
 from simulation.membership import MemoryRing
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -50,16 +54,6 @@ FOUNDING = BootstrapProposal(
     ),
 )
 """What a node alone founds."""
-
-SETTINGS = NodeSettings(
-    cluster_name="e2d",
-    e2d_version="0",
-    pid=1,
-    started_at=START,
-    config="c",
-    socket="s",
-    client_url="http://10.0.0.1:2379",
-)
 
 
 def defect(_start: EtcdStart) -> None:
@@ -103,19 +97,36 @@ class OneNode:
         self.ended: list[str] = []
         self.observer = self.make_observer(override)
         self.step_runner = self.make_step_runner()
+        self.loop = LoopState(self.clock, self.wall_clock)
+        self.features = []
+        shared = {"wall_clock": self.wall_clock, "server": self.server}
         self.service = ConvergenceService(
+            **shared,
             clock=self.clock,
-            wall_clock=self.wall_clock,
-            policy=self.policy,
-            settings=SETTINGS,
+            state=self.loop,
             observer=self.observer,
             step_runner=self.step_runner,
             handover=Handover(clock=self.clock, client=self.client),
-            server=self.server,
-            directory=self.directory,
-            binary=lambda: "etcd",
-            extra_warnings=lambda: ("c:1:1: careful", "no breadcrumb"),
+            policy=self.policy,
             ring=self.membership,
+        )
+        self.view = Reporter(
+            **shared,
+            clock=self.clock,
+            loop=self.loop,
+            step_runner=self.step_runner,
+            node=unnamed_node(),
+            client_url="http://10.0.0.1:2379",
+            peer_url=self.policy.peer_url,
+            ring=self.membership,
+            features=self.features,
+        )
+        self.control = NodeControl(
+            **shared,
+            loop=self.loop,
+            observer=self.observer,
+            directory=self.directory,
+            policy=self.policy,
         )
 
     def make_observer(self, override: str | None) -> Observer:

@@ -14,7 +14,7 @@ class LeavingTests(NodesCase):
 
     def member_id(self, host: str) -> MemberID:
         """As the node tells it."""
-        status = self.nodes[host].service.report().cluster.status
+        status = self.nodes[host].view.report().cluster.status
         assert status is not None
         return status.member_id
 

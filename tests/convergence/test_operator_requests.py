@@ -50,7 +50,7 @@ class RequestsCase(NodesCase):
 
     def member_id(self, host: str) -> MemberID:
         """As the node tells it."""
-        status = self.nodes[host].service.report().cluster.status
+        status = self.nodes[host].view.report().cluster.status
         assert status is not None
         return status.member_id
 
@@ -82,7 +82,7 @@ class RemoveTests(RequestsCase):
 
     def reason(self, host: str) -> str:
         """What the node says that it does."""
-        return self.nodes[host].service.report().plan.reason
+        return self.nodes[host].view.report().plan.reason
 
     def test_removed(self) -> None:
         """By its node's name, and for good: its node gets no other seat."""

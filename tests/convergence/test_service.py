@@ -12,7 +12,7 @@ from e2d.cluster.etcd_keys import SNAPSHOT, LastSnapshot, encode_snapshot
 from e2d.cluster.policy import Policy
 from e2d.cluster.steps import Plan, UpdatePeerURL
 from e2d.convergence.act import StepFailed
-from e2d.interfaces import EtcdDenied, IDaemonControl, IDaemonView
+from e2d.interfaces import EtcdDenied, IDaemonControl, IDaemonView, ILoop
 from e2d.model import (
     BootstrapPhase,
     BootstrapRecord,
@@ -37,8 +37,9 @@ class LoopTests(NodeCase):
     def test_provides_what_it_promises(self) -> None:
         """The loop is what the API reads and tells."""
         node = self.node()
-        self.assertTrue(verifyObject(IDaemonView, node.service))
-        self.assertTrue(verifyObject(IDaemonControl, node.service))
+        self.assertTrue(verifyObject(IDaemonView, node.view))
+        self.assertTrue(verifyObject(ILoop, node.loop))
+        self.assertTrue(verifyObject(IDaemonControl, node.control))
 
     def test_founds_with_the_founding_on_record(self) -> None:
         """`started` is on disk before the first exec; the token is its id."""
@@ -67,11 +68,11 @@ class LoopTests(NodeCase):
         node.run()
         node.server.serve()
         node.turn()
-        report = node.service.report()
+        report = node.view.report()
         self.assertTrue(report.ready)
         self.assertEqual(report.plan.reason, "etcd serves with quorum")
         self.assertEqual(report.child.starts, 1)
-        self.assertEqual(report.warnings, ("c:1:1: careful", "no breadcrumb"))
+        self.assertEqual(report.warnings, ())
 
     def test_restarts_a_child_that_died_on_its_data(self) -> None:
         """Etcd's end is not e2d's: it is started again, as EXISTING."""
@@ -81,7 +82,7 @@ class LoopTests(NodeCase):
         node.turn()
         node.server.fail(retry_in=1.0)
         node.turn()
-        self.assertEqual(node.service.report().plan.code, "E2D-W03")
+        self.assertEqual(node.view.report().plan.code, "E2D-W03")
         self.assertEqual(len(node.server.started), 1)
         node.clock.advance(1.0)
         self.assertEqual(
@@ -95,7 +96,7 @@ class LoopTests(NodeCase):
         node.server.on_start = defect
         node.run()
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
-        self.assertEqual(node.service.report().loop.failures, 1)
+        self.assertEqual(node.view.report().loop.failures, 1)
         node.server.on_start = node.executed
         node.clock.advance(1.0)
         self.assertIsInstance(node.server.state(), Starting)
@@ -105,7 +106,7 @@ class LoopTests(NodeCase):
         node = self.node()
         node.disk.full = "/d/e2d/name.json: disk full; free it"
         node.run()
-        report = node.service.report()
+        report = node.view.report()
         self.assertEqual(
             (report.plan.code, report.plan.reason),
             (
@@ -126,7 +127,7 @@ class LoopTests(NodeCase):
         node.server.on_start = defect
         node.run()
         self.flushLoggedErrors(ZeroDivisionError)
-        self.assertEqual(node.service.report().plan.code, "E2D-W10")
+        self.assertEqual(node.view.report().plan.code, "E2D-W10")
 
     def test_a_loop_that_broke_does_not_tell_of_etcd(self) -> None:
         """Once nothing is looked at any more, nothing is said to be ready."""
@@ -134,9 +135,9 @@ class LoopTests(NodeCase):
         node.run()
         node.server.serve()
         node.turn()
-        self.assertTrue(node.service.report().ready)
+        self.assertTrue(node.view.report().ready)
         node.clock.rightNow += 36.0
-        report = node.service.report()
+        report = node.view.report()
         self.assertFalse(report.ready)
         self.assertFalse(report.safe_to_stop)
 
@@ -148,7 +149,7 @@ class LoopTests(NodeCase):
         node.turn()
         for _ in range(20):
             node.clock.advance(5.0)
-        decisions = node.service.decisions()
+        decisions = node.view.decisions()
         self.assertEqual(
             [decision.plan.kind for decision in decisions],
             ["acting", "wait", "acting", "acting", "content"],
@@ -174,9 +175,9 @@ class LoopTests(NodeCase):
         node.server.serve()
         node.turn()
         node.clock.advance(5.0)
-        (member,) = node.service.report().cluster.members
+        (member,) = node.view.report().cluster.members
         self.assertEqual(member.peer_urls, ("http://new:2380",))
-        self.assertEqual(node.service.report().plan.kind, "content")
+        self.assertEqual(node.view.report().plan.kind, "content")
 
     def test_new_peer_address_of_a_member_with_company(self) -> None:
         """Whoever joined since the decision must not be cut off from this member."""
@@ -208,9 +209,9 @@ class LoopTests(NodeCase):
             node.clock.advance(5.0)
         waits = [event for event in events if event.get("code") == "E2D-W01"]
         self.assertEqual([event["lasts"] for event in waits], ["", " after 1 m"])
-        decided = [each.plan.code for each in node.service.decisions()]
+        decided = [each.plan.code for each in node.view.decisions()]
         self.assertEqual(decided, [None, "E2D-W01"])
-        self.assertIn("100 s", node.service.report().plan.reason)
+        self.assertIn("100 s", node.view.report().plan.reason)
 
     def test_lost_quorum_is_told(self) -> None:
         """A member list that nobody proved is not shown as one."""
@@ -220,7 +221,7 @@ class LoopTests(NodeCase):
         node.turn()
         node.world.kill(FRESH)
         node.clock.advance(5.0)
-        report = node.service.report()
+        report = node.view.report()
         self.assertFalse(report.ready)
         self.assertIsNone(report.cluster.members)
         self.assertEqual(report.plan.code, "E2D-W04")
@@ -240,10 +241,10 @@ class LoopTests(NodeCase):
         node.server.serve()
         self.successResultOf(Deferred.fromCoroutine(putting))
         node.clock.advance(5.0)
-        self.assertEqual(node.service.report().last_snapshot, last)
+        self.assertEqual(node.view.report().last_snapshot, last)
         node.world.kill(FRESH)
         node.clock.advance(5.0)
-        self.assertEqual(node.service.report().last_snapshot, last)
+        self.assertEqual(node.view.report().last_snapshot, last)
 
     def test_denied_is_told(self) -> None:
         """An etcd that serves and lets e2d ask nothing is ready, and W11."""
@@ -254,23 +255,21 @@ class LoopTests(NodeCase):
         words = "etcdserver: permission denied"
         node.client.denial = EtcdDenied("PERMISSION_DENIED", words)
         node.clock.advance(5.0)
-        report = node.service.report()
+        report = node.view.report()
         self.assertEqual(
             (report.plan.code, report.cluster.denied, report.ready),
             ("E2D-W11", words, True),
         )
-        self.assertIn(
-            f"etcd refused: {words}", node.service.decisions()[-1].observation
-        )
+        self.assertIn(f"etcd refused: {words}", node.view.decisions()[-1].observation)
 
     def test_alive_while_turns_end(self) -> None:
         """The watchdog's question: yes while turns come, no once they are overdue."""
         node = self.node()
         node.run()
-        self.assertTrue(node.service.alive())
+        self.assertTrue(node.view.alive())
         node.clock.rightNow += 36.0
-        self.assertFalse(node.service.alive())
-        self.assertIn("31 s late", node.service.report().loop.problem or "")
+        self.assertFalse(node.view.alive())
+        self.assertIn("31 s late", node.view.report().loop.problem or "")
 
     def test_alive_while_turns_fail(self) -> None:
         """The watchdog has no quarrel with turns that fail; /healthz has."""
@@ -280,15 +279,15 @@ class LoopTests(NodeCase):
         for _ in range(60):
             node.clock.advance(1.0)
         self.flushLoggedErrors(ZeroDivisionError)
-        self.assertTrue(node.service.alive())
+        self.assertTrue(node.view.alive())
         self.assertEqual(
-            node.service.report().loop.problem,
+            node.view.report().loop.problem,
             "every turn of the loop has failed for 60 s:"
             " ZeroDivisionError: nobody thought of it",
         )
         node.server.on_start = node.executed
         node.clock.advance(1.0)
-        self.assertIsNone(node.service.report().loop.problem)
+        self.assertIsNone(node.view.report().loop.problem)
 
 
 class RingTests(NodeCase):
@@ -302,7 +301,7 @@ class RingTests(NodeCase):
 
     def test_no_ring(self) -> None:
         """A node that takes part in none says so: not "in an empty one"."""
-        self.assertIsNone(self.node().service.report().ring)
+        self.assertIsNone(self.node().view.report().ring)
 
     def test_ring(self) -> None:
         """The report is of the ring as it is when asked, seen from this node."""
@@ -310,7 +309,7 @@ class RingTests(NodeCase):
         self.gossiping.membership.announce(announcement(FRESH))
         self.gossiping.ring.make_node().announce(announcement("n2", number=2))
         self.gossiping.clock.advance(3.0)
-        ring = self.gossiping.service.report().ring
+        ring = self.gossiping.view.report().ring
         assert ring is not None and ring.members is not None
         told = [(each.name, each.local, each.for_seconds) for each in ring.members]
         self.assertEqual(told, [(FRESH, True, 3.0), ("n2", False, 3.0)])
@@ -324,10 +323,10 @@ class RingTests(NodeCase):
         node.clock.pump([1.0] * 10)
         looks = []
         for number in range(80):
-            before = node.service.report().loop.turns
+            before = node.view.report().loop.turns
             node.membership.hinder(f"problem {number}")
             node.clock.advance(0.1)
-            looks.append(node.service.report().loop.turns - before)
+            looks.append(node.view.report().loop.turns - before)
         self.assertEqual(looks[:5], [1] * 5)
         self.assertEqual(sum(looks[20:70]), 5)
 
@@ -335,6 +334,7 @@ class RingTests(NodeCase):
         """That it cannot gossip is a warning, and hinders nothing else."""
         assert self.gossiping.membership is not None
         self.gossiping.membership.hinder("gossip cannot listen: free the port")
-        report = self.gossiping.service.report()
-        self.assertIn("gossip cannot listen: free the port", report.warnings)
+        report = self.gossiping.view.report()
+        [warning] = report.warnings
+        self.assertEqual(str(warning), "E2D-W36: gossip cannot listen: free the port")
         self.assertIsNone(report.loop.problem)

@@ -33,8 +33,8 @@ class FormTests(NodesCase):
         self.run_for(120)
         self.assertEqual(self.world.clusters, {})
         for node in self.nodes.values():
-            self.assertFalse(node.service.report().ready)
-            self.assertFalse(node.service.report().safe_to_stop)
+            self.assertFalse(node.view.report().ready)
+            self.assertFalse(node.view.report().safe_to_stop)
 
     def test_a_fourth(self) -> None:
         """Who comes when all seats are taken stays without one."""
@@ -42,7 +42,7 @@ class FormTests(NodesCase):
         fourth = self.start()
         self.run_for(120)
         self.assertEqual(self.voters(), hosts)
-        self.assertFalse(self.nodes[fourth].service.report().ready)
+        self.assertFalse(self.nodes[fourth].view.report().ready)
         self.assertEqual(len(self.world.clusters), 1)
 
 
@@ -52,12 +52,12 @@ class LossTests(NodesCase):
     def test_safe_to_stop(self) -> None:
         """Any of three may be stopped; none of two."""
         first, second, third = self.form()
-        safe = [self.nodes[each].service.report().safe_to_stop for each in self.nodes]
+        safe = [self.nodes[each].view.report().safe_to_stop for each in self.nodes]
         self.assertEqual(safe, [True, True, True])
         self.die(first)
         self.run_for(20)
-        self.assertFalse(self.nodes[second].service.report().safe_to_stop)
-        self.assertFalse(self.nodes[third].service.report().safe_to_stop)
+        self.assertFalse(self.nodes[second].view.report().safe_to_stop)
+        self.assertFalse(self.nodes[third].view.report().safe_to_stop)
 
     def test_replaced(self) -> None:
         """Who is dead for long gives way to a new machine, and nothing is lost."""
@@ -72,11 +72,11 @@ class LossTests(NodesCase):
         self.assertEqual(self.voters(), [*rest, fresh])
         self.assertEqual(self.world.lost_writes(), ())
         self.assertIn(fresh, self.world.holders(written))
-        self.assertTrue(self.nodes[fresh].service.report().ready)
+        self.assertTrue(self.nodes[fresh].view.report().ready)
         (acting,) = [
-            node.service.report().cluster.changes
+            node.view.report().cluster.changes
             for node in self.nodes.values()
-            if node.service.report().cluster.changes
+            if node.view.report().cluster.changes
         ]
         self.assertEqual(acting, {"remove-dead": 1, "add": 1, "promote": 1})
 
@@ -89,12 +89,12 @@ class LossTests(NodesCase):
         self.run_for(80)
         self.assertEqual(self.voters(), hosts)
         self.assertEqual(self.world.membership_history(), [])
-        self.assertTrue(self.nodes[gone].service.report().ready)
+        self.assertTrue(self.nodes[gone].view.report().ready)
 
     def test_returns_after_a_clean_stop(self) -> None:
         """Who said that it would come back is waited for longer."""
         gone, *_ = hosts = self.form()
-        member_id = self.nodes[gone].service.report().cluster.status.member_id
+        member_id = self.nodes[gone].view.report().cluster.status.member_id
         self.stopped(gone)
         self.assertIsNotNone(self.value(leaving_key(member_id)))
         self.run_for(180)
@@ -103,14 +103,14 @@ class LossTests(NodesCase):
         self.run_for(60)
         self.assertIsNone(self.value(leaving_key(member_id)))
         self.assertEqual(self.world.membership_history(), [])
-        self.assertTrue(self.nodes[gone].service.report().ready)
+        self.assertTrue(self.nodes[gone].view.report().ready)
 
     def test_gone_after_a_clean_stop(self) -> None:
         """What it was promised goes with it, also where a person removes it."""
         self.form()
         leader = self.leader()
         gone = next(host for host in self.nodes if host != leader)
-        member_id = self.nodes[gone].service.report().cluster.status.member_id
+        member_id = self.nodes[gone].view.report().cluster.status.member_id
         self.stopped(gone)
         removing = self.world.client(leader).remove(member_id)
         self.successResultOf(Deferred.fromCoroutine(removing))
@@ -147,7 +147,7 @@ class LossTests(NodesCase):
 
     def assert_missed(self, host: str, *missing: str) -> None:
         """Whom a machine says it does not hear."""
-        reason = self.nodes[host].service.report().plan.reason
+        reason = self.nodes[host].view.report().plan.reason
         told = reason.partition("not heard: ")[2]
         hosts = [part.partition(":")[0] for part in told.split("(http://")[1:]]
         self.assertEqual(sorted(hosts), sorted(missing), reason)
@@ -161,8 +161,8 @@ class LossTests(NodesCase):
         self.start_again(host)
         self.run_for(30)
         self.assertIs(self.world.machines[host].process, process)
-        self.assertTrue(self.nodes[host].service.report().ready)
-        self.assertTrue(self.nodes[host].service.report().child.adopted)
+        self.assertTrue(self.nodes[host].view.report().ready)
+        self.assertTrue(self.nodes[host].view.report().child.adopted)
         self.assertEqual(self.voters(), hosts)
 
     def test_all_at_once(self) -> None:
@@ -182,12 +182,12 @@ class LossTests(NodesCase):
     def test_lost_data(self) -> None:
         """A disk that lost its data gets a new seat, and the old one is given up."""
         lost, *_ = hosts = self.form()
-        before = self.nodes[lost].service.report().cluster.status.member_id
+        before = self.nodes[lost].view.report().cluster.status.member_id
         self.world.kill(lost)
         self.world.lose_member(lost)
         self.run_for(120)
         self.assertEqual(self.voters(), hosts)
-        after = self.nodes[lost].service.report().cluster.status.member_id
+        after = self.nodes[lost].view.report().cluster.status.member_id
         self.assertNotEqual(after, before)
         self.assertEqual(self.world.lost_writes(), ())
 
@@ -199,7 +199,7 @@ class LeaderTests(NodesCase):
         """Once, with the time that it lasts; and it ends when the port is opened."""
         hosts = self.form()
         leader = self.leader()
-        status = self.nodes[leader].service.report().cluster.status
+        status = self.nodes[leader].view.report().cluster.status
         assert status is not None
         self.world.closed.add(leader)
         self.run_for(20)
@@ -213,7 +213,7 @@ class LeaderTests(NodesCase):
         self.assertEqual(self.leader(), leader)
         (acting,) = [each for each in self.nodes.values() if each.code is not None]
         self.assertEqual(acting.code, "E2D-W22")
-        codes = [each.plan.code for each in acting.service.decisions()]
+        codes = [each.plan.code for each in acting.view.decisions()]
         self.assertEqual(codes.count("E2D-W22"), 1)
         self.world.closed.clear()
         self.run_for(5)
@@ -228,7 +228,7 @@ class CorruptTests(NodesCase):
         hosts = self.form()
         leader = self.leader()
         bad = next(host for host in hosts if host != leader)
-        status = self.nodes[bad].service.report().cluster.status
+        status = self.nodes[bad].view.report().cluster.status
         assert status is not None
         alarm = (status.member_id, "CORRUPT")
         (cluster,) = self.world.clusters.values()
@@ -244,7 +244,7 @@ class CorruptTests(NodesCase):
         cluster.append(cluster.nodes[cluster.leader], lambda r: r.alarms.clear())
         self.run_for(120)
         self.assertEqual(self.voters(), hosts)
-        after = self.nodes[bad].service.report().cluster.status
+        after = self.nodes[bad].view.report().cluster.status
         assert after is not None
         self.assertNotEqual(after.member_id, status.member_id)
 
@@ -408,4 +408,4 @@ class ReluctantTests(NodesCase):
         self.run_for(120)
         self.assertEqual(len(self.world.clusters), 1)
         for node in self.nodes.values():
-            self.assertTrue(node.service.report().ready)
+            self.assertTrue(node.view.report().ready)

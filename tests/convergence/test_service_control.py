@@ -22,7 +22,7 @@ class BornPausedTests(NodeCase):
         node = self.node(evolve(ALONE, starts_paused=True))
         node.run()
         ended = self.successResultOf(
-            Deferred.fromCoroutine(node.service.resume("uid 0"))
+            Deferred.fromCoroutine(node.control.resume("uid 0"))
         )
         assert ended is not None
         self.assertEqual((ended.by, ended.until_at.year), ("recovery.observe", 9999))
@@ -69,10 +69,10 @@ class ControlTests(SynchronousTestCase):
         moved = AddressDrift(client_url="http://10.0.0.1:4001", peer_url=None)
         node.server.left_behind = Starting(pid=7, since=0.0, address_drift=moved)
         node.run()
-        self.assertEqual(node.service.report().plan.code, "E2D-H12")
-        self.assertEqual(node.service.report().child.client_url, "http://10.0.0.1:4001")
-        self.successResultOf(Deferred.fromCoroutine(node.service.restart_etcd("uid 0")))
-        self.assertEqual(node.service.report().plan.kind, "acting")
+        self.assertEqual(node.view.report().plan.code, "E2D-H12")
+        self.assertEqual(node.view.report().child.client_url, "http://10.0.0.1:4001")
+        self.successResultOf(Deferred.fromCoroutine(node.control.restart_etcd("uid 0")))
+        self.assertEqual(node.view.report().plan.kind, "acting")
         self.successResultOf(node.service.stopService())
 
     def setUp(self) -> None:
@@ -85,13 +85,13 @@ class ControlTests(SynchronousTestCase):
 
     def resume(self) -> Pause | None:
         """What is said to have been ended."""
-        resuming = Deferred.fromCoroutine(self.node.service.resume("uid 0"))
+        resuming = Deferred.fromCoroutine(self.node.control.resume("uid 0"))
         return self.successResultOf(resuming)
 
     def test_a_pause_founds_nothing(self) -> None:
         """It is on disk, so it holds from the first turn on, and is shown."""
         self.assertEqual(self.node.server.started, [])
-        report = self.node.service.report()
+        report = self.node.view.report()
         self.assertEqual((report.plan.code, report.pause), ("E2D-W07", self.pause))
 
     def test_resume_founds(self) -> None:
@@ -99,7 +99,7 @@ class ControlTests(SynchronousTestCase):
         self.resume()
         self.node.turn()
         self.assertEqual(len(self.node.server.started), 1)
-        self.assertIsNone(self.node.service.report().pause)
+        self.assertIsNone(self.node.view.report().pause)
 
     def test_resume_tells_what_it_ended(self) -> None:
         """The pause that was in force; and none, once there is none."""
@@ -110,7 +110,7 @@ class ControlTests(SynchronousTestCase):
         """Even of one that no turn has seen yet."""
         self.resume()
         fresh = Pause(until_at=START + timedelta(hours=2), by="uid 1000")
-        self.successResultOf(Deferred.fromCoroutine(self.node.service.pause(fresh)))
+        self.successResultOf(Deferred.fromCoroutine(self.node.control.pause(fresh)))
         self.assertEqual(self.resume(), fresh)
 
     def test_resume_after_the_end(self) -> None:
@@ -126,7 +126,7 @@ class ControlTests(SynchronousTestCase):
         self.node.server.serve()
         self.node.turn()
         self.successResultOf(
-            Deferred.fromCoroutine(self.node.service.restart_etcd("uid 0"))
+            Deferred.fromCoroutine(self.node.control.restart_etcd("uid 0"))
         )
         self.node.turn()
         self.assertEqual(self.node.server.stops, 1)
@@ -139,7 +139,7 @@ class ControlTests(SynchronousTestCase):
         self.node.server.fail(retry_in=300.0, gave_up=True)
         self.node.turn()
         self.successResultOf(
-            Deferred.fromCoroutine(self.node.service.restart_etcd("uid 0"))
+            Deferred.fromCoroutine(self.node.control.restart_etcd("uid 0"))
         )
         self.node.turn()
         self.assertEqual(len(self.node.server.started), 2)

@@ -51,7 +51,7 @@ class DiskTests(NodeCase):
         node.server.serve()
         node.turn()
         self.assertIsNone(node.disk.last_member)
-        self.assertIn("another etcd", node.service.report().plan.reason)
+        self.assertIn("another etcd", node.view.report().plan.reason)
 
     def test_a_never_written_founding_keeps_its_id(self) -> None:
         """A start that never wrote a log goes on under the same token, as NEW."""
@@ -94,7 +94,7 @@ class DiskTests(NodeCase):
         node.run()
         node.turn()
         self.assertEqual(node.server.started, [])
-        report = node.service.report()
+        report = node.view.report()
         self.assertTrue(report.ready and report.child.adopted)
 
     def test_the_version_that_runs(self) -> None:
@@ -106,14 +106,14 @@ class DiskTests(NodeCase):
         node.turn()
         self.assertIsNone(node.server.version())
         running = str(node.cluster.rules.version)
-        self.assertEqual(node.service.report().child.version, running)
+        self.assertEqual(node.view.report().child.version, running)
 
     def test_a_missing_disk_is_waited_for(self) -> None:
         """Nothing is founded while the disk is away, and its return is seen."""
         node = self.node()
         node.mount.breadcrumb = node.holds
         node.run()
-        self.assertEqual(node.service.report().plan.code, "E2D-W06")
+        self.assertEqual(node.view.report().plan.code, "E2D-W06")
         node.disk.write(node.holds)
         node.clock.advance(5.0)
         self.assertEqual(node.server.started[0].state, InitialState.EXISTING)
@@ -123,7 +123,7 @@ class DiskTests(NodeCase):
         node = self.node()
         node.disk.failing = "/d: Input/output error; see dmesg"
         node.run()
-        plan = node.service.report().plan
+        plan = node.view.report().plan
         self.assertEqual(
             (plan.code, plan.reason), ("E2D-H02", "/d: Input/output error; see dmesg")
         )
@@ -135,7 +135,7 @@ class DiskTests(NodeCase):
         node.disk.full = "/d/e2d/member.json: disk full"
         node.run()
         self.assertEqual(node.server.started[0].state, InitialState.EXISTING)
-        warnings = " ".join(node.service.report().warnings)
+        warnings = " ".join(map(str, node.view.report().warnings))
         self.assertIn("/d/e2d/member.json: disk full", warnings)
 
     def test_what_lives_here_is_on_record_before_it_is_started(self) -> None:
@@ -150,7 +150,7 @@ class DiskTests(NodeCase):
         node.disk.lose_member()
         node.server.fail(retry_in=0.0)
         node.turn()
-        self.assertEqual(node.service.report().plan.code, "E2D-H03")
+        self.assertEqual(node.view.report().plan.code, "E2D-H03")
 
     def test_a_disk_that_cannot_be_read_is_no_defect(self) -> None:
         """It is said to be what it is, and what runs there is adopted once it can."""
@@ -159,14 +159,14 @@ class DiskTests(NodeCase):
         node.server.left_behind = Serving(pid=7, since=0.0)
         node.disk.failing = "/d: Input/output error; see dmesg"
         node.run()
-        report = node.service.report()
+        report = node.view.report()
         self.assertEqual(
             (report.plan.code, report.plan.reason, report.loop.failures),
             ("E2D-H02", "/d: Input/output error; see dmesg", 0),
         )
         node.disk.failing = None
         node.clock.advance(5.0)
-        self.assertTrue(node.service.report().child.adopted)
+        self.assertTrue(node.view.report().child.adopted)
         self.assertEqual(node.server.started, [])
 
     def test_nothing_is_adopted_beside_what_runs(self) -> None:
@@ -190,7 +190,7 @@ class DiskTests(NodeCase):
         node.turn()
         node.disk.lose_member()
         node.clock.advance(5.0)
-        self.assertEqual(node.service.report().plan.code, "E2D-H10")
+        self.assertEqual(node.view.report().plan.code, "E2D-H10")
         self.assertEqual((len(node.server.started), node.server.stops), (1, 0))
 
     def test_a_removed_member_is_set_aside(self) -> None:
@@ -204,7 +204,7 @@ class DiskTests(NodeCase):
         for _ in range(10):
             node.clock.advance(5.0)
         self.assertEqual(len(node.server.started), 1)
-        self.assertEqual(node.service.report().plan.code, "E2D-H03")
+        self.assertEqual(node.view.report().plan.code, "E2D-H03")
 
     def test_a_removed_member_that_ends(self) -> None:
         """``onEviction: exit``: the daemon ends, and touches nothing."""
@@ -229,7 +229,7 @@ class UnreadableDataTests(OnDisk, NodeCase):
         node = self.node(kind_of_directory=lambda _mount: self.make())
         node.server.left_behind = Serving(pid=7, since=0.0)
         node.run()
-        self.assertTrue(node.service.report().child.adopted)
+        self.assertTrue(node.view.report().child.adopted)
         node.clock.advance(5.0)
         self.assertEqual((node.server.started, node.server.stops), ([], 0))
 
@@ -239,7 +239,7 @@ class UnreadableDataTests(OnDisk, NodeCase):
         node = self.node(kind_of_directory=lambda _mount: self.make())
         node.run()
         node.clock.advance(5.0)
-        plan = node.service.report().plan
+        plan = node.view.report().plan
         self.assertEqual((plan.code, plan.reason), ("E2D-H02", self.unreadable()))
         self.assertEqual(node.server.started, [])
 

@@ -90,7 +90,7 @@ class SetBackTests(NodeCase):
         )
         self.assertIsInstance(self.one.disk.state(None), Lost)
         self.one.clock.advance(5.0)
-        self.assertEqual(self.one.service.report().plan.code, "E2D-W19")
+        self.assertEqual(self.one.view.report().plan.code, "E2D-W19")
 
     def test_died_of_it(self) -> None:
         """An etcd that died of it meanwhile is not started on it again."""
@@ -116,7 +116,7 @@ class SetBackTests(NodeCase):
         self.say(1000)
         self.one.run()
         self.one.clock.advance(5.0)
-        plan = self.one.service.report().plan
+        plan = self.one.view.report().plan
         self.assertEqual(plan.code, "E2D-H19")
         self.assertIn("entry 1000", plan.reason)
         self.assertIn("entry 500", plan.reason)
@@ -129,5 +129,5 @@ class SetBackTests(NodeCase):
         self.one.run()
         self.one.server.fail(ProblemKind.DATA_CORRUPT)
         self.pass_seconds(120)
-        self.assertEqual(self.one.service.report().plan.code, "E2D-H19")
+        self.assertEqual(self.one.view.report().plan.code, "E2D-H19")
         self.assertEqual(len(self.one.server.started), 1)

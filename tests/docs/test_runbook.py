@@ -7,6 +7,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.status.warnings import WarningCode
+
 ROOT = Path(__file__).parents[2]
 
 ADVICE = "integration.daemon.test_advice"
@@ -81,6 +83,9 @@ NOTHING_TO_TYPE = {
     "E2D-W22": "an address, a firewall or a certificate is mended",
 }
 
+WARNINGS = [each.value for each in WarningCode]
+"""Each has several causes. Its text names the remedy, and its page the manual."""
+
 
 def exists(name: str) -> bool:
     """Whether there is a test of that name."""
@@ -100,7 +105,7 @@ class RunbookTests(SynchronousTestCase):
     def test_every_page(self) -> None:
         """A new page needs a test that follows it, and an entry in ``FOLLOWED``."""
         pages = {page.stem for page in ROOT.glob("docs/runbook/E2D-*.rst")}
-        known = [*FOLLOWED, *NOTHING_TO_TYPE]
+        known = [*FOLLOWED, *NOTHING_TO_TYPE, *WARNINGS]
         self.assertEqual(len(known), len(set(known)))
         self.assertEqual(set(known) ^ pages, set())
 

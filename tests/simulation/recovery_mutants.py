@@ -39,6 +39,7 @@ _COPIED = (
     _FIRST_WRITE,
     _STEPS,
     "convergence.recovery_orders",
+    "snapshots.duties",
     _CHECK,
     _CLAIMS,
     _SURVEY,
@@ -76,6 +77,7 @@ def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
         service=modules["convergence.service"].ConvergenceService,
         recovery=modules[_STEPS].RecoveryRunner,
         orders=modules["convergence.recovery_orders"].RecoveryOrders,
+        duties=modules["snapshots.duties"].SnapshotDuties,
         store_check=modules[_CHECK].StoreCheck,
         claims=modules[_CLAIMS].StoreClaims,
     )

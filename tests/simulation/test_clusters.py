@@ -420,7 +420,7 @@ class PauseTests(SynchronousTestCase):
             simulation.run(0.1)
         paused.machine.mount.disk.pause = Pause(until_at=FOR_EVER, by="uid 0")
         assert paused.daemon is not None
-        paused.daemon.service.wake()
+        paused.daemon.loop.wake()
         simulation.run(60.0)
         simulation.kill(acting)
         simulation.start(acting)

@@ -42,7 +42,7 @@ class CorrectedFounderTests(SynchronousTestCase):
         """How many nodes serve in the end."""
         simulation.run(1800.0)
         daemons = [host.daemon for host in simulation.hosts if host.daemon is not None]
-        return sum(daemon.service.report().ready for daemon in daemons)
+        return sum(daemon.view.report().ready for daemon in daemons)
 
     def move(self, simulation: ClusterSimulation, *hosts: Host) -> None:
         """Give nodes another ``peerAddr``."""
@@ -65,7 +65,7 @@ class CorrectedFounderTests(SynchronousTestCase):
         simulation.run(60.0)
         for host in simulation.hosts:
             assert host.daemon is not None
-            plan = host.daemon.service.report().plan
+            plan = host.daemon.view.report().plan
             self.assertEqual(plan.code, "E2D-W19")
             self.assertIn("set peerAddr back to", plan.remedy or "")
 
@@ -114,4 +114,4 @@ class MovedFounderTests(SynchronousTestCase):
         simulation.start(gone)
         simulation.run(3600.0)
         assert gone.daemon is not None
-        self.assertTrue(gone.daemon.service.report().ready)
+        self.assertTrue(gone.daemon.view.report().ready)

@@ -45,7 +45,7 @@ def alarming(simulation: ClusterSimulation) -> Sequence[str]:
         if host.daemon is None:
             continue
         daemon = FakeDaemon()
-        daemon.current = host.daemon.service.report()
+        daemon.current = host.daemon.view.report()
         _, told = exposition(make_registry(daemon), "")
         if ALARM in told.decode().splitlines():
             found.append(host.name)

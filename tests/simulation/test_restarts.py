@@ -134,7 +134,7 @@ class Roll:
     def report(self) -> RestartReport | None:
         """What the first node that knows it says of the rolling restart."""
         reports = (
-            host.daemon.service.report().restart for host in self.hosts if host.daemon
+            host.daemon.view.report().restart for host in self.hosts if host.daemon
         )
         return next(filter(None, reports), None)
 
@@ -207,7 +207,7 @@ class OrderTests(SynchronousTestCase):
         roll.order()
         roll.reach("done")
         roll.run(5.0)
-        last = daemon(roll.stopped[2]).service.report().cluster.status
+        last = daemon(roll.stopped[2]).view.report().cluster.status
         self.assertEqual(last and last.member_id, leader)
         self.assertIsNone(unconverged(roll.simulation))
 
@@ -252,12 +252,12 @@ class OrderTests(SynchronousTestCase):
         """A pause on any node holds the order until it ends."""
         roll, other = self.under_way(3)
         self.successResultOf(
-            daemon(other).service.pause(Pause(until_at=FOR_EVER, by="me"))
+            daemon(other).control.pause(Pause(until_at=FOR_EVER, by="me"))
         )
         roll.reach("blocked")
         roll.run(20.0)
         self.assertEqual(len(roll.stopped), 1)
-        self.successResultOf(daemon(other).service.resume("me"))
+        self.successResultOf(daemon(other).control.resume("me"))
         roll.reach("done")
 
     def test_cancelled(self) -> None:

@@ -23,7 +23,7 @@ from simulation.cluster.simulation import ClusterSimulation, Host
 def codes(hosts: Sequence[Host]) -> set[str | None]:
     """The codes of the nodes' plans."""
     plans = [
-        host.daemon.service.report().plan for host in hosts if host.daemon is not None
+        host.daemon.view.report().plan for host in hosts if host.daemon is not None
     ]
     return {None if plan is None else plan.code for plan in plans}
 

@@ -6,13 +6,13 @@ import os
 from pathlib import Path
 from random import Random
 
-from attrs import fields
-
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.convergence.loop_state import LoopState
 from e2d.snapshots import directory_names
 from e2d.snapshots.directory import DirectoryStore
-from e2d.tap.backups import LoopCallbacks, backup_parts
+from e2d.tap.backups import backup_parts
+from e2d.tap.etcd import wall_clock
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.config.loading import loaded
 from tests.snapshots.saved import at_once
@@ -113,8 +113,8 @@ class DaemonTests(SynchronousTestCase):
     def test_search_apart(self):
         """Only snapshots use names from earlier listings, and the search does not."""
         configuration = loaded("snapshot: {file: 'file:///x/'}")
-        loop = LoopCallbacks(**{each.name: bool for each in fields(LoopCallbacks)})
         reactor = MemoryDaemonReactor()
+        loop = LoopState(reactor, wall_clock)
         parts = backup_parts(reactor, lambda: configuration, None, None, loop)
-        stores = [e._store._open_store() for e in (parts.snapshots, parts.store_check)]
+        stores = [e._store._open_store() for e in (parts._snapshots, parts.store_check)]
         self.assertEqual([each._for_ticks for each in stores], [True, False])

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from attrs import evolve
 
 from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
+from e2d.status.warnings import WarningCode
+from e2d.tap.backups import BackupParts
 from tests.convergence.one_node import OneNode
 from tests.snapshots.saved import INTERVAL, Saving
 from tests.snapshots.test_maintenance import Troubled, objects_of
@@ -98,17 +102,22 @@ class PruningTests(PruningCase):
     def test_in_the_status(self) -> None:
         """The node's warnings say why, also while snapshots fail."""
         node = OneNode()
-        node.service._snapshots = self.service.report
+        idle = SimpleNamespace(problem=None, report=lambda: None)
+        node.features.append(
+            BackupParts((), None, None, None, node.loop, self.service, idle, idle)
+        )
         node.run()
         self.addCleanup(node.service.stopService)
         self.store.room, self.store.refused = 4, {"remove": StoreError("500")}
         self.start()
         self.take(3)
-        unpruned = "old snapshots were not removed: 500"
-        self.assertIn(unpruned, node.service.report().warnings)
+        [unpruned] = node.view.report().warnings
+        self.assertEqual(unpruned.code, WarningCode.RETENTION)
+        self.assertIn("500", unpruned.text)
         self.take(1)
-        both = {unpruned, f"no snapshot was taken: {FULL}"}
-        self.assertLessEqual(both, set(node.service.report().warnings))
+        failed, still = node.view.report().warnings
+        self.assertEqual((failed.code, still), (WarningCode.BACKUP, unpruned))
+        self.assertIn(str(FULL), failed.text)
 
     def test_forbidden(self) -> None:
         """A store that is to keep everything is no warning, and is seldom asked."""

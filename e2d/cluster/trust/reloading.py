@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from e2d.cluster.codes import Code
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
@@ -34,10 +33,7 @@ def reload_warnings(situation: Situation) -> tuple[str, ...]:
     why = None if file is None or file.report.loaded else _obstacle(file, situation)
     if why is None:
         return ()
-    return (
-        f"{Code.CA_NOT_LOADED.value}: caCert has changed, and etcd is not restarted"
-        f" for it: {why}",
-    )
+    return (f"caCert has changed, and etcd is not restarted for it: {why}",)
 
 
 def _obstacle(file: CAFile, situation: Situation) -> str | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TypeVar
@@ -17,17 +17,22 @@ from zope.interface import implementer
 
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.requests import Refusal
-from e2d.cluster.situation import Situation
 from e2d.cluster.trust.reloading import reload_warnings
 from e2d.cluster.trust.rotation import Rotation, rotation_of
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
 from e2d.etcd.certs.pem_files import CertificateError, locked
 from e2d.files import RunInPool
-from e2d.interfaces import ClusterChangeRefused, IRotationControl, KeyChangeRefused
+from e2d.interfaces import (
+    ClusterChangeRefused,
+    ILoop,
+    IRotationControl,
+    KeyChangeRefused,
+)
 from e2d.model import Absent, ChildFailed, ChildState, HoldsMember, Serving
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustedCAs, TrustReport
 from e2d.services import Repeater
 from e2d.status.report import RotationReport
+from e2d.status.warnings import StatusWarning, coded
 
 __all__ = ["CARotator"]
 
@@ -36,7 +41,7 @@ _T = TypeVar("_T")
 BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0
 
 _UNKNOWN_CAS = (
-    f"{Code.CA_NOT_LOADED.value}: the e2d that started etcd left no record of its CAs,"
+    "the e2d that started etcd left no record of its CAs,"
     " so a renewed caCert is not taken up: run e2d restart once"
 )
 
@@ -47,8 +52,6 @@ class CARotator(Service):
     """
     Works beside the loop, since the files may be on a share that hangs.
 
-    :param situation: returns what the loop has last seen.
-    :param wake: starts a turn of the loop.
     :param child: returns the state of etcd's process.
     :param started_with: returns the CAs of the etcd that runs, if they are known.
     :param accept_keys: makes gossip accept the keys that derive from these CA keys.
@@ -59,8 +62,7 @@ class CARotator(Service):
     _files: CADirectory
     _run_in_pool: RunInPool
     _utc_now: Callable[[], datetime]
-    _situation: Callable[[], Situation | None]
-    _wake: Callable[[], None]
+    _loop: ILoop
     _child: Callable[[], ChildState]
     _started_with: Callable[[], TrustedCAs | None]
     _accept_keys: Callable[[Sequence[bytes]], Awaitable[None]]
@@ -89,7 +91,7 @@ class CARotator(Service):
         file, running = self._file, self._started_with()
         if file is None:
             return None
-        situation, stage = self._situation(), file.report.stage
+        situation, stage = self._loop.last_situation(), file.report.stage
         is_down = isinstance(self._child(), Absent | ChildFailed)
         if (
             is_down
@@ -128,21 +130,21 @@ class CARotator(Service):
             ca_cert=self._files.ca_cert,
         )
 
-    def warnings(self) -> Sequence[str]:
+    def warnings(self) -> Iterator[StatusWarning]:
         """What a rotation waits for, and why etcd keeps an old CA file."""
-        situation, report = self._situation(), self.report()
-        lines = () if situation is None else reload_warnings(situation)
+        situation, report = self._loop.last_situation(), self.report()
+        if situation is not None:
+            yield from coded(Code.CA_NOT_LOADED, *reload_warnings(situation))
         if isinstance(self._child(), Serving) and self._started_with() is None:
-            lines = (*lines, _UNKNOWN_CAS)
+            yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
             problem = (
                 "; ".join(report.waits_for[:3])
                 or f"the step {report.step} is done; e2d certs rotate says what is next"
             )
-        if problem is None:
-            return lines
-        return (*lines, f"{Code.CA_ROTATION.value}: the CA is being rotated: {problem}")
+        if problem is not None:
+            yield StatusWarning(Code.CA_ROTATION, f"the CA is being rotated: {problem}")
 
     async def preview(self, goal: Stage) -> RotationReport:
         """See `IRotationControl.preview`."""
@@ -180,7 +182,7 @@ class CARotator(Service):
         return rotation, order
 
     def _rotation(self) -> Rotation | None:
-        situation, file = self._situation(), self.ca_file()
+        situation, file = self._loop.last_situation(), self.ca_file()
         return (
             None
             if situation is None or file is None
@@ -249,7 +251,7 @@ class CARotator(Service):
         if problem and (before is None or before.report.problem != problem):
             self._log.warn("The CA's rotation waits: {problem}", problem=problem)
         if file != before:
-            self._wake()
+            self._loop.wake()
         return file
 
     async def _complete(self, order: RotationOrder | None) -> None:

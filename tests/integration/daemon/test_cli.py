@@ -22,6 +22,12 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import TestCase
 
 import e2d
+from e2d.api.control_commands import (
+    key_commands,
+    member_commands,
+    node_commands,
+    snapshot_commands,
+)
 from e2d.api.listen_addresses import SocketLocation
 from e2d.api.service import ApiService, ApiSettings
 from e2d.interfaces import DataDirectoryError
@@ -99,15 +105,14 @@ class CommandTests(TestCase):
         settings = ApiSettings(
             address=Address("127.0.0.1", port), socket=SocketLocation(path=self.socket)
         )
-        return ApiService(
-            reactor,
-            self.daemon,
-            self.daemon,
-            lambda: datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC),
-            settings,
-            cluster=self.cluster,
-            snapshots=self.snapshots,
-        )
+        now = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
+        commands = {
+            **node_commands(self.daemon, lambda: now),
+            **key_commands(None),
+            **member_commands(self.cluster),
+            **snapshot_commands(self.snapshots),
+        }
+        return ApiService(reactor, self.daemon, commands, settings)
 
     async def stop(self) -> None:
         """Nothing is left."""

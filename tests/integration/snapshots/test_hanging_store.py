@@ -18,7 +18,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import TestCase
 
 from e2d.snapshots.s3_client import MultipartUpload
-from e2d.tap.backups import StoreThreads
+from e2d.tap.threads import StoreThreads
 from tests.harness.clusters import long
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.discovery_sources import serve

@@ -16,7 +16,7 @@ from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
 from e2d.snapshots import listing
 from e2d.snapshots.s3 import open_s3_store
 from e2d.snapshots.s3_client import S3Timeouts
-from e2d.tap.backups import SnapshotThreads
+from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.radosgw import radosgw_missing, shared_radosgw

@@ -1,0 +1,98 @@
+"""What the loop has last seen and decided, for the parts of the daemon beside it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.etcd_keys import ClusterKeys
+from e2d.cluster.situation import Situation
+from e2d.convergence.decision_log import DecisionLog, PlanLog
+from e2d.convergence.loop_health import LoopHealth, LoopMonitor
+from e2d.interfaces import ILoop
+
+__all__ = ["LoopState"]
+
+_LOG = Logger(namespace="e2d.convergence.service")
+"""Plans are logged in the name of the service that makes them."""
+
+
+@implementer(ILoop)
+class LoopState:
+    """
+    `ConvergenceService` writes it. It is made first, for all other parts to use.
+
+    :ivar last_keys: e2d's keys in etcd, when they could last be read.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        wall_clock: Callable[[], datetime],
+        log: Logger = _LOG,
+    ) -> None:
+        plans = PlanLog(seconds=clock.seconds, log=log)
+        self.decisions = DecisionLog(wall_clock=wall_clock, log=plans)
+        self.health = LoopHealth(clock.seconds())
+        self.monitor = LoopMonitor(
+            clock=clock, loop_health=self.health, report=plans.write
+        )
+        self.last_keys: ClusterKeys | None = None
+        self._situation: Situation | None = None
+        self._waiting: list[Deferred[Situation]] = []
+        self._subscribers: list[Callable[[], None]] = []
+
+    def wake(self) -> None:
+        """See `ILoop.wake`."""
+        for each in self._subscribers:
+            each()
+
+    def last_situation(self) -> Situation | None:
+        """See `ILoop.last_situation`."""
+        return self._situation
+
+    async def next_situation(self) -> Situation:
+        """See `ILoop.next_situation`."""
+        seen: Deferred[Situation] = Deferred()
+        self._waiting.append(seen)
+        self.wake()
+        return await seen
+
+    async def recent_situation(self) -> Situation:
+        """The same, or the last one if etcd has no quorum: turns take seconds then."""
+        last = self._situation
+        slow = (
+            last is not None and last.observation.status and not last.observation.quorum
+        )
+        if last is not None and slow and self.decisions.plan.kind != "acting":
+            return last
+        return await self.next_situation()
+
+    # -- for the service that takes the turns ------------------------------------------
+
+    def subscribe(self, take_turn: Callable[[], None]) -> None:
+        """Have `wake` call a function."""
+        self._subscribers.append(take_turn)
+
+    def waiting(self) -> Sequence[Deferred[Situation]]:
+        """The calls of `next_situation` that a turn which begins now may answer."""
+        return tuple(self._waiting)
+
+    def publish(self, situation: Situation) -> None:
+        """Make a situation the last one."""
+        self._situation = situation
+        if situation.observation.keys is not None:
+            self.last_keys = situation.observation.keys
+
+    def answer(
+        self, waiting: Sequence[Deferred[Situation]], situation: Situation
+    ) -> None:
+        """Let these calls of `next_situation` return."""
+        for each in waiting:
+            self._waiting.remove(each)
+            each.callback(situation)

@@ -1,0 +1,75 @@
+"""Carries out an operator's commands about this node: pause, resume and restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+
+from attrs import define, field
+
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.policy import Policy, pause_in_force
+from e2d.convergence.loop_state import LoopState
+from e2d.convergence.observe import Observer
+from e2d.interfaces import IDaemonControl, IEtcdDataDirectory, IEtcdServer
+from e2d.model import Pause
+
+__all__ = ["NodeControl"]
+
+
+@implementer(IDaemonControl)
+@define(eq=False, kw_only=True)
+class NodeControl:
+    """
+    Records a pause or stops etcd, and leaves the rest to the loop.
+
+    :param reload_configuration: reads the configuration again, before etcd is stopped
+        for a restart. Returns the changed keys that need a restart of e2d itself.
+        Raises `ConfigurationRefused`.
+    """
+
+    _wall_clock: Callable[[], datetime]
+    _loop: LoopState
+    _observer: Observer
+    _server: IEtcdServer
+    _directory: IEtcdDataDirectory
+    _policy: Policy
+    _reload_configuration: Callable[[], Sequence[str]] = tuple
+    _log: Logger = field(factory=Logger)
+
+    async def pause(self, pause: Pause) -> None:
+        """See `IDaemonControl.pause`."""
+        await self._directory.record_pause(pause)
+        self._log.info(
+            "Paused until {until} by {by}: {reason}",
+            until=pause.until_at.isoformat(),
+            by=pause.by,
+            reason=pause.reason,
+        )
+        self._loop.wake()
+
+    async def resume(self, by: str) -> Pause | None:
+        """See `IDaemonControl.resume`."""
+        # From disk: no turn need have seen it yet.
+        recorded = await self._observer.pause()
+        now_at = self._wall_clock()
+        ended = pause_in_force(recorded, now_at, self._policy)
+        if ended is None:
+            return None
+        # Over, not absent: with recovery.observe, absent would mean "born paused".
+        await self._directory.record_pause(Pause(until_at=now_at, by=by))
+        self._log.info("Resumed by {by}", by=by)
+        self._loop.wake()
+        return ended
+
+    async def restart_etcd(self, by: str) -> Sequence[str]:
+        """See `IDaemonControl.restart_etcd`."""
+        not_applied = self._reload_configuration()
+        self._log.info("Restart of etcd requested by {by}", by=by)
+        self._server.reset_failures()
+        await self._server.stop()
+        self._loop.decisions.show_restart()
+        self._loop.wake()
+        return not_applied

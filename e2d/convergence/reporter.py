@@ -1,0 +1,156 @@
+"""Puts the status together, from the loop's last turn and the parts of all features."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime
+
+from attrs import evolve, frozen
+
+from twisted.internet.interfaces import IReactorTime
+from zope.interface import implementer
+
+from e2d.cluster.diagnosis.tls import certificate_warnings
+from e2d.cluster.membership.joining import spares_warning
+from e2d.cluster.membership.size import size_warning
+from e2d.cluster.observation import Observation
+from e2d.cluster.stopping import safe_to_stop
+from e2d.convergence.act import StepRunner
+from e2d.convergence.loop_state import LoopState
+from e2d.interfaces import IDaemonView, IEtcdServer, IFeature, IGossipRing
+from e2d.model import GossipState, Job, JobKind, Serving
+from e2d.status.node_status import (
+    EtcdIdentity,
+    child_report,
+    cluster_report,
+    describe_data,
+)
+from e2d.status.recovery_status import job_reports, recovery_report, recovery_warnings
+from e2d.status.report import (
+    ChildReport,
+    Decision,
+    NodeReport,
+    Report,
+)
+from e2d.status.restart_status import restart_report
+from e2d.status.ring_report import RingReport
+from e2d.status.ring_status import ring_report, ring_warnings
+from e2d.status.warnings import StatusWarning, WarningCode, coded
+
+__all__ = ["Reporter"]
+
+
+@implementer(IDaemonView)
+@frozen(kw_only=True)
+class Reporter:
+    """
+    Reports the loop, etcd and the ring, and has each feature add its part.
+
+    :param node: without its name and id, which the loop finds out.
+    :param binary: returns the configured etcd binary, which a reload may change.
+    :param ring: None where this node does not gossip.
+    :param jobs: returns the last job of each kind.
+    """
+
+    _clock: IReactorTime
+    _wall_clock: Callable[[], datetime]
+    _loop: LoopState
+    _step_runner: StepRunner
+    _server: IEtcdServer
+    _node: NodeReport
+    _client_url: str
+    _peer_url: str
+    _binary: Callable[[], str] = lambda: "etcd"
+    _ring: IGossipRing | None = None
+    _jobs: Callable[[], Mapping[JobKind, Job]] = dict
+    _features: Sequence[IFeature] = ()
+
+    def report(self) -> Report:
+        """See `IDaemonView.report`."""
+        report = self._own_report()
+        for feature in self._features:
+            report = feature.report(report)
+        return evolve(report, warnings=tuple(self._warnings(report)))
+
+    def decisions(self) -> Sequence[Decision]:
+        """See `IDaemonView.decisions`."""
+        return self._loop.decisions.decisions()
+
+    def alive(self) -> bool:
+        """See `IDaemonView.alive`."""
+        return self._loop.health.stuck(self._clock.seconds()) is None
+
+    def _own_report(self) -> Report:
+        situation, now = self._loop.last_situation(), self._clock.seconds()
+        observation = None if situation is None else situation.observation
+        report = Report(
+            at=self._wall_clock(),
+            node=self._node,
+            child=self._child_report(now, observation),
+            cluster=cluster_report(situation, self._step_runner.changes),
+            data="not read yet",
+            plan=self._loop.decisions.plan,
+            loop=self._loop.health.report(now),
+            pause=None,
+            safe_to_stop=False,
+            ring=self._ring_report(now, observation),
+            jobs=job_reports(self._jobs().values(), now),
+        )
+        if situation is None:
+            return report
+        seen, keys = situation.observation, self._loop.last_keys
+        return evolve(
+            report,
+            node=evolve(self._node, name=seen.local_name, node_id=seen.node_id),
+            data=describe_data(seen.data),
+            pause=situation.pause,
+            safe_to_stop=report.loop.problem is None and safe_to_stop(situation),
+            recovery=recovery_report(situation, self._step_runner.restores),
+            restart=restart_report(situation),
+            last_snapshot=None if keys is None else keys.snapshot,
+        )
+
+    def _warnings(self, report: Report) -> Iterator[StatusWarning]:
+        yield from coded(WarningCode.ETCD, *self._server.warnings())
+        yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
+        yield from coded(WarningCode.GOSSIP, *ring_warnings(report.ring))
+        if (situation := self._loop.last_situation()) is not None:
+            if (members := situation.membership) is not None:
+                sizes = size_warning(members), spares_warning(members)
+                yield from coded(WarningCode.SIZE, *sizes)
+            findings = certificate_warnings(situation.observation, report.plan.code)
+            yield from coded(WarningCode.CERTIFICATE, *findings)
+            yield from recovery_warnings(situation, report.plan.code)
+        for feature in self._features:
+            yield from feature.warnings()
+
+    def _ring_report(
+        self, now: float, observation: Observation | None
+    ) -> RingReport | None:
+        if self._ring is None:
+            return None
+        view = self._ring.view()
+        local = None if observation is None else observation.local_name
+        if view.members is not None and observation is not None:
+            names = {each.name for each in view.members}
+            departed = [
+                each
+                for each in observation.gossip or ()
+                if each.gossip_state is GossipState.FORGOTTEN and each.name not in names
+            ]
+            view = evolve(view, members=(*view.members, *departed))
+        return ring_report(view, now, local)
+
+    def _child_report(self, now: float, observation: Observation | None) -> ChildReport:
+        child, installed = self._server.state(), self._server.version()
+        version = None if installed is None else str(installed)
+        if observation and observation.status and isinstance(child, Serving):
+            version = observation.status.version
+        identity = EtcdIdentity(
+            binary=self._binary(),
+            version=version,
+            client_url=self._client_url,
+            peer_url=self._peer_url,
+            starts=self._step_runner.starts,
+        )
+        return child_report(child, now, identity)

@@ -1,0 +1,50 @@
+"""
+The warnings of the status.
+
+A warning is about something that needs attention and does not stop the loop. Like a
+plan that waits, it has a code with a page in ``docs/runbook``.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from attrs import frozen
+
+from e2d.cluster.codes import Code
+
+__all__ = ["StatusWarning", "WarningCode", "coded"]
+
+
+class WarningCode(Enum):
+    """The codes that no plan has. They share their numbers with `Code`."""
+
+    CONFIGURATION = "E2D-W33"
+    ETCD = "E2D-W34"
+    NOT_RECORDED = "E2D-W35"
+    GOSSIP = "E2D-W36"
+    SIZE = "E2D-W37"
+    BACKUP = "E2D-W38"
+    RETENTION = "E2D-W39"
+    DRILL = "E2D-W40"
+    DISCOVERY = "E2D-W41"
+    CERTIFICATE = "E2D-W42"
+    API = "E2D-W43"
+    KEYS_DIFFER = "E2D-W44"
+
+
+@frozen
+class StatusWarning:
+    """One line of the status, with the code for ``e2d explain``."""
+
+    code: WarningCode | Code
+    text: str
+
+    def __str__(self) -> str:
+        """The line as the JSON has it."""
+        return f"{self.code.value}: {self.text}"
+
+
+def coded(code: WarningCode | Code, *texts: str | None) -> list[StatusWarning]:
+    """A warning for each text that is not None."""
+    return [StatusWarning(code, text) for text in texts if text is not None]

@@ -1,0 +1,83 @@
+"""Makes the snapshot store of a configuration."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
+
+from e2d.config.configuration import Configuration
+from e2d.config.sections.snapshot import other_scheme
+from e2d.files import RunInPool
+from e2d.interfaces import ISnapshotStore
+from e2d.snapshots.directory import DirectoryStore
+from e2d.snapshots.plugins import open_plugin
+from e2d.snapshots.store_wrappers import LazyStore
+
+__all__ = ["load_library", "make_store", "store_of_file"]
+
+
+def make_store(
+    configuration: Configuration, run_in_pool: RunInPool, *, for_ticks: bool = False
+) -> LazyStore:
+    """
+    Make the store of ``snapshot.file``, which must be set.
+
+    The store is opened at its first use, so that etcd starts even if the store hangs.
+
+    :param for_ticks: see `DirectoryStore`; other stores ignore it.
+    """
+    url = configuration.snapshot.file
+    assert url is not None
+    if url.startswith("file://"):
+        return LazyStore(
+            url,
+            run_in_pool,
+            partial(
+                _open_directory_store,
+                url,
+                configuration.data_dir,
+                run_in_pool,
+                for_ticks=for_ticks,
+            ),
+        )
+    if other_scheme(url) is not None:
+        return LazyStore(url, run_in_pool, partial(open_plugin, url, run_in_pool))
+
+    def open_s3() -> ISnapshotStore:
+        # Imported late, since that takes 25 MB and a quarter of a second.
+        from e2d.snapshots.s3 import open_s3_store
+
+        return open_s3_store(url, configuration.snapshot, run_in_pool)
+
+    return LazyStore(url, run_in_pool, open_s3)
+
+
+def load_library(url: str) -> None:
+    """Load boto3 now, and not in the 3 seconds for which etcd waits for the store."""
+    if not url.startswith("file://") and other_scheme(url) is None:
+        with suppress(ImportError):  # the store's first use reports it
+            import_module("e2d.snapshots.s3")
+
+
+def _open_directory_store(
+    url: str, data_dir: str, run_in_pool: RunInPool, *, for_ticks: bool
+) -> ISnapshotStore:
+    """Blocks."""
+    rest = url.removeprefix("file://")
+    path = os.path.abspath(rest)
+    beside = f"{path}.e2d"
+    if rest.endswith("/") or (os.path.isdir(path) and not os.path.isdir(beside)):
+        return DirectoryStore(
+            url, path, None, run_in_pool, data_dir, for_ticks=for_ticks
+        )
+    # The original e2d writes its snapshot to a file with the configured name.
+    return DirectoryStore(url, beside, path, run_in_pool, data_dir, for_ticks=for_ticks)
+
+
+def store_of_file(path: str, run_in_pool: RunInPool) -> ISnapshotStore:
+    """Make a store of the directory around a file, to read the file as an object."""
+    return DirectoryStore(
+        path, os.path.dirname(os.path.abspath(path)), None, run_in_pool
+    )
