@@ -109,7 +109,7 @@ class SizeInForce:
     """
     How many voters the cluster agreed to have.
 
-    See "One size in force" in docs/safety.rst.
+    See "One target size" in docs/safety.rst.
 
     :param configured: the ``requiredClusterSize`` at the time of that decision: nodes
         that still have it propose nothing new.
@@ -126,7 +126,7 @@ class JoiningRecord:
     """
     The node that the one unstarted member was added for.
 
-    See "A seat has one owner" in docs/safety.rst.
+    See "A member has one owner" in docs/safety.rst.
 
     :param peer_url: its peer URL, which identifies the member in etcd's list.
     :param untaken_seats: how many seats in a row it did not take before, or gave up.

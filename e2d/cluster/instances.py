@@ -1,7 +1,7 @@
 """
 Which nodes and members ran on instances that are gone.
 
-See "Gone is said of an instance" in docs/safety.rst.
+See "Only instances are gone" in docs/safety.rst.
 
 Note [A disk may outlive its instance]
 

@@ -22,7 +22,7 @@ class DiscoveryFailed(Exception):
 
     :ivar reason: where and why it failed, and what to do, in one line.
     :ivar seeds: the other machines that it found before it failed. They are contacted,
-        and prove nothing: see "Gone is said of an instance" in docs/safety.rst.
+        and prove nothing: see "Only instances are gone" in docs/safety.rst.
     """
 
     def __init__(self, reason: str, seeds: Sequence[Instance] = ()) -> None:

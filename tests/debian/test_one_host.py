@@ -228,7 +228,7 @@ os.system("systemctl stop e2d")'""")
         self.assertIn("uses /etc/e2d.yaml", host.install(package()))
         host.sh("systemd-run -u as-root -p Type=notify e2d run -c /etc/e2d.yaml")
         host.sh("etcdctl put kept yes; systemctl stop as-root")
-        follow(host, "In place of the original")
+        follow(host, "In place of Go e2d")
         host.wait(f"{GET} | grep yes")
         host.sh("mv /etc/e2d.yaml /etc/other.yaml")
         for line in (
