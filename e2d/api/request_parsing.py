@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from typing import Any, NoReturn
+from typing import NoReturn
 
-from attrs import frozen
-
+from e2d import fields as check
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.cluster.membership.requests import size_problem
@@ -21,6 +22,7 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.withdrawing import GivenOrder
 from e2d.config.sections.gossip import parse_ring_key
+from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.interfaces import ORIGINAL
 from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
 from e2d.model.trust import Stage
@@ -56,11 +58,23 @@ MAX_REASON_LENGTH = 500
 MAX_MEMBER_LENGTH = 255
 """In characters, for a member's name or ID; host names are shorter."""
 
-KEY_NAME = re.compile("[0-9a-f]{8}")
-
 RFC3339 = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}:[0-9]{2}"
     r"(?:\.[0-9]{1,9})?(?:[Zz]|[+-][0-9]{2}:[0-9]{2})"
+)
+
+_key_name = check.matching("[0-9a-f]{8}", "the 8 hex digits that identify a gossip key")
+_member = check.line(MAX_MEMBER_LENGTH)
+_lineage = check.typed(str, "16 hex digits", is_lineage)
+_snapshot = check.typed(
+    str,
+    "the whole name of a backup, without suffix",
+    lambda name: name in (ORIGINAL, GIVEN_FILE) or SnapshotName.parse(name),
+)
+_reason = check.typed(
+    str,
+    f"one line of at most {MAX_REASON_LENGTH} printable characters",
+    lambda text: len(text) <= MAX_REASON_LENGTH and text.isprintable(),
 )
 
 
@@ -76,15 +90,6 @@ class BadRequest(Exception):
         self.message = message
 
 
-@frozen(kw_only=True)
-class _PauseRequest:
-    """The fields of a request for a pause, before they are checked."""
-
-    until: Any = None
-    seconds: Any = None
-    reason: Any = ""
-
-
 def parse_pause(body: bytes, *, now_at: datetime, by: str) -> Pause:
     """
     Parse a request for a pause.
@@ -95,13 +100,9 @@ def parse_pause(body: bytes, *, now_at: datetime, by: str) -> Pause:
     :param by: who asks for the pause.
     :raises BadRequest: the body is not valid.
     """
-    fields = _parse_object(body, {"until", "seconds", "reason"})
-    request = _PauseRequest(**fields)
-    return Pause(
-        until_at=_end_of_pause(request, now_at),
-        by=by,
-        reason=_parse_reason(request.reason),
-    )
+    with _request(body, "until", "seconds", "reason") as fields:
+        until_at = _end_of_pause(fields, now_at)
+        return Pause(until_at=until_at, by=by, reason=fields.get("reason", _reason, ""))
 
 
 def parse_empty(body: bytes) -> None:
@@ -110,8 +111,8 @@ def parse_empty(body: bytes) -> None:
 
     :raises BadRequest: there is something in it.
     """
-    if body.strip():
-        _parse_object(body, set())
+    with _request(body):
+        pass
 
 
 def parse_key(body: bytes) -> bytes:
@@ -120,9 +121,10 @@ def parse_key(body: bytes) -> bytes:
 
     :raises BadRequest: there is no valid key. The message does not repeat it.
     """
-    key = _parse_object(body, {"key"}).get("key")
-    if not isinstance(key, str):
-        raise BadRequest("key must be a string, a key in base64 or hexadecimal")
+    with _request(body, "key") as fields:
+        key = fields.required(
+            "key", check.typed(str, "a string in base64 or hexadecimal")
+        )
     try:
         return parse_ring_key(key)
     except ValueError as error:
@@ -135,10 +137,8 @@ def parse_key_name(body: bytes) -> KeyName:
 
     :raises BadRequest: there is no valid name.
     """
-    name = _parse_object(body, {"name"}).get("name")
-    if not isinstance(name, str) or not KEY_NAME.fullmatch(name):
-        raise BadRequest("name must be the 8 hex digits by which a key is known")
-    return KeyName(name)
+    with _request(body, "name") as fields:
+        return KeyName(fields.required("name", _key_name))
 
 
 def parse_member(body: bytes) -> str:
@@ -147,7 +147,8 @@ def parse_member(body: bytes) -> str:
 
     :raises BadRequest: there is no valid name or ID.
     """
-    return _parse_member_name(_parse_object(body, {"member"}).get("member"), "member")
+    with _request(body, "member") as fields:
+        return fields.required("member", _member)
 
 
 def parse_stage(body: bytes) -> Stage:
@@ -156,11 +157,10 @@ def parse_stage(body: bytes) -> Stage:
 
     :raises BadRequest: there is no such step.
     """
-    word = _parse_object(body, {"step"}).get("step")
-    for stage in Stage:
-        if stage.word == word:
-            return stage
-    raise BadRequest("step must be trust, issue, drop or old")
+    stages = {stage.word: stage for stage in Stage}
+    step = check.typed(str, "trust, issue, drop or old", lambda word: word in stages)
+    with _request(body, "step") as fields:
+        return stages[fields.required("step", step)]
 
 
 def parse_size(body: bytes) -> tuple[int, tuple[str, ...]]:
@@ -170,16 +170,12 @@ def parse_size(body: bytes) -> tuple[int, tuple[str, ...]]:
     :return: the size, and the names or IDs of members to remove for it.
     :raises BadRequest: a cluster can't have this size, or a name or ID is not valid.
     """
-    request = _parse_object(body, {"size", "remove"})
-    size, remove = request.get("size"), request.get("remove", [])
-    if isinstance(size, bool) or not isinstance(size, int):
-        raise BadRequest("size must be a whole number")
-    problem = size_problem(size)
-    if problem is not None:
-        raise BadRequest(problem)
-    if not isinstance(remove, list) or len(remove) > MAX_SIZE:
-        raise BadRequest(f"remove must be a list of at most {MAX_SIZE} members")
-    return size, tuple(_parse_member_name(each, "each of remove") for each in remove)
+    with _request(body, "size", "remove") as fields:
+        size = fields.required("size", check.integer)
+        problem = size_problem(size)
+        if problem is not None:
+            raise BadRequest(problem)
+        return size, fields.get("remove", check.list_of(_member, MAX_SIZE), ())
 
 
 def parse_recovery(body: bytes, by: str) -> tuple[RecoveryCommand, str | None]:
@@ -189,31 +185,21 @@ def parse_recovery(body: bytes, by: str) -> tuple[RecoveryCommand, str | None]:
     :return: the command, and the ``premise`` of the preview that was confirmed.
     :raises BadRequest: the body is not valid.
     """
-    kinds = {"stop": bool, "now": bool, "gone": list}
-    request = _parse_object(body, {*kinds, "snapshot", "lineage", "keep", "premise"})
-    for key, value in request.items():
-        if not isinstance(value, kind := kinds.get(key, str)):
-            raise BadRequest(f"{key} must be a {kind.__name__}")
-    snapshot, lineage, keep = map(request.get, ("snapshot", "lineage", "keep"))
-    gone, stop = request.get("gone", []), request.get("stop", False)
-    if (snapshot is not None) + (keep is not None) + stop > 1:
-        raise BadRequest("give one of snapshot, keep and stop at most")
-    if snapshot not in (None, ORIGINAL, GIVEN_FILE) and not SnapshotName.parse(
-        str(snapshot)
-    ):
-        raise BadRequest("snapshot must be the whole name of a backup, without suffix")
-    if len(gone) > MAX_ITEMS or not (lineage is None or is_lineage(lineage)):
-        raise BadRequest(f"gone takes {MAX_ITEMS} names at most, lineage 16 hex digits")
-    command = RecoveryCommand(
-        by=by,
-        snapshot=None if snapshot is None else SnapshotSource(snapshot),
-        lineage=lineage,
-        keep=None if keep is None else _parse_member_name(keep, "keep"),
-        stop=stop,
-        gone=tuple(_parse_member_name(each, "each of gone") for each in gone),
-        now=request.get("now", False),
-    )
-    return command, request.get("premise")
+    keys = ("snapshot", "lineage", "keep", "stop", "gone", "now", "premise")
+    with _request(body, *keys) as fields:
+        snapshot = fields.get("snapshot", _snapshot, None)
+        command = RecoveryCommand(
+            by=by,
+            snapshot=None if snapshot is None else SnapshotSource(snapshot),
+            lineage=fields.get("lineage", _lineage, None),
+            keep=fields.get("keep", _member, None),
+            stop=fields.get("stop", check.boolean, default=False),
+            gone=fields.get("gone", check.list_of(_member, MAX_ITEMS), ()),
+            now=fields.get("now", check.boolean, default=False),
+        )
+        if (snapshot is not None) + (command.keep is not None) + command.stop > 1:
+            raise BadRequest("give at most one of snapshot, keep and stop")
+        return command, fields.get("premise", check.string, None)
 
 
 def parse_given_order(body: bytes) -> GivenOrder:
@@ -222,12 +208,12 @@ def parse_given_order(body: bytes) -> GivenOrder:
 
     :raises BadRequest: the body is not valid.
     """
-    kinds = {"order_id": str, "serial": int, "after_generation": int}
-    request = _parse_object(body, set(kinds))
-    for key, kind in kinds.items():
-        if type(request.get(key)) is not kind:
-            raise BadRequest(f"{key} must be given, as in the answer of /recover")
-    return GivenOrder(**request)
+    with _request(body, "order_id", "serial", "after_generation") as fields:
+        return GivenOrder(
+            order_id=fields.required("order_id", check.string),
+            serial=fields.required("serial", check.integer),
+            after_generation=fields.required("after_generation", check.integer),
+        )
 
 
 def parse_restart_order(body: bytes) -> int:
@@ -236,20 +222,8 @@ def parse_restart_order(body: bytes) -> int:
 
     :raises BadRequest: the body is not valid.
     """
-    order = _parse_object(body, {"order"}).get("order")
-    if type(order) is not int:
-        raise BadRequest("order must be given, as in the answer of /restart/rolling")
-    return order
-
-
-def _parse_member_name(member: object, what: str) -> str:
-    if not isinstance(member, str) or not member:
-        raise BadRequest(f"{what} must be a string, the name or id of a member of etcd")
-    if len(member) > MAX_MEMBER_LENGTH:
-        raise BadRequest(f"{what} must have at most {MAX_MEMBER_LENGTH} characters")
-    if not member.isprintable():
-        raise BadRequest(f"{what} must be one line of printable characters")
-    return member
+    with _request(body, "order") as fields:
+        return fields.required("order", check.integer)
 
 
 def parse_time(text: str) -> datetime:
@@ -268,62 +242,54 @@ def parse_time(text: str) -> datetime:
         raise BadRequest(problem) from None
 
 
-def _end_of_pause(request: _PauseRequest, now_at: datetime) -> datetime:
-    if request.until is not None and request.seconds is not None:
+def _end_of_pause(fields: Fields, now_at: datetime) -> datetime:
+    until = fields.optional("until", check.typed(str, "a string with an RFC 3339 time"))
+    seconds = fields.optional("seconds", _seconds)
+    if until is None:
+        return now_at + timedelta(seconds=seconds or DEFAULT_PAUSE_SECONDS)
+    if seconds is not None:
         raise BadRequest("give until or seconds, not both")
-    if request.until is None:
-        seconds = _parse_seconds(request.seconds)
-        return now_at + timedelta(seconds=seconds)
-    if not isinstance(request.until, str):
-        raise BadRequest("until must be a string, an RFC 3339 time")
-    until_at = parse_time(request.until)
+    until_at = parse_time(until)
     if until_at <= now_at:
-        raise BadRequest(f"until is in the past: here it is {now_at:%FT%TZ}")
-    if (until_at - now_at).total_seconds() > MAX_PAUSE_SECONDS:
-        raise BadRequest(_pause_too_long())
+        raise BadRequest(
+            f"the end of the pause is in the past: this node's time is {now_at:%FT%TZ}"
+        )
+    _check_length((until_at - now_at).total_seconds())
     return until_at
 
 
-def _parse_seconds(value: Any) -> float:  # noqa: ANN401 - whatever JSON holds
-    if value is None:
-        return DEFAULT_PAUSE_SECONDS
-    if isinstance(value, bool) or not isinstance(value, int | float):
-        raise BadRequest("seconds must be a number")
-    if value < 1:
-        raise BadRequest("seconds must be at least 1")
-    if value > MAX_PAUSE_SECONDS:
-        raise BadRequest(_pause_too_long())
+def _seconds(value: object) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or value < 1:
+        raise Mismatch("a number, at least 1")
+    _check_length(value)
     return float(value)
 
 
-def _pause_too_long() -> str:
-    days = MAX_PAUSE_SECONDS / 86400
-    return f"a pause can be {days:.0f} days long: pause again when it ends"
+def _check_length(seconds: float) -> None:
+    if seconds > MAX_PAUSE_SECONDS:
+        raise BadRequest(
+            f"a pause can last at most {MAX_PAUSE_SECONDS / 86400:.0f} days:"
+            " pause again when it ends"
+        )
 
 
-def _parse_reason(value: Any) -> str:  # noqa: ANN401 - whatever JSON holds
-    if not isinstance(value, str):
-        raise BadRequest("reason must be a string")
-    if len(value) > MAX_REASON_LENGTH:
-        raise BadRequest(f"reason must have at most {MAX_REASON_LENGTH} characters")
-    if not value.isprintable():
-        raise BadRequest("reason must be one line of printable characters")
-    return value
-
-
-def _parse_object(body: bytes, allowed: set[str]) -> dict[str, Any]:
-    if not body.strip():
-        return {}
+@contextmanager
+def _request(body: bytes, *allowed: str) -> Iterator[Fields]:
+    """The fields of a body, for a block whose refusals become `BadRequest`."""
     try:
-        parsed = json.loads(body.decode("utf-8"), parse_constant=_refuse_constant)
+        text = body.decode("utf-8") if body.strip() else "{}"
+        parsed = json.loads(text, parse_constant=_refuse_constant)
     except (ValueError, RecursionError):
-        raise BadRequest("the body must be JSON in UTF-8") from None
+        raise BadRequest("the request body must be JSON in UTF-8") from None
     if not isinstance(parsed, dict):
-        raise BadRequest("the body must be a JSON object")
-    unknown = sorted(set(parsed) - allowed)
+        raise BadRequest("the request body must be a JSON object")
+    unknown = sorted(parsed.keys() - allowed)
     if unknown:
-        raise BadRequest(f"unknown key {unknown[0][:40]!a}")
-    return parsed
+        raise BadRequest(f"the request has the unknown key {unknown[0][:40]!a}")
+    try:
+        yield Fields(parsed)
+    except InvalidDocument as error:
+        raise BadRequest(str(error)) from None
 
 
 def _refuse_constant(name: str) -> NoReturn:

@@ -18,17 +18,18 @@ from __future__ import annotations
 
 import hmac
 import json
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from hmac import compare_digest
-from typing import TypeVar
 
 from attrs import asdict, frozen
 
+from e2d import fields as check
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
+from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
 from e2d.model.instances import read_instance_id
 
@@ -115,9 +116,12 @@ _MAX_NUMBER = (1 << 63) - 1
 
 _DRILLED = "drilled"
 
-_SHA256 = re.compile("[0-9a-f]{64}")
-
-_V = TypeVar("_V")
+_number = check.number(_MAX_NUMBER)
+_sha256 = check.matching("[0-9a-f]{64}", "64 hex digits")
+_wrapped_key = check.typed(dict, "a JSON object")
+_member_id = check.converted(
+    check.string, "a hex number", lambda word: MemberID(int(word, 16))
+)
 
 
 @frozen(kw_only=True)
@@ -238,43 +242,35 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
         is not checked.
     :raises ArchiveError: it is no manifest, has a later format, or was edited.
     """
-    document = parse_document(content)
-    if _field(document, "format", int) > FORMAT:
-        raise ArchiveError("its manifest is of a later version of e2d: use that one")
-    if signing_keys:
-        check_signature(document, signing_keys)
-    sha256 = _field(document, "stored_sha256", str)
-    if _SHA256.fullmatch(sha256) is None:
-        raise _invalid_field("stored_sha256")
-    keys = document.get("keys", [])
-    if not isinstance(keys, list) or not all(isinstance(each, dict) for each in keys):
-        raise _invalid_field("keys")
-    drilled = document.get("verified") == _DRILLED
-    return Manifest(
-        name=_field(document, "name", str),
-        cluster_name=_field(document, "cluster_name", str),
-        member_id=_field(document, "member_id", str),
-        revision=Revision(_field(document, "revision", int)),
-        taken_at=_time(document, "taken_at"),
-        etcd_version=_field(document, "etcd_version", str),
-        e2d_version=_field(document, "e2d_version", str),
-        snapshot_bytes=_field(document, "snapshot_bytes", int),
-        stored_bytes=_field(document, "stored_bytes", int),
-        stored_sha256=sha256,
-        previous=_optional(document, "previous", str),
-        keys=tuple(keys),
-        key_hash=_decode_key_hash(_optional(document, "key_hash", dict)),
-        verified_at=_time(document, "verified_at") if drilled else None,
-    )
+    with _reading("manifest", content) as fields:
+        _check_origin("manifest", fields, FORMAT, signing_keys)
+        drilled = fields.document.get("verified") == _DRILLED
+        return Manifest(
+            name=fields.required("name", check.string),
+            cluster_name=fields.required("cluster_name", check.string),
+            member_id=fields.required("member_id", check.string),
+            revision=Revision(fields.required("revision", _number)),
+            taken_at=fields.required("taken_at", check.utc_time),
+            etcd_version=fields.required("etcd_version", check.string),
+            e2d_version=fields.required("e2d_version", check.string),
+            snapshot_bytes=fields.required("snapshot_bytes", _number),
+            stored_bytes=fields.required("stored_bytes", _number),
+            stored_sha256=fields.required("stored_sha256", _sha256),
+            previous=fields.optional("previous", check.string),
+            keys=fields.get("keys", check.list_of(_wrapped_key), ()),
+            key_hash=fields.optional("key_hash", _key_hash),
+            verified_at=fields.required("verified_at", check.utc_time)
+            if drilled
+            else None,
+        )
 
 
-def _decode_key_hash(record: Mapping[str, object] | None) -> KeyHash | None:
-    if record is None:
-        return None
+def _key_hash(value: object) -> KeyHash:
+    fields = Fields(value)
     return KeyHash(
-        value=_field(record, "value", int),
-        revision=Revision(_field(record, "revision", int)),
-        compact_revision=Revision(_field(record, "compact_revision", int)),
+        value=fields.required("value", _number),
+        revision=Revision(fields.required("revision", _number)),
+        compact_revision=Revision(fields.required("compact_revision", _number)),
     )
 
 
@@ -284,42 +280,28 @@ def parse_document(content: bytes) -> dict[str, object]:
 
     :raises ArchiveError: it is something else.
     """
-    if len(content) > MAX_MANIFEST_BYTES:
-        raise ArchiveError(f"its manifest is longer than {MAX_MANIFEST_BYTES} bytes")
+    with _reading("manifest", content) as fields:
+        return dict(fields.document)
+
+
+@contextmanager
+def _reading(what: str, content: bytes) -> Iterator[Fields]:
+    """The fields of a document, for a block whose refusals become `ArchiveError`."""
     try:
-        document = json.loads(content)
-    except (ValueError, RecursionError):
-        raise ArchiveError("its manifest is not JSON") from None
-    if not isinstance(document, dict):
-        raise ArchiveError("its manifest is not a JSON object")
-    return document
+        yield Fields(check.parse_json(content, MAX_MANIFEST_BYTES))
+    except InvalidDocument as error:
+        raise ArchiveError(f"its {what} is damaged ({error})") from None
 
 
-def _field(document: Mapping[str, object], key: str, kind: type[_V]) -> _V:
-    value = document.get(key)
-    if type(value) is not kind or (
-        isinstance(value, int) and not 0 <= value <= _MAX_NUMBER
-    ):
-        raise _invalid_field(key)
-    return value
-
-
-def _optional(document: Mapping[str, object], key: str, kind: type[_V]) -> _V | None:
-    return None if document.get(key) is None else _field(document, key, kind)
-
-
-def _time(document: Mapping[str, object], key: str) -> datetime:
-    try:
-        time = datetime.fromisoformat(_field(document, key, str))
-        if time.tzinfo is not None:
-            return time.astimezone(UTC)
-    except (ValueError, OverflowError):
-        pass  # not a time, or one that is out of range in UTC
-    raise _invalid_field(key)
-
-
-def _invalid_field(key: str) -> ArchiveError:
-    return ArchiveError(f"its manifest has no {key} that makes sense")
+def _check_origin(
+    what: str, fields: Fields, known_format: int, signing_keys: Sequence[bytes]
+) -> None:
+    if fields.required("format", _number) > known_format:
+        raise ArchiveError(
+            f"its {what} was written by a later version of e2d: upgrade e2d to read it"
+        )
+    if signing_keys:
+        check_signature(fields.document, signing_keys)
 
 
 HEARTBEAT_FORMAT = 1
@@ -400,62 +382,43 @@ def decode_heartbeat(
     :param signing_keys: see `decode_manifest`.
     :raises ArchiveError: it is no heartbeat of that cluster, or was edited.
     """
-    document = parse_document(content)
-    if _field(document, "format", int) > HEARTBEAT_FORMAT:
-        raise ArchiveError("its heartbeat is of a later version of e2d: use that one")
-    if signing_keys:
-        check_signature(document, signing_keys)
-    # The first heartbeats had no name.
-    if document.get("name", heartbeat_path(folder)) != heartbeat_path(folder):
-        raise ArchiveError("its heartbeat is of another cluster")
-    return ClusterHeartbeat(
-        folder=folder,
-        cluster_name=_field(document, "cluster_name", str),
-        revision=Revision(_field(document, "revision", int)),
-        written_at=_time(document, "written_at"),
-        beat=_field(document, "beat", str),
-        members=tuple(map(_decode_voter, _field(document, "voters", list))),
-        size=_optional(document, "size", int),
-        interval=_decode_interval(document.get("interval")),
-        snapshot=_decode_backup(document, "snapshot", folder),
-        instances=tuple(
-            (_decode_voter(each).member_id, instance_id)
-            for each in _field(document, "voters", list)
-            if (instance_id := read_instance_id(each.get("instance_id")))
-        ),
-    )
+    with _reading("heartbeat", content) as fields:
+        _check_origin("heartbeat", fields, HEARTBEAT_FORMAT, signing_keys)
+        path = heartbeat_path(folder)
+        if fields.document.get("name", path) != path:  # the first heartbeats had none
+            raise ArchiveError("its heartbeat belongs to another cluster")
+        backup = check.typed(
+            str,
+            "the name of a backup of this cluster",
+            lambda text: (name := SnapshotName.parse(text)) and name.folder == folder,
+        )
+        voters = fields.required("voters", check.list_of(Fields))
+        return ClusterHeartbeat(
+            folder=folder,
+            cluster_name=fields.required("cluster_name", check.string),
+            revision=Revision(fields.required("revision", _number)),
+            written_at=fields.required("written_at", check.utc_time),
+            beat=fields.required("beat", check.string),
+            members=tuple(
+                EtcdMember(
+                    member_id=each.required("member_id", _member_id),
+                    name=each.required("name", check.string),
+                    peer_urls=each.required("peer_urls", check.list_of(check.string)),
+                )
+                for each in voters
+            ),
+            size=fields.optional("size", _number),
+            interval=fields.optional("interval", _interval),
+            snapshot=fields.optional("snapshot", backup),
+            instances=tuple(
+                (each.required("member_id", _member_id), instance_id)
+                for each in voters
+                if (instance_id := each.optional("instance_id", read_instance_id))
+            ),
+        )
 
 
-def _decode_interval(value: object) -> float | None:
-    if value is None:
-        return None
+def _interval(value: object) -> float:
     if isinstance(value, int | float) and 0 < value <= _MAX_NUMBER:
         return float(value)
-    raise _invalid_field("interval")
-
-
-def _decode_backup(
-    document: Mapping[str, object], key: str, folder: ClusterFolder
-) -> str | None:
-    text = _optional(document, key, str)
-    if text is None:
-        return None
-    name = SnapshotName.parse(text)
-    if name is None or name.folder != folder:
-        raise _invalid_field(key)
-    return text
-
-
-def _decode_voter(voter: object) -> EtcdMember:
-    if not isinstance(voter, dict):
-        raise _invalid_field("voters")
-    urls = _field(voter, "peer_urls", list)
-    try:
-        member_id = MemberID(int(_field(voter, "member_id", str), 16))
-    except ValueError:
-        raise _invalid_field("voters") from None
-    if not all(isinstance(url, str) for url in urls):
-        raise _invalid_field("voters")
-    return EtcdMember(
-        member_id=member_id, name=_field(voter, "name", str), peer_urls=tuple(urls)
-    )
+    raise Mismatch("a positive number")

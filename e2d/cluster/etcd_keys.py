@@ -14,11 +14,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from attrs import asdict, field, frozen
 
+from e2d import fields as check
 from e2d.cluster.restarts.record import RESTART, RestartRecord, read_restart
+from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
     ClusterID,
     MemberID,
@@ -101,7 +102,11 @@ MAX_GENERATION = 999_999
 MAX_UNTAKEN = 64
 """Seats that were not taken are counted up to this number."""
 
-_V = TypeVar("_V")
+# e2d never writes another text, which could break a line of the log.
+_text = check.typed(str, "a printable text", str.isprintable)
+_time = check.converted(_text, "a time", check.utc_time)
+# No disk can store any other value, so no node could join.
+_lineage = check.typed(str, "a lineage", is_lineage)
 
 
 @frozen(kw_only=True)
@@ -344,176 +349,140 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
     :param pairs: keys and values.
     """
     found = dict(pairs)
-    members = {key: value for key, value in found.items() if key.startswith(_ASKED)}
-    asked = {
-        member_id: _removal_request(value)
-        for key, value in members.items()
-        if (member_id := _member_of_key(key, _ASKED)) is not None
-    }
-    leaving = (
-        _member_of_key(key, _LEAVING) for key in found if key.startswith(_LEAVING)
-    )
-    lineage, size = _lineage(found.get(LINEAGE)), read_size(found.get(SIZE))
+    asked = _by_member(found, _ASKED)
+    lineage = _fields(found.get(LINEAGE)).if_valid("lineage", _lineage)
+    size = read_size(found.get(SIZE))
+    generation = _generation(found.get(LINEAGE))
     read = {LINEAGE: lineage, SIZE: size}
     return ClusterKeys(
         lineage=lineage,
-        generation=_generation(found.get(LINEAGE)),
+        generation=generation,
         restored=_restored(found.get(RESTORED)),
         size=size,
         change=_change(found.get(CHANGE)),
         joining=_joining(found.get(JOINING)),
-        leaving=frozenset(each for each in leaving if each is not None),
-        removal_requests=asked,
+        leaving=frozenset(_by_member(found, _LEAVING)),
+        removal_requests={each: _removal_request(asked[each]) for each in asked},
         departed=frozenset(
             NodeID(key.removeprefix(_DEPARTED).decode("ascii", "replace"))
             for key in found
             if key.startswith(_DEPARTED)
         ),
         snapshot=_snapshot(found.get(SNAPSHOT)),
-        drill=_drill(found.get(DRILL), _generation(found.get(LINEAGE))),
-        restart=read_restart(found.get(RESTART), _generation(found.get(LINEAGE))),
+        drill=_drill(found.get(DRILL), generation),
+        restart=read_restart(found.get(RESTART), generation),
         undecodable=frozenset(
             key for key in read if key in found and read[key] is None
         ),
     )
 
 
-def _json_object(value: bytes | None) -> Mapping[str, object]:
-    if value is None or len(value) > MAX_VALUE_BYTES:
-        return {}
+def _fields(value: bytes | None) -> Fields:
+    """Those of a value; it has none if it is missing or is no JSON object."""
     try:
-        record = json.loads(value)
-    except (ValueError, RecursionError):
-        return {}
-    return record if isinstance(record, dict) else {}
-
-
-def _value(record: Mapping[str, object], key: str, kind: type[_V]) -> _V | None:
-    value = record.get(key)
-    if isinstance(value, str) and not value.isprintable():
-        return None  # it could break a line of the log, and e2d never writes it
-    return value if type(value) is kind else None
-
-
-def _lineage(value: bytes | None) -> str | None:
-    lineage = _value(_json_object(value), "lineage", str)
-    # No disk can store any other value, so no node could join.
-    return lineage if lineage is not None and is_lineage(lineage) else None
+        return Fields({} if value is None else check.parse_json(value, MAX_VALUE_BYTES))
+    except InvalidDocument:
+        return Fields({})
 
 
 def _generation(value: bytes | None) -> int:
     """See `encode_lineage`."""
-    generation = _value(_json_object(value), "generation", int) or 1
+    generation = _fields(value).if_valid("generation", check.integer) or 1
     return min(max(1, generation), MAX_GENERATION)
 
 
 def _restored(value: bytes | None) -> ClusterID | None:
-    number = _member_id((_value(_json_object(value), "cluster", str) or "").encode())
+    number = _fields(value).if_valid("cluster", check.etcd_id)
     return None if number is None else ClusterID(number)
 
 
 def read_size(value: bytes | None) -> SizeInForce | None:
     """The size on record; None if there is none, or it cannot be decoded."""
-    record = _json_object(value)
-    size, configured = _value(record, "size", int), _value(record, "configured", int)
+    record = _fields(value)
+    size = record.if_valid("size", check.integer)
+    configured = record.if_valid("configured", check.integer)
     if size is None or configured is None or not 1 <= size <= MAX_SIZE:
         return None
-    leaving = _value(record, "leaving", list) or ()
+    ids = record.if_valid("leaving", check.list_of(_member_id)) or ()
     return SizeInForce(
-        size=size,
-        configured=configured,
-        leaving=frozenset(
-            member_id
-            for each in leaving
-            if isinstance(each, str)
-            and (member_id := _member_id(each.encode("utf-8", "replace"))) is not None
-        ),
+        size=size, configured=configured, leaving=frozenset(filter(None, ids))
     )
 
 
 def _change(value: bytes | None) -> str | None:
     if value is None:
         return None
-    record = _json_object(value)
-    node, step = _value(record, "node", str), _value(record, "step", str)
-    return f"node {node or 'unknown'}: {step or 'a change that is not understood'}"
+    record = _fields(value)
+    node, step = record.if_valid("node", _text), record.if_valid("step", _text)
+    return f"node {node or 'unknown'}: {step or 'an unknown change'}"
 
 
 def _joining(value: bytes | None) -> JoiningRecord | None:
-    record = _json_object(value)
-    node, url = _value(record, "node", str), _value(record, "url", str)
+    record = _fields(value)
+    node, url = record.if_valid("node", _text), record.if_valid("url", _text)
     if node is None or url is None:
         return None
-    vain = min(max(0, _value(record, "vain", int) or 0), MAX_UNTAKEN)
-    given_up = _value(record, "given_up", bool) or False
+    vain = min(max(0, record.if_valid("vain", check.integer) or 0), MAX_UNTAKEN)
+    given_up = record.if_valid("given_up", check.boolean) or False
     return JoiningRecord(
         node_id=NodeID(node), peer_url=url, untaken_seats=vain, given_up=given_up
     )
 
 
 def _snapshot(value: bytes | None) -> LastSnapshot | None:
-    record = _json_object(value)
-    name, state = _value(record, "name", str), _value(record, "state", str)
-    revision = _value(record, "revision", int)
-    stored_bytes = _value(record, "stored_bytes", int)
-    taken_at = _time(record, "taken_at")
-    if name is None or state is None or revision is None or stored_bytes is None:
+    record = _fields(value)
+    try:
+        return LastSnapshot(
+            name=record.required("name", _text),
+            revision=record.required("revision", check.integer),
+            taken_at=record.required("taken_at", _time),
+            stored_bytes=record.required("stored_bytes", check.integer),
+            state=record.required("state", _text),
+            seconds=max(0, record.if_valid("seconds", check.integer) or 0),
+            number=max(0, record.if_valid("number", check.integer) or 0),
+        )
+    except InvalidDocument:
         return None
-    if taken_at is None:
-        return None
-    return LastSnapshot(
-        name=name,
-        revision=revision,
-        taken_at=taken_at,
-        stored_bytes=stored_bytes,
-        state=state,
-        seconds=max(0, _value(record, "seconds", int) or 0),
-        number=max(0, _value(record, "number", int) or 0),
-    )
 
 
 def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
-    record = _json_object(value)
-    if _value(record, "generation", int) != generation:
+    record = _fields(value)
+    if record.if_valid("generation", check.integer) != generation:
         return None
     return DrillRecord(
         generation=generation,
-        ended_at=_time(record, "ended_at"),
-        after=_value(record, "after", str),
-        number=_value(record, "number", int) or 0,
-        verified=_value(record, "verified", str),
-        verified_at=_time(record, "verified_at"),
-        problem=_value(record, "problem", str),
-        skipped=_value(record, "skipped", str),
+        ended_at=record.if_valid("ended_at", _time),
+        after=record.if_valid("after", _text),
+        number=record.if_valid("number", check.integer) or 0,
+        verified=record.if_valid("verified", _text),
+        verified_at=record.if_valid("verified_at", _time),
+        problem=record.if_valid("problem", _text),
+        skipped=record.if_valid("skipped", _text),
     )
-
-
-def _time(record: Mapping[str, object], key: str) -> datetime | None:
-    try:
-        time = datetime.fromisoformat(_value(record, key, str) or "")
-        return None if time.tzinfo is None else time.astimezone(UTC)
-    except (ValueError, OverflowError):
-        return None
 
 
 def _removal_request(value: bytes) -> RemovalRequest:
-    record = _json_object(value)
+    record = _fields(value)
     return RemovalRequest(
         # An unreadable request removes no member before another has caught up.
-        replace=_value(record, "replace", bool) is not False,
-        by=_value(record, "by", str) or "somebody",
+        replace=record.if_valid("replace", check.boolean) is not False,
+        by=record.if_valid("by", _text) or "somebody",
     )
 
 
-def _member_of_key(key: bytes, room: bytes) -> MemberID | None:
-    """The member that a key names; None if it is spelled differently from ours."""
-    return _member_id(key.removeprefix(room))
+def _by_member(found: Mapping[bytes, bytes], room: bytes) -> dict[MemberID, bytes]:
+    """The values of the keys that have this prefix, and then the id of a member."""
+    return {
+        member_id: value
+        for key, value in found.items()
+        if key.startswith(room)
+        and (member_id := _member_id(key.removeprefix(room).decode("latin-1")))
+    }
 
 
-def _member_id(word: bytes) -> MemberID | None:
+def _member_id(word: object) -> MemberID | None:
+    """None if it is no id, or is spelled differently from ours."""
     try:
-        number = int(word, 16)
-    except ValueError:
+        return MemberID(check.etcd_id(word))
+    except InvalidDocument:
         return None
-    known = 0 < number < 1 << 64 and format_id(MemberID(number)).encode() == word
-    return MemberID(number) if known else None

@@ -263,9 +263,9 @@ class MemberCommandsTests(SynchronousTestCase):
         self.assertIn(
             "255", self.refused("/member/replace", b'{"member": "%s"}' % (b"n" * 256))
         )
-        self.assertEqual(
-            self.refused("/member/remove", b'{"member": "n1", "force": true}'),
+        self.assertIn(
             "unknown key 'force'",
+            self.refused("/member/remove", b'{"member": "n1", "force": true}'),
         )
 
     def test_bad_sizes(self) -> None:

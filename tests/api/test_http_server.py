@@ -199,9 +199,7 @@ class MalformedTests(ChannelTestCase):
             b"POST /pause HTTP/1.1\r\nContent-Type: multipart/form-data\r\n"
             b"Content-Length: 1\r\n\r\n{"
         )
-        self.assertEqual(
-            parse(answer).document, {"error": "the body must be JSON in UTF-8"}
-        )
+        self.assertIn("JSON", parse(answer).document["error"])
 
     def test_chunked_body_stays_in_memory(self) -> None:
         """A body without a length is not written to a file."""

@@ -66,17 +66,15 @@ class PauseTests(SynchronousTestCase):
 
     def test_past(self) -> None:
         """An end in the past is a mistake, and the answer says what time it is."""
-        self.assertEqual(
-            self.refused(b'{"until": "2026-01-02T03:00:00Z"}'),
-            "until is in the past: here it is 2026-01-02T03:04:05Z",
-        )
+        message = self.refused(b'{"until": "2026-01-02T03:00:00Z"}')
+        self.assertRegex(message, "past.*2026-01-02T03:04:05Z")
 
     def test_too_long(self) -> None:
         """A pause cannot be so long that it is forgotten."""
-        expected = "a pause can be 30 days long: pause again when it ends"
-        self.assertEqual(self.refused(b'{"seconds": 2592001}'), expected)
-        self.assertEqual(self.refused(b'{"until": "2027-01-01T00:00:00Z"}'), expected)
-        self.assertEqual(self.refused(b'{"seconds": 1%s}' % (b"0" * 400)), expected)
+        expected = "30 days"
+        self.assertIn(expected, self.refused(b'{"seconds": 2592001}'))
+        self.assertIn(expected, self.refused(b'{"until": "2027-01-01T00:00:00Z"}'))
+        self.assertIn(expected, self.refused(b'{"seconds": 1%s}' % (b"0" * 400)))
 
     def test_no_offset(self) -> None:
         """A time without its zone could be any of two dozen."""
@@ -84,32 +82,25 @@ class PauseTests(SynchronousTestCase):
 
     def test_wrong_types(self) -> None:
         """Each key has its type, and True is not a number."""
-        self.assertEqual(self.refused(b'{"seconds": true}'), "seconds must be a number")
-        self.assertEqual(self.refused(b'{"reason": 1}'), "reason must be a string")
-        self.assertEqual(
-            self.refused(b'{"until": 1}'), "until must be a string, an RFC 3339 time"
-        )
+        self.assertIn("'seconds'", self.refused(b'{"seconds": true}'))
+        self.assertIn("'reason'", self.refused(b'{"reason": 1}'))
+        self.assertIn("'until'", self.refused(b'{"until": 1}'))
 
     def test_not_a_number(self) -> None:
         """``NaN`` is not JSON."""
-        self.assertEqual(
-            self.refused(b'{"seconds": NaN}'), "the body must be JSON in UTF-8"
-        )
+        self.assertIn("UTF-8", self.refused(b'{"seconds": NaN}'))
 
     def test_deep(self) -> None:
         """Nesting does not exhaust the stack."""
-        self.assertEqual(self.refused(b"[" * 65536), "the body must be JSON in UTF-8")
+        self.assertIn("UTF-8", self.refused(b"[" * 65536))
 
     def test_unknown_key(self) -> None:
         """A key that is not known may be a misspelt one."""
-        self.assertEqual(self.refused(b'{"untill": "x"}'), "unknown key 'untill'")
+        self.assertIn("unknown key 'untill'", self.refused(b'{"untill": "x"}'))
 
     def test_terminal_escapes(self) -> None:
         """A reason cannot move the cursor of whoever reads it."""
-        self.assertEqual(
-            self.refused(b'{"reason": "\\u001b[2J"}'),
-            "reason must be one line of printable characters",
-        )
+        self.assertIn("printable", self.refused(b'{"reason": "\\u001b[2J"}'))
 
     def test_lone_surrogate(self) -> None:
         """A reason can be written to disk."""

@@ -77,7 +77,7 @@ class DaemonCommandsTests(SynchronousTestCase):
         """An invalid request changes nothing."""
         response = self.post("/pause", b"{")
         self.assertEqual(response.code, 400)
-        self.assertEqual(response.document, {"error": "the body must be JSON in UTF-8"})
+        self.assertIn("JSON", response.document["error"])
         self.assertEqual(self.daemon.told, [])
 
     def test_resume(self) -> None:

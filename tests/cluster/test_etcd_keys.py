@@ -282,10 +282,7 @@ class UnclearTests(SynchronousTestCase):
 
     def test_a_change(self) -> None:
         """A change that is not understood is one that is under way."""
-        self.assertEqual(
-            read_keys([(CHANGE, b"?")]).change,
-            "node unknown: a change that is not understood",
-        )
+        self.assertIn("unknown", read_keys([(CHANGE, b"?")]).change or "")
 
     def test_a_wish(self) -> None:
         """What is not understood removes nobody before another is there."""

@@ -6,12 +6,12 @@ They come from other nodes, so the decoders check every value. Unknown keys are 
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Mapping
-from datetime import datetime
+from collections.abc import Callable
 from typing import TypeVar
 
+from e2d import fields as check
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
+from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
     ClusterID,
     InitialMember,
@@ -48,8 +48,19 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """Characters of a name, a URL or a message."""
 
-_MAX_NUMBER = (1 << 64) - 1
-_HEX = re.compile("[0-9a-f]+")
+_number = check.number((1 << 64) - 1)
+_generation = check.number(MAX_GENERATION)
+_text = check.line(MAX_TEXT)
+_random_id = check.matching("[0-9a-f]{32}", "32 hex digits")
+_short_id = check.matching("[0-9a-f]{16}", "16 hex digits")
+_hex = check.matching("[0-9a-f]{1,16}", "1 to 16 hex digits")
+_cluster_id = check.converted(
+    _hex, "a cluster id", lambda word: ClusterID(int(word, 16))
+)
+_phase = check.converted(_text, "a phase of a restore", RestorePhase)
+_kind = check.converted(_text, "a kind of order", OrderKind)
+_time = check.converted(_text, "a time with its offset from UTC", check.aware_time)
+_snapshot = check.converted(_text, "the name of a snapshot", SnapshotSource)
 
 _T = TypeVar("_T")
 _U = TypeVar("_U")
@@ -87,31 +98,31 @@ def proposal_from_json(value: object) -> RestoreProposal:
     """
     Decode a proposal.
 
-    :raises ValueError: it is not one.
+    :raises InvalidDocument: it is not one.
     """
-    get = _object(value).get
+    fields = Fields(value)
     proposal = RestoreProposal(
-        proposal_id=_random_id(get("id")),
-        lineage=_short_id(get("lineage")),
-        generation=_number(get("generation"), MAX_GENERATION),
-        cluster_id=_cluster_id(get("cluster")),
-        size=_number(get("size"), MAX_SIZE),
-        nodes=_list(get("nodes"), _node),
-        replaces=_list(get("replaces"), _cluster_id),
-        source=_source(get("source")),
-        first_revision=_number(get("first_revision")),
-        ordered=_typed(get("ordered"), bool),
-        assumed=_typed(get("assumed"), bool),
+        proposal_id=fields.required("id", _random_id),
+        lineage=fields.required("lineage", _short_id),
+        generation=fields.required("generation", _generation),
+        cluster_id=fields.required("cluster", _cluster_id),
+        size=fields.required("size", check.number(MAX_SIZE)),
+        nodes=fields.required("nodes", check.list_of(_node, MAX_ITEMS)),
+        replaces=fields.required("replaces", check.list_of(_cluster_id, MAX_ITEMS)),
+        source=fields.required("source", _source),
+        first_revision=fields.required("first_revision", _number),
+        ordered=fields.required("ordered", check.boolean),
+        assumed=fields.required("assumed", check.boolean),
         instances=tuple(
-            (_node(each).node_id, instance_id)
-            for each in _list(get("nodes"), _object)
-            if (instance_id := read_instance_id(each.get("instance_id")))
+            (_node(each.document).node_id, instance_id)
+            for each in fields.required("nodes", check.list_of(Fields))
+            if (instance_id := each.optional("instance_id", read_instance_id))
         ),
     )
     if not (proposal.nodes and proposal.size and proposal.generation):
-        raise ValueError("a proposal has no nodes, no size or no generation")
+        raise InvalidDocument("a proposed restore has no nodes, size or generation")
     if proposal.cluster_id in proposal.replaces:
-        raise ValueError("a proposal replaces its own cluster")
+        raise InvalidDocument("a proposed restore replaces its own cluster")
     return proposal
 
 
@@ -130,18 +141,20 @@ def record_from_json(value: object) -> RecoveryRecord:
     """
     Decode a record.
 
-    :raises ValueError: it is not one.
+    :raises InvalidDocument: it is not one.
     """
-    get = _object(value).get
+    fields = Fields(value)
     record = RecoveryRecord(
-        promises=_list(get("promises"), proposal_from_json),
-        withdrawn=_list(get("withdrawn"), _random_id),
-        committed=_optional(get("committed"), proposal_from_json),
-        phase=_optional(get("phase"), lambda each: RestorePhase(_text(each))),
-        order=_optional(get("order"), _order),
+        promises=fields.required(
+            "promises", check.list_of(proposal_from_json, MAX_ITEMS)
+        ),
+        withdrawn=fields.required("withdrawn", check.list_of(_random_id, MAX_ITEMS)),
+        committed=fields.optional("committed", proposal_from_json),
+        phase=fields.optional("phase", _phase),
+        order=fields.optional("order", _order),
     )
     if record.phase is not None and record.committed is None:
-        raise ValueError("there is a phase, and nothing is committed")
+        raise InvalidDocument("'phase' is set, but no restore is committed")
     return record
 
 
@@ -164,19 +177,19 @@ def state_from_json(value: object) -> RecoveryState:
     """
     Decode what a node reports.
 
-    :raises ValueError: it is something else.
+    :raises InvalidDocument: it is something else.
     """
-    get = _object(value).get
+    fields = Fields(value)
     return RecoveryState(
         record=record_from_json(value),
-        lineage=_optional(get("lineage"), _short_id),
-        last_entry=_optional(get("last_entry"), _position),
-        newest_backup=_optional(get("newest_backup"), _text),
-        willing=get("willing") is True,
-        has_backups=_typed(get("has_backups"), bool),
-        failures=_number(get("failures")),
-        quota_bytes=_optional(get("quota_bytes"), _number),
-        problem=_optional(get("problem"), _text),
+        lineage=fields.optional("lineage", _short_id),
+        last_entry=fields.optional("last_entry", _position),
+        newest_backup=fields.optional("newest_backup", _text),
+        willing=fields.document.get("willing") is True,
+        has_backups=fields.required("has_backups", check.boolean),
+        failures=fields.required("failures", _number),
+        quota_bytes=fields.optional("quota_bytes", _number),
+        problem=fields.optional("problem", _text),
     )
 
 
@@ -200,28 +213,26 @@ def _order_to_json(order: RecoveryOrder) -> _Document:
 
 
 def _order(value: object) -> RecoveryOrder:
-    get = _object(value).get
+    fields = Fields(value)
     order = RecoveryOrder(
-        order_id=_random_id(get("id")),
-        kind=OrderKind(_text(get("kind"))),
-        serial=_number(get("serial")),
-        by=_optional(get("by"), _text),
-        until_at=datetime.fromisoformat(_text(get("until"))),
-        generation=_number(get("generation"), MAX_GENERATION),
-        snapshot=_optional(get("snapshot"), lambda each: SnapshotSource(_text(each))),
-        cluster_id=_optional(get("cluster"), _cluster_id),
-        replaces=_list(get("replaces"), _cluster_id),
-        gone=_list(get("gone"), _text),
-        now=_typed(get("now"), bool),
-        chosen=get("chosen") is True,
-        lineage=_optional(get("lineage"), _short_id),
-        problem=_optional(get("problem"), _text),
+        order_id=fields.required("id", _random_id),
+        kind=fields.required("kind", _kind),
+        serial=fields.required("serial", _number),
+        by=fields.optional("by", _text),
+        until_at=fields.required("until", _time),
+        generation=fields.required("generation", _generation),
+        snapshot=fields.optional("snapshot", _snapshot),
+        cluster_id=fields.optional("cluster", _cluster_id),
+        replaces=fields.required("replaces", check.list_of(_cluster_id, MAX_ITEMS)),
+        gone=fields.required("gone", check.list_of(_text, MAX_ITEMS)),
+        now=fields.required("now", check.boolean),
+        chosen=fields.document.get("chosen") is True,
+        lineage=fields.optional("lineage", _short_id),
+        problem=fields.optional("problem", _text),
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
-    if order.until_at.tzinfo is None:
-        raise ValueError("a time has no offset")
     if subject is None and order.kind is not OrderKind.STOP:
-        raise ValueError("an order does not say what it is about")
+        raise InvalidDocument("an order names neither a snapshot nor a cluster")
     return order
 
 
@@ -233,10 +244,10 @@ def _source_to_json(source: SnapshotSource | SurvivorSource) -> _Document:
 
 
 def _source(value: object) -> SnapshotSource | SurvivorSource:
-    document = _object(value)
-    if "snapshot" in document:
-        return SnapshotSource(_text(document["snapshot"]))
-    return SurvivorSource(_cluster_id(document.get("cluster")), _position(document))
+    fields = Fields(value)
+    if "snapshot" in fields.document:
+        return fields.required("snapshot", _snapshot)
+    return SurvivorSource(fields.required("cluster", _cluster_id), _position(value))
 
 
 def _position_to_json(position: LogPosition) -> _Document:
@@ -244,72 +255,20 @@ def _position_to_json(position: LogPosition) -> _Document:
 
 
 def _position(value: object) -> LogPosition:
-    get = _object(value).get
-    return LogPosition(term=_number(get("term")), index=_number(get("index")))
-
-
-def _node(value: object) -> InitialMember:
-    get = _object(value).get
-    return InitialMember(
-        node_id=NodeID(_short_id(get("node"))),
-        name=NodeName(_text(get("name"))),
-        peer_url=_text(get("url")),
+    fields = Fields(value)
+    return LogPosition(
+        term=fields.required("term", _number), index=fields.required("index", _number)
     )
 
 
-# -- values -----------------------------------------------------------------------
+def _node(value: object) -> InitialMember:
+    fields = Fields(value)
+    return InitialMember(
+        node_id=NodeID(fields.required("node", _short_id)),
+        name=NodeName(fields.required("name", _text)),
+        peer_url=fields.required("url", _text),
+    )
 
 
 def _optional(value: _T | None, convert: Callable[[_T], _U]) -> _U | None:
     return None if value is None else convert(value)
-
-
-def _typed(value: object, kind: type[_T]) -> _T:
-    # Not isinstance: True would count as an int.
-    if type(value) is not kind:
-        raise ValueError(f"a value is missing, or is no {kind.__name__}")
-    return value
-
-
-def _object(value: object) -> Mapping[str, object]:
-    return _typed(value, dict)
-
-
-def _list(value: object, decode: Callable[[object], _T]) -> tuple[_T, ...]:
-    items = _typed(value, list)
-    if len(items) > MAX_ITEMS:
-        raise ValueError(f"a list has more than {MAX_ITEMS} entries")
-    return tuple(map(decode, items))
-
-
-def _number(value: object, most: int = _MAX_NUMBER) -> int:
-    number = _typed(value, int)
-    if not 0 <= number <= most:
-        raise ValueError("a number is out of range")
-    return number
-
-
-def _text(value: object) -> str:
-    text = _typed(value, str)
-    if not (0 < len(text) <= MAX_TEXT and text.isprintable()):
-        raise ValueError("a text is empty, too long or not printable")
-    return text
-
-
-def _hex(value: object, fewest: int, most: int) -> str:
-    text = _text(value)
-    if not (fewest <= len(text) <= most and _HEX.fullmatch(text)):
-        raise ValueError("an id is malformed")
-    return text
-
-
-def _random_id(value: object) -> str:
-    return _hex(value, 32, 32)
-
-
-def _short_id(value: object) -> str:
-    return _hex(value, 16, 16)
-
-
-def _cluster_id(value: object) -> ClusterID:
-    return ClusterID(int(_hex(value, 1, 16), 16))

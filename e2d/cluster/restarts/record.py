@@ -7,6 +7,7 @@ from collections.abc import Set as AbstractSet
 
 from attrs import evolve, frozen
 
+from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
 __all__ = ["RESTART", "RestartRecord", "encode_restart", "read_restart"]
@@ -97,43 +98,30 @@ def read_restart(value: bytes | None, generation: int) -> RestartRecord:
         return empty
     try:
         record = _decode(value)
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except (ValueError, RecursionError):
         return evolve(empty, undecodable=True)
     return record if record.generation == generation else empty
 
 
 def _decode(value: bytes) -> RestartRecord:
-    fields = json.loads(value[:MAX_RECORD_BYTES])
-    holder, ended = fields["holder"], fields["ended"]
+    fields = Fields(json.loads(value[:MAX_RECORD_BYTES]))
     return RestartRecord(
-        generation=_number(fields["generation"]),
-        writes=_number(fields["writes"]),
-        holder=None if holder is None else _member_id(holder),
-        pid=_number(fields["pid"]),
-        order=_number(fields["order"]),
-        by=_line(fields["by"]),
-        pending=_member_ids(fields["pending"]),
-        restarted=_member_ids(fields["restarted"]),
-        skipped=_member_ids(fields["skipped"]),
-        ended=None if ended is None else _line(ended),
+        generation=fields.required("generation", _number),
+        writes=fields.required("writes", _number),
+        holder=fields.required("holder", nullable(_member_id)),
+        pid=fields.required("pid", _number),
+        order=fields.required("order", _number),
+        by=fields.required("by", _line),
+        pending=frozenset(fields.required("pending", list_of(_member_id))),
+        restarted=frozenset(fields.required("restarted", list_of(_member_id))),
+        skipped=frozenset(fields.required("skipped", list_of(_member_id))),
+        ended=fields.required("ended", nullable(_line)),
         stored=value,
     )
 
 
-def _number(value: object) -> int:
-    if type(value) is not int or not 0 <= value < 1 << 64:
-        raise ValueError(value)
-    return value
-
-
-def _member_id(word: str) -> MemberID:
-    return MemberID(_number(int(word, 16)))
-
-
-def _member_ids(value: object) -> frozenset[MemberID]:
-    if not isinstance(value, list):
-        raise TypeError(value)
-    return frozenset(map(_member_id, value))
+_number = number((1 << 64) - 1)
+_member_id = converted(string, "an id", lambda word: MemberID(_number(int(word, 16))))
 
 
 def _line(value: object) -> str:

@@ -27,9 +27,8 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from e2d.etcd.data.records import required_value
+from e2d.fields import Fields, integer, string
 from e2d.files import hand_over, make_directory, read_file, write_file
-from e2d.interfaces import DataDirectoryError
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
 
 __all__ = ["Breadcrumb", "find_breadcrumb", "write_breadcrumb"]
@@ -112,7 +111,7 @@ def find_breadcrumb(
                 continue
             return path, None
         if content is not None:
-            return path, _decode(content, path)
+            return path, _decode(content)
     return None
 
 
@@ -179,17 +178,15 @@ def _encode(breadcrumb: Breadcrumb) -> bytes:
     return json.dumps(record, indent=1, sort_keys=True).encode() + b"\n"
 
 
-def _decode(content: bytes, path: str) -> Breadcrumb | None:
+def _decode(content: bytes) -> Breadcrumb | None:
     try:
-        record = json.loads(content)
-        if not isinstance(record, dict):
-            return None
+        fields = Fields(json.loads(content))
         return Breadcrumb(
-            data_directory=required_value(record, "dataDir", str, path),
-            node_id=NodeID(required_value(record, "node", str, path)),
-            name=NodeName(required_value(record, "name", str, path)) or None,
-            member_id=MemberID(required_value(record, "member", int, path)),
-            cluster_id=ClusterID(required_value(record, "cluster", int, path)),
+            data_directory=fields.required("dataDir", string),
+            node_id=NodeID(fields.required("node", string)),
+            name=NodeName(fields.required("name", string)) or None,
+            member_id=MemberID(fields.required("member", integer)),
+            cluster_id=ClusterID(fields.required("cluster", integer)),
         )
-    except (ValueError, RecursionError, DataDirectoryError):
+    except (ValueError, RecursionError):
         return None

@@ -31,7 +31,7 @@ from e2d.etcd.data.first_start import (
 )
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.member_files import START_MARK, WAL, published_in_snapshot
-from e2d.etcd.data.record_store import RecordStore, read_record, write_record
+from e2d.etcd.data.record_store import RecordStore, fields_of, read_record, write_record
 from e2d.etcd.data.records import (
     MEMBER,
     NAME,
@@ -43,7 +43,6 @@ from e2d.etcd.data.records import (
     read_bootstrap_record,
     read_lineage,
     read_node_id,
-    required_value,
 )
 from e2d.etcd.data.restored import (
     has_restore_files,
@@ -52,6 +51,7 @@ from e2d.etcd.data.restored import (
     write_recovery_record,
 )
 from e2d.etcd.data.swap import check_can_set_aside, finish_swap, set_aside
+from e2d.fields import string
 from e2d.files import RunInPool, remove_file
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
@@ -227,7 +227,8 @@ class DataDirectory:
         record = await self._records.read(NAME)
         if record is None:
             return None
-        return NodeName(required_value(record, "name", str, self._record_path(NAME)))
+        with fields_of(record, self._record_path(NAME)) as fields:
+            return NodeName(fields.required("name", string))
 
     async def record_name(self, name: NodeName) -> None:
         """`IEtcdDataDirectory.record_name`."""

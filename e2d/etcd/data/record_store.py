@@ -6,23 +6,19 @@ import json
 import os
 import re
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 
 from attrs import define, field
 
 from e2d.etcd.data.disk import disk_error
-from e2d.files import (
-    RunInPool,
-    make_directory,
-    read_file,
-    remove_file,
-    write_file,
-)
+from e2d.fields import Fields, InvalidDocument, parse_json
+from e2d.files import RunInPool, make_directory, read_file, remove_file, write_file
 from e2d.interfaces import DataDirectoryError
 
 __all__ = [
     "RecordStore",
-    "invalid_record",
+    "fields_of",
     "read_record",
     "remove_record",
     "write_record",
@@ -51,21 +47,30 @@ def read_record(directory: str, name: str) -> Mapping[str, object] | None:
         content = read_file(path, _LIMIT_BYTES)
         if content is None:
             return None
-        record = json.loads(content)
+        return Fields(parse_json(content, _LIMIT_BYTES)).document
     except OSError as error:
         raise disk_error(error, path, "read the record") from error
-    except (ValueError, RecursionError) as error:
-        raise invalid_record(path, str(error)) from error
-    if not isinstance(record, dict):
-        raise invalid_record(path, "it is not a JSON object")
-    return record
+    except ValueError as error:
+        raise _invalid_record(path, error) from error
 
 
-def invalid_record(path: str, why: str) -> DataDirectoryError:
-    """The error for a file that is not a record, or lacks something."""
+@contextmanager
+def fields_of(record: Mapping[str, object], path: str) -> Iterator[Fields]:
+    """
+    The fields of a record, for the block that decodes them.
+
+    :raises DataDirectoryError: the block raised `InvalidDocument`.
+    """
+    try:
+        yield Fields(record)
+    except InvalidDocument as error:
+        raise _invalid_record(path, error) from error
+
+
+def _invalid_record(path: str, why: ValueError) -> DataDirectoryError:
     return DataDirectoryError(
-        f"{path}: not a record of e2d ({why}); look at it, and if it is beyond "
-        "repair move it out of the way"
+        f"{path}: this file is not a valid e2d record ({why}); repair it or, if that "
+        "is impossible, move it out of the directory"
     )
 
 

@@ -15,14 +15,14 @@ from __future__ import annotations
 
 import json
 import os
-import re
-from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 from attrs import frozen
 
-from e2d.etcd.data.record_store import invalid_record, read_record
+from e2d import fields as check
+from e2d.etcd.data.record_store import fields_of, read_record
+from e2d.fields import Fields, InvalidDocument
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     MAX_INITIAL_MEMBERS,
@@ -67,7 +67,6 @@ __all__ = [
     "read_lineage",
     "read_member_identity",
     "read_node_id",
-    "required_value",
     "start_mark",
 ]
 
@@ -89,9 +88,10 @@ NODE = "node"
 # Larger than any cluster, and small enough for the limit of a record's size.
 _MAXIMUM_PEERS = 32
 
-_ETCD_ID = re.compile(r"[1-9a-f][0-9a-f]{0,15}")
+_lineage = check.typed(str, "16 hex digits", is_lineage)
+_proposal_id = check.typed(str, "the id of a bootstrap", is_proposal_id)
+_phase = check.converted(check.string, "a phase of a bootstrap", BootstrapPhase)
 
-_V = TypeVar("_V")
 _Record = TypeVar("_Record")
 
 
@@ -197,11 +197,12 @@ def read_node_id(e2d_directory: str) -> NodeID | None:
 
     :raises DataDirectoryError: the record can't be read.
     """
-    return _read_as(
-        e2d_directory,
-        NODE,
-        lambda record, where: NodeID(required_value(record, "id", str, where)),
-    )
+    return _read_as(e2d_directory, NODE, _node_id_from_json)
+
+
+def _node_id_from_json(record: Mapping[str, object], path: str) -> NodeID:
+    with fields_of(record, path) as fields:
+        return NodeID(fields.required("id", check.string))
 
 
 def _read_as(
@@ -246,36 +247,24 @@ def bootstrap_record_from_json(
 
     :raises DataDirectoryError: something is missing, or contradicts something else.
     """
-    inner = _optional_value(record, "founding", dict, path)
-    proposal = None if inner is None else _proposal_from_json(inner, path)
-    phase = _phase(_optional_value(record, "phase", str, path), path)
-    withdrawn = _withdrawn(required_value(record, "withdrawn", list, path), path)
-    if (proposal is None) != (phase is None):
-        raise invalid_record(path, "a phase goes with a founding")
-    bootstrap = BootstrapRecord(proposal=proposal, phase=phase, withdrawn=withdrawn)
-    current = None if proposal is None else proposal.proposal_id
-    if bootstrap.started and current in withdrawn:
-        raise invalid_record(path, "a founding was started and is withdrawn")
-    return bootstrap
-
-
-def _phase(value: str | None, path: str) -> BootstrapPhase | None:
-    try:
-        return None if value is None else BootstrapPhase(value)
-    except ValueError as error:
-        raise invalid_record(path, "there is no such phase") from error
-
-
-def _withdrawn(ids: Sequence[object], path: str) -> tuple[str, ...]:
-    if len(ids) > MAX_WITHDRAWN:
-        raise DataDirectoryError(
-            f"{path}: more than {MAX_WITHDRAWN} foundings were withdrawn here; "
-            "see why none came about, then move the data directory away to start anew"
-        )
-    texts = [each for each in ids if isinstance(each, str)]
-    if len({each for each in texts if is_proposal_id(each)}) != len(ids):
-        raise invalid_record(path, "'withdrawn' holds what is no id, or one twice")
-    return tuple(texts)
+    with fields_of(record, path) as fields:
+        proposal = fields.required("founding", check.nullable(_proposal))
+        phase = fields.required("phase", check.nullable(_phase))
+        withdrawn = fields.required("withdrawn", check.list_of(_proposal_id))
+        if len(withdrawn) > MAX_WITHDRAWN:
+            raise DataDirectoryError(
+                f"{path}: more than {MAX_WITHDRAWN} attempts to bootstrap a cluster "
+                "were withdrawn on this node; find the cause in e2d's log, then move "
+                "the data directory away to start again"
+            )
+        if len(set(withdrawn)) != len(withdrawn):
+            raise InvalidDocument("'withdrawn' lists an id twice")
+        if (proposal is None) != (phase is None):
+            raise InvalidDocument("only one of 'founding' and 'phase' is set")
+        bootstrap = BootstrapRecord(proposal=proposal, phase=phase, withdrawn=withdrawn)
+        if proposal and bootstrap.started and proposal.proposal_id in withdrawn:
+            raise InvalidDocument("a bootstrap is both started and withdrawn")
+        return bootstrap
 
 
 def _proposal_to_json(proposal: BootstrapProposal) -> dict[str, object]:
@@ -293,26 +282,29 @@ def _proposal_to_json(proposal: BootstrapProposal) -> dict[str, object]:
     }
 
 
-def _proposal_from_json(record: Mapping[str, object], path: str) -> BootstrapProposal:
+def _proposal(value: object) -> BootstrapProposal:
+    fields = Fields(value)
     proposal = BootstrapProposal(
-        proposal_id=required_value(record, "id", str, path),
-        cluster_name=required_value(record, "cluster", str, path),
-        lineage=required_value(record, "lineage", str, path),
-        generation=required_value(record, "generation", int, path),
-        required_size=required_value(record, "size", int, path),
-        proposer=NodeID(required_value(record, "proposer", str, path)),
+        proposal_id=fields.required("id", check.string),
+        cluster_name=fields.required("cluster", check.string),
+        lineage=fields.required("lineage", check.string),
+        generation=fields.required("generation", check.integer),
+        required_size=fields.required("size", check.integer),
+        proposer=NodeID(fields.required("proposer", check.string)),
         members=tuple(
             InitialMember(
-                node_id=NodeID(required_value(each, "node", str, path)),
-                name=NodeName(required_value(each, "name", str, path)),
-                peer_url=required_value(each, "url", str, path),
+                node_id=NodeID(each.required("node", check.string)),
+                name=NodeName(each.required("name", check.string)),
+                peer_url=each.required("url", check.string),
             )
-            for each in _object_list(record, "founders", MAX_INITIAL_MEMBERS, path)
+            for each in fields.required(
+                "founders", check.list_of(Fields, MAX_INITIAL_MEMBERS, 1)
+            )
         ),
     )
     problem = proposal_problem(proposal)
     if problem is not None:
-        raise invalid_record(path, problem)
+        raise InvalidDocument(problem)
     return proposal
 
 
@@ -333,24 +325,24 @@ def joining_from_json(record: Mapping[str, object], path: str) -> Joining:
     :raises DataDirectoryError: something is missing or invalid.
     """
     identity = member_identity_from_json(record, path)
-    lineage = _optional_value(record, "lineage", str, path)
-    if lineage is not None and not is_lineage(lineage):
-        raise invalid_record(path, "'lineage' is not what it should be")
-    peers = tuple(
-        (
-            NodeName(required_value(each, "name", str, path)),
-            required_value(each, "url", str, path),
+    with fields_of(record, path) as fields:
+        return Joining(
+            cluster_id=identity.cluster_id,
+            member_id=identity.member_id,
+            lineage=fields.required("lineage", check.nullable(_lineage)),
+            peers=fields.required("peers", check.list_of(_peer, _MAXIMUM_PEERS, 1)),
         )
-        for each in _object_list(record, "peers", _MAXIMUM_PEERS, path)
+
+
+def _peer(value: object) -> tuple[NodeName, str]:
+    fields = Fields(value)
+    peer = (
+        NodeName(fields.required("name", check.string)),
+        fields.required("url", check.string),
     )
-    if not all(is_initial_peer(*each) for each in peers):
-        raise invalid_record(path, "a 'name' or 'url' is not what it should be")
-    return Joining(
-        cluster_id=identity.cluster_id,
-        member_id=identity.member_id,
-        lineage=lineage,
-        peers=peers,
-    )
+    if not is_initial_peer(*peer):
+        raise InvalidDocument("a peer has an invalid 'name' or 'url'")
+    return peer
 
 
 def member_identity_to_json(identity: MemberIdentity) -> dict[str, object]:
@@ -369,10 +361,11 @@ def member_identity_from_json(
 
     :raises DataDirectoryError: something is missing or invalid.
     """
-    return MemberIdentity(
-        MemberID(int(_matching_text(record, "member", _ETCD_ID, path), 16)),
-        ClusterID(int(_matching_text(record, "cluster", _ETCD_ID, path), 16)),
-    )
+    with fields_of(record, path) as fields:
+        return MemberIdentity(
+            MemberID(fields.required("member", check.etcd_id)),
+            ClusterID(fields.required("cluster", check.etcd_id)),
+        )
 
 
 def pause_to_json(pause: Pause) -> dict[str, object]:
@@ -391,64 +384,9 @@ def pause_from_json(record: Mapping[str, object], path: str) -> Pause:
 
     :raises DataDirectoryError: something is missing or invalid.
     """
-    text = required_value(record, "until", str, path)
-    try:
-        until_at = datetime.fromisoformat(text)
-    except ValueError as error:
-        raise DataDirectoryError(f"{path}: not a time: {text!r}") from error
-    if until_at.tzinfo is None:
-        raise DataDirectoryError(f"{path}: a time without its offset: {text!r}")
-    return Pause(
-        until_at=until_at,
-        by=required_value(record, "by", str, path),
-        reason=required_value(record, "reason", str, path),
-    )
-
-
-def required_value(
-    record: Mapping[str, object], key: str, kind: type[_V], path: str
-) -> _V:
-    """
-    A value that a record must have.
-
-    :param kind: the type that the value must have.
-    :param path: the path of the record, for the error.
-    :raises DataDirectoryError: the value is missing, or has another type.
-    """
-    value = record.get(key)
-    # Not isinstance: True would count as an int.
-    if type(value) is not kind:
-        raise invalid_record(path, f"{key!r} is not a {kind.__name__}")
-    return value
-
-
-def _optional_value(
-    record: Mapping[str, object], key: str, kind: type[_V], path: str
-) -> _V | None:
-    """A value that may be null; the key must be there."""
-    if key in record and record[key] is None:
-        return None
-    return required_value(record, key, kind, path)
-
-
-def _matching_text(
-    record: Mapping[str, object], key: str, pattern: re.Pattern[str], path: str
-) -> str:
-    """A string that must match a pattern."""
-    text = required_value(record, key, str, path)
-    if not pattern.fullmatch(text):
-        raise invalid_record(path, f"{key!r} is not what it should be")
-    return text
-
-
-def _object_list(
-    record: Mapping[str, object], key: str, maximum: int, path: str
-) -> Sequence[Mapping[str, object]]:
-    """A list of 1 to ``maximum`` JSON objects."""
-    objects = required_value(record, key, list, path)
-    if not 1 <= len(objects) <= maximum:
-        raise invalid_record(path, f"{key!r} has {len(objects)} entries")
-    for each in objects:
-        if not isinstance(each, dict):
-            raise invalid_record(path, f"{key!r} has an entry that is no object")
-    return objects
+    with fields_of(record, path) as fields:
+        return Pause(
+            until_at=fields.required("until", check.aware_time),
+            by=fields.required("by", check.string),
+            reason=fields.required("reason", check.string),
+        )

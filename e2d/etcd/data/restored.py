@@ -15,7 +15,7 @@ from datetime import datetime
 from e2d.cluster.recovery.documents import record_from_json, record_to_json
 from e2d.etcd.data.disk import disk_error
 from e2d.etcd.data.member_files import E2D_FILES, WAL, read_wal_head
-from e2d.etcd.data.record_store import invalid_record, read_record, write_record
+from e2d.etcd.data.record_store import fields_of, read_record, write_record
 from e2d.etcd.data.records import (
     JOINING,
     MEMBER,
@@ -47,10 +47,10 @@ def read_recovery_record(e2d_directory: str) -> RecoveryRecord:
     """`IEtcdDataDirectory.recovery_record`."""
     path = os.path.join(e2d_directory, f"{_RECOVERY}.json")
     document = read_record(e2d_directory, _RECOVERY) if os.path.lexists(path) else None
-    try:
-        return RecoveryRecord() if document is None else record_from_json(document)
-    except ValueError as error:
-        raise invalid_record(path, str(error)) from error
+    if document is None:
+        return RecoveryRecord()
+    with fields_of(document, path):
+        return record_from_json(document)
 
 
 def write_recovery_record(e2d_directory: str, record: RecoveryRecord) -> None:

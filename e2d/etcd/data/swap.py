@@ -16,8 +16,13 @@ import re
 from datetime import datetime
 
 from e2d.etcd.data.disk import disk_error
-from e2d.etcd.data.record_store import read_record, remove_record, write_record
-from e2d.etcd.data.records import required_value
+from e2d.etcd.data.record_store import (
+    fields_of,
+    read_record,
+    remove_record,
+    write_record,
+)
+from e2d.fields import typed
 from e2d.files import make_directory, sync_directory
 from e2d.interfaces import DataDirectoryError
 
@@ -128,11 +133,8 @@ def _unfinished_name(data_directory: str) -> str | None:
     intent = read_record(own, _INTENT)
     if intent is None:
         return None
-    where = os.path.join(own, f"{_INTENT}.json")
-    name = required_value(intent, "aside", str, where)
-    if not _NAME.fullmatch(name):
-        raise DataDirectoryError(f"{where}: not a record of e2d ({name!r})")
-    return name
+    with fields_of(intent, os.path.join(own, f"{_INTENT}.json")) as fields:
+        return fields.required("aside", typed(str, "a plain name", _NAME.fullmatch))
 
 
 def finish_swap(data_directory: str) -> None:

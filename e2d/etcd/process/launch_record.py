@@ -29,6 +29,7 @@ from e2d.etcd.process.command_line import (
 from e2d.etcd.process.gateway import gateway_in
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.etcd.process.versions import line_of
+from e2d.fields import Fields, list_of, typed
 from e2d.model import AddressDrift, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import TrustedCAs
 
@@ -41,6 +42,9 @@ _START_FLAGS = (
     "initial-cluster-token",
     "initial-cluster-state",
 )
+
+_text = typed(str, "a string that is not empty", bool)
+_number = typed(int, "a positive whole number", lambda each: each > 0)
 
 
 @frozen(kw_only=True)
@@ -124,18 +128,19 @@ class LaunchRecord:
     def from_record(cls, record: Mapping[str, object]) -> LaunchRecord | None:
         """The launch in a record, None if the record has another form."""
         try:
-            command = tuple(_text(each) for each in _list(record["command"]))
+            fields = Fields(record)
+            command = fields.required("command", list_of(_text))
             return cls(
-                launch_id=_text(record["launch_id"]),
-                boot_id=_text(record["boot_id"]),
-                version=_text(record["version"]),
+                launch_id=fields.required("launch_id", _text),
+                boot_id=fields.required("boot_id", _text),
+                version=fields.required("version", _text),
                 command=command,
-                start=_start(record["start"], command),
+                start=_start(fields.required("start", Fields), command),
                 trusted_cas=_trusted_cas(record.get("trusted_cas")),
-                pid=_number(record.get("pid")),
-                start_time=_number(record.get("start_time")),
+                pid=fields.optional("pid", _number),
+                start_time=fields.optional("start_time", _number),
             )
-        except (KeyError, ValueError):
+        except ValueError:
             return None
 
 
@@ -272,18 +277,13 @@ def _is_quarantined(command: Sequence[str]) -> bool:
     return f"://{host}:" in flags.get("listen-client-urls", "")
 
 
-def _start(value: object, command: Sequence[str]) -> EtcdStart:
-    if not isinstance(value, dict):
-        raise ValueError  # noqa: TRY004 - one error for every invalid record
-    peers = []
-    for each in _list(value["peers"]):
-        name, url = _list(each)
-        peers.append((NodeName(_text(name)), _text(url)))
+def _start(fields: Fields, command: Sequence[str]) -> EtcdStart:
+    peers = fields.required("peers", list_of(list_of(_text, 2, 2)))
     return EtcdStart(
-        name=NodeName(_text(value["name"])),
-        peers=tuple(peers),
-        token=_text(value["token"]),
-        state=InitialState(value["state"]),
+        name=NodeName(fields.required("name", _text)),
+        peers=tuple((NodeName(name), url) for name, url in peers),
+        token=fields.required("token", _text),
+        state=InitialState(fields.required("state", _text)),
         quarantined=_is_quarantined(command),
     )
 
@@ -297,23 +297,3 @@ def _trusted_cas(value: object) -> TrustedCAs | None:
 def _peer(text: str) -> tuple[NodeName, str]:
     name, _, url = text.partition("=")
     return NodeName(_text(name)), _text(url)
-
-
-def _list(value: object) -> Sequence[object]:
-    if not isinstance(value, list):
-        raise ValueError  # noqa: TRY004 - one error for every invalid record
-    return value
-
-
-def _text(value: object) -> str:
-    if not isinstance(value, str) or not value:
-        raise ValueError
-    return value
-
-
-def _number(value: object) -> int | None:
-    if value is None:
-        return None
-    if not isinstance(value, int) or isinstance(value, bool) or value <= 0:
-        raise ValueError
-    return value

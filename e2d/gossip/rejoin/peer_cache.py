@@ -32,6 +32,8 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d import fields as check
+from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.files import (
     RunInPool,
     explain_error,
@@ -43,7 +45,7 @@ from e2d.files import (
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.model import Address, NodeName
 
-__all__ = ["CachedPeer", "InvalidPeerCache", "PeerCache", "PeerCacheFile"]
+__all__ = ["CachedPeer", "PeerCache", "PeerCacheFile"]
 
 MAX_PEERS = 256
 """More nodes than any ring of e2d has; the file stays small."""
@@ -64,18 +66,6 @@ MAX_NAME_CHARACTERS = 255
 
 _VERSION = 1
 _MAX_PORT = 65535
-
-
-class InvalidPeerCache(Exception):
-    """
-    The stored file is invalid, or belongs to another ring.
-
-    :ivar reason: one short phrase.
-    """
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
 
 
 @frozen(kw_only=True)
@@ -181,10 +171,10 @@ class PeerCache:
 
         :param document: any value that JSON can contain.
         :param at: the current time. Later times of answers are replaced by it.
-        :raises InvalidPeerCache: it is not the result of `to_document` for this label.
+        :raises InvalidDocument: it is not the result of `to_document` for this label.
         """
         cache = cls(label, own_address)
-        for entry in _read_entries(document, label):
+        for entry in _read_entries(Fields(document), label):
             peer = _read_peer(entry, at)
             if peer.address != own_address and peer.unanswered_seconds < FORGET_SECONDS:
                 cache._peers[peer.address] = peer
@@ -224,48 +214,29 @@ def _peer_document(peer: CachedPeer) -> dict[str, object]:
     }
 
 
-def _read_entries(document: object, label: str | None) -> list[object]:
-    if not isinstance(document, dict):
-        raise InvalidPeerCache("it is not a JSON object")
-    version = document.get("version")
-    if version != _VERSION:
-        raise InvalidPeerCache(
-            "it is of a version that this e2d does not read"
-            if isinstance(version, int)
-            else "it has no version"
-        )
-    if document.get("label") != label:
-        raise InvalidPeerCache("it is of a ring with another label")
-    peers = document.get("peers")
-    if not isinstance(peers, list) or len(peers) > MAX_PEERS:
-        raise InvalidPeerCache(f"it is not a list of at most {MAX_PEERS} peers")
-    return peers
+def _read_entries(fields: Fields, label: str | None) -> tuple[Fields, ...]:
+    if fields.document.get("version") != _VERSION:
+        raise InvalidDocument("this e2d cannot read that version of the file")
+    if fields.document.get("label") != label:
+        raise InvalidDocument("it belongs to a gossip ring with another label")
+    return fields.required("peers", check.list_of(Fields, MAX_PEERS))
 
 
-def _read_peer(entry: object, at: datetime) -> CachedPeer:
-    match entry:
-        case {
-            "host": str(host),
-            "port": int(port),
-            "name": None | str() as name,
-            "answeredAt": str(answered_at),
-            "unansweredSeconds": int() | float() as seconds,
-        }:
-            return CachedPeer(
-                address=_read_address(host, port),
-                name=_name_if_short(None if name is None else NodeName(name)),
-                answered_at=min(_read_time(answered_at), at),
-                unanswered_seconds=_read_seconds(seconds),
-            )
-        case _:
-            raise InvalidPeerCache("a peer in it is not described as one")
-
-
-def _read_address(host: str, port: int) -> Address:
-    address = None if isinstance(port, bool) else _usable_address(host, port)
+def _read_peer(entry: Fields, at: datetime) -> CachedPeer:
+    host, port = (
+        entry.required("host", check.string),
+        entry.required("port", check.integer),
+    )
+    address = _usable_address(host, port)
     if address is None:
-        raise InvalidPeerCache("an address in it is none")
-    return address
+        raise InvalidDocument("a peer has an invalid address")
+    name = entry.required("name", check.nullable(check.string))
+    return CachedPeer(
+        address=address,
+        name=_name_if_short(None if name is None else NodeName(name)),
+        answered_at=min(entry.required("answeredAt", check.aware_time), at),
+        unanswered_seconds=entry.required("unansweredSeconds", _seconds),
+    )
 
 
 def _usable_address(host: str, port: int) -> Address | None:
@@ -283,21 +254,11 @@ def _usable_address(host: str, port: int) -> Address | None:
     return address_of(peer_address(host, port))
 
 
-def _read_time(text: str) -> datetime:
-    try:
-        time = datetime.fromisoformat(text)
-    except ValueError:
-        raise InvalidPeerCache("a time in it is none") from None
-    if time.tzinfo is None:
-        raise InvalidPeerCache("a time in it is none")
-    return time
-
-
-def _read_seconds(seconds: float) -> float:
-    # "not >=" also refuses NaN.
-    if isinstance(seconds, bool) or not seconds >= 0:
-        raise InvalidPeerCache("a number of seconds in it is none")
-    return float(min(seconds, FORGET_SECONDS))
+def _seconds(value: object) -> float:
+    # NaN fails the comparison.
+    if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
+        return float(min(value, FORGET_SECONDS))
+    raise Mismatch("a number of seconds")
 
 
 FILE_NAME = "peers.json"
@@ -362,10 +323,10 @@ class PeerCacheFile:
             )
         except OSError as error:
             reason = explain_error(error, self._path, "read the remembered peers")
+        except InvalidDocument as error:
+            reason = f"{self._path}: {error}"
         except (ValueError, RecursionError):
-            reason = f"{self._path}: it is not JSON, or too much of it"
-        except InvalidPeerCache as error:
-            reason = f"{self._path}: {error.reason}"
+            reason = f"{self._path}: it is not JSON, or is too large"
         else:
             self._last_attempt = self._clock.seconds()
             self._written_addresses = frozenset(cache.addresses())

@@ -244,7 +244,7 @@ class ExamineTests(OnDisk):
     def test_half_founding(self) -> None:
         """So does a record that lacks a value."""
         (self.path / "e2d/founding.json").write_text('{"peers": []}')
-        self.assertIn("'founding' is not a dict", self.unreadable())
+        self.assertIn("'founding' is missing", self.unreadable())
 
     def test_intent(self) -> None:
         """The intent of a swap comes before everything else."""

@@ -316,7 +316,7 @@ class JoinTests(FirstStartCase):
         why = self.refused(
             self.directory.record_joining(evolve(OWN_JOINING, peers=peers))
         )
-        self.assertIn("joining.json: not a record", why)
+        self.assertRegex(why, "joining.json: .*not a valid")
         self.assertEqual(self.seen(), Empty())
         self.assertFalse((self.path / "e2d/joining.json").exists())
 
@@ -328,7 +328,7 @@ class JoinTests(FirstStartCase):
         )
         bad = evolve(STARTED, proposal=evolve(FOUNDING, members=(founder,)))
         why = self.refused(self.directory.record_bootstrap(bad))
-        self.assertIn("founding.json: not a record", why)
+        self.assertRegex(why, "founding.json: .*not a valid")
         self.assertEqual(self.seen(), Empty())
         self.assertFalse((self.path / "e2d/founding.json").exists())
 

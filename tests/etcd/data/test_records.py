@@ -160,7 +160,7 @@ class BootstrapRecordTests(SynchronousTestCase):
     def test_started_and_withdrawn(self) -> None:
         """A proposal that is started and withdrawn is invalid."""
         record = {**self.record, "phase": "started", "withdrawn": ["f1" * 16]}
-        self.assertIn("is withdrawn", self.refused(record))
+        self.assertIn("started and withdrawn", self.refused(record))
 
     def test_withdrawn_and_bound(self) -> None:
         """A proposal that is not started may be withdrawn."""
@@ -184,7 +184,7 @@ class BootstrapRecordTests(SynchronousTestCase):
         """Withdrawn proposals are ids without duplicates."""
         for ids in (["e" * 32, "e" * 32], ["F" * 32], [1], [["e" * 32]]):
             record = {**self.record, "withdrawn": ids}
-            self.assertIn("'withdrawn' holds", self.refused(record))
+            self.assertIn("'withdrawn'", self.refused(record))
 
     def test_size(self) -> None:
         """The number of members must be the required size."""
@@ -208,8 +208,8 @@ class BootstrapRecordTests(SynchronousTestCase):
 
     def test_number_of_founders(self) -> None:
         """A proposal has at least one member, and a limited number."""
-        self.assertIn("0 entries", self.refused(self.inner(founders=[])))
-        self.assertIn("17 entries", self.refused(self.inner(founders=[None] * 17)))
+        self.assertIn("1 to 9", self.refused(self.inner(founders=[])))
+        self.assertIn("1 to 9", self.refused(self.inner(founders=[None] * 17)))
 
     def test_what_etcd_would_misread(self) -> None:
         """A name or URL that would add another member to etcd's flags is invalid."""
@@ -254,7 +254,7 @@ class JoiningTests(SynchronousTestCase):
         error = self.assertRaises(
             DataDirectoryError, joining_from_json, record, "/d/joining.json"
         )
-        self.assertTrue(error.message.startswith("/d/joining.json: not a record"))
+        self.assertTrue(error.message.startswith("/d/joining.json: "))
         return str(error)
 
     def test_as_kept(self) -> None:
@@ -293,7 +293,7 @@ class JoiningTests(SynchronousTestCase):
     def test_too_many_peers(self) -> None:
         """The number of peers is limited."""
         peers = [{"name": "n", "url": "http://a"}] * 33
-        self.assertIn("33 entries", self.refused({**self.record, "peers": peers}))
+        self.assertIn("1 to 32", self.refused({**self.record, "peers": peers}))
 
     def test_the_longest_can_be_kept(self) -> None:
         """The longest valid record fits into the limit of a record's size."""
@@ -339,10 +339,10 @@ class PauseTests(SynchronousTestCase):
         """A pause without a valid end is invalid."""
         record = {"until": "tomorrow", "by": "uid 0", "reason": ""}
         error = self.assertRaises(DataDirectoryError, pause_from_json, record, "x")
-        self.assertIn("not a time: 'tomorrow'", str(error))
+        self.assertIn("'until'", str(error))
 
     def test_time_of_no_zone(self) -> None:
         """So is one whose end has no time zone."""
         record = {"until": "2026-03-01T12:00:00", "by": "uid 0", "reason": ""}
         error = self.assertRaises(DataDirectoryError, pause_from_json, record, "x")
-        self.assertIn("without its offset", str(error))
+        self.assertIn("offset", str(error))

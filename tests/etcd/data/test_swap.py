@@ -149,5 +149,5 @@ class FinishSwapTests(Disk):
         """An intent that leads out of the directory is an error."""
         self.intent.write_text('{"aside": "../../../elsewhere"}')
         error = self.assertRaises(DataDirectoryError, finish_swap, str(self.path))
-        self.assertIn("not a record of e2d", str(error))
+        self.assertIn("'aside'", str(error))
         self.assertTrue((self.member / "data").exists())

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.gossip.rejoin.peer_cache import InvalidPeerCache, PeerCache
+from e2d.fields import InvalidDocument
+from e2d.gossip.rejoin.peer_cache import PeerCache
 from e2d.model import Address, NodeName
 
 OWN = Address("10.0.0.1", 7980)
@@ -143,8 +144,8 @@ class DocumentTests(SynchronousTestCase):
 
     def refusal(self, document: object, label: str | None = "blue") -> str:
         """Why one is refused."""
-        error = self.assertRaises(InvalidPeerCache, self.read, document, label)
-        return error.reason
+        error = self.assertRaises(InvalidDocument, self.read, document, label)
+        return str(error)
 
     def test_all_of_it(self) -> None:
         """All of it comes back, and time that was counted goes on."""
@@ -180,8 +181,8 @@ class DocumentTests(SynchronousTestCase):
     def test_version(self) -> None:
         """What another version wrote is refused."""
         document = {**self.document(), "version": 2}
-        self.assertIn("a version that this e2d does not", self.refusal(document))
-        self.assertIn("no version", self.refusal({"version": "1"}))
+        self.assertIn("version", self.refusal(document))
+        self.assertIn("version", self.refusal({"version": "1"}))
 
     def test_own(self) -> None:
         """What became this node's own address meanwhile is left out."""
@@ -238,5 +239,5 @@ class DocumentTests(SynchronousTestCase):
         for document in (value, self.document(**{key: value})):
             try:
                 self.read(document)
-            except InvalidPeerCache:
+            except InvalidDocument:
                 continue

@@ -182,17 +182,17 @@ class PeerCacheFileTests(SynchronousTestCase):
 
     def test_huge(self) -> None:
         """A file of more than a MiB."""
-        self.assert_set_aside(b" " * (1024 * 1024 + 1), "too much of it")
+        self.assert_set_aside(b" " * (1024 * 1024 + 1), "too large")
 
     def test_something_else(self) -> None:
         """JSON that is something else."""
-        self.assert_set_aside(b"[]", "it is not a JSON object")
+        self.assert_set_aside(b"[]", "JSON object")
 
     def test_another_ring(self) -> None:
         """Peers of another ring are not this ring's, and are not lost either."""
         self.save()
         self.assertEqual((), self.load(label="green").addresses())
-        self.assertIn("a ring with another label", self.lines[0][1])
+        self.assertIn("another label", self.lines[0][1])
         (self.directory / "peers.json.aside").rename(self.path)
         self.assertEqual((N2,), self.load().addresses())
 

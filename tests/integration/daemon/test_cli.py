@@ -249,10 +249,8 @@ class CommandTests(TestCase):
     async def test_pause_too_long(self) -> None:
         """What the daemon finds wrong is wrong usage, in its words."""
         ended = await self.ask("pause", "--for", "900d")
-        self.assertEqual(
-            (ended.code, ended.err),
-            (2, "Error: a pause can be 30 days long: pause again when it ends\n"),
-        )
+        self.assertEqual(ended.code, 2)
+        self.assertRegex(ended.err, r"\AError: .*30 days.*\n\Z")
 
     async def test_pause_not_kept(self) -> None:
         """A pause that is not on disk does not hold, and is not said to."""

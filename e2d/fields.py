@@ -1,0 +1,191 @@
+"""
+Checks JSON that comes from a disk, a store, etcd or another program. Pure.
+
+A *check* is a function that takes any JSON value, and returns what the value means or
+raises `Mismatch`. `Fields` applies checks to the fields of an object, and is itself
+the check for an object. So a function that reads a nested object is a check too.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any, TypeVar
+
+__all__ = [
+    "Fields",
+    "InvalidDocument",
+    "Mismatch",
+    "aware_time",
+    "boolean",
+    "converted",
+    "etcd_id",
+    "integer",
+    "line",
+    "list_of",
+    "matching",
+    "nullable",
+    "number",
+    "parse_json",
+    "string",
+    "typed",
+    "utc_time",
+]
+
+_T = TypeVar("_T")
+_U = TypeVar("_U")
+_Check = Callable[[object], _T]
+
+
+class InvalidDocument(ValueError):
+    """A document is refused. The message is a clause that says why."""
+
+
+class Mismatch(InvalidDocument):
+    """A value is not what a check expects, such as "a string"."""
+
+    def __init__(self, expected: str) -> None:
+        super().__init__(f"it must be {expected}")
+        self.expected = expected
+
+
+class Fields:
+    """
+    The fields of a JSON object. Those that nobody asks for are ignored.
+
+    :raises InvalidDocument: it is no object; in a method, the field is refused.
+    """
+
+    def __init__(self, document: object) -> None:
+        if not isinstance(document, Mapping):
+            raise Mismatch("a JSON object")
+        self.document: Mapping[str, object] = document
+
+    def required(self, key: str, check: _Check[_T]) -> _T:
+        """A field that must be there."""
+        if key not in self.document:
+            raise InvalidDocument(f"the field {key!r} is missing")
+        try:
+            return check(self.document[key])
+        except Mismatch as error:
+            raise InvalidDocument(f"{key!r} must be {error.expected}") from None
+
+    def get(self, key: str, check: _Check[_T], default: _U) -> _T | _U:
+        """A field that may be missing."""
+        return self.required(key, check) if key in self.document else default
+
+    def optional(self, key: str, check: _Check[_T]) -> _T | None:
+        """A field that may be missing or null."""
+        return None if self.document.get(key) is None else self.required(key, check)
+
+    def if_valid(self, key: str, check: _Check[_T]) -> _T | None:
+        """A field that counts as missing if it is refused."""
+        try:
+            return self.optional(key, check)
+        except InvalidDocument:
+            return None
+
+
+def parse_json(content: bytes, max_bytes: int) -> object:
+    """
+    Parse JSON of a limited size.
+
+    :raises InvalidDocument: it is too long, is nested too deeply, or is not JSON.
+    """
+    if len(content) > max_bytes:
+        raise InvalidDocument(f"it is longer than {max_bytes} bytes")
+    try:
+        return json.loads(content)
+    except (ValueError, RecursionError) as error:
+        raise InvalidDocument(f"it is not JSON: {error}") from None
+
+
+def typed(
+    kind: type[_T], expected: str, holds: Callable[[_T], object] = lambda _: True
+) -> _Check[_T]:
+    """The check for a value of a type, of which something holds."""
+
+    def check(value: object) -> _T:
+        # Not isinstance: True would count as an int.
+        if type(value) is not kind or not holds(value):
+            raise Mismatch(expected)
+        return value
+
+    return check
+
+
+def converted(
+    first: _Check[_T], expected: str, convert: Callable[[_T], _U]
+) -> _Check[_U]:
+    """A check, and then a conversion that may raise `ValueError` or `OverflowError`."""
+
+    def check(value: object) -> _U:
+        try:
+            return convert(first(value))
+        except (ValueError, OverflowError):
+            raise Mismatch(expected) from None
+
+    return check
+
+
+def nullable(check: _Check[_T]) -> _Check[_T | None]:
+    """The same check, which also accepts null."""
+    return lambda value: None if value is None else check(value)
+
+
+def list_of(
+    entry: _Check[_T], most: int | None = None, fewest: int = 0
+) -> _Check[tuple[_T, ...]]:
+    """The check for a list. Without ``most``, the size of the document limits it."""
+
+    def check(value: object) -> tuple[_T, ...]:
+        entries = _list(value)
+        if most is not None and not fewest <= len(entries) <= most:
+            count = f"{fewest} to {most}" if fewest else f"at most {most}"
+            raise Mismatch(f"a list of {count} entries")
+        try:
+            return tuple(map(entry, entries))
+        except Mismatch as error:
+            raise Mismatch(f"a list in which each entry is {error.expected}") from None
+
+    return check
+
+
+def number(most: int) -> _Check[int]:
+    """The check for a whole number that is not negative."""
+    return typed(int, f"a whole number from 0 to {most}", lambda n: 0 <= n <= most)
+
+
+def line(most: int) -> _Check[str]:
+    """The check for a text that is not empty and cannot break a line of a log."""
+    return typed(
+        str,
+        f"one line of 1 to {most} printable characters",
+        lambda text: 0 < len(text) <= most and text.isprintable(),
+    )
+
+
+def matching(pattern: str, expected: str) -> _Check[str]:
+    """The check for a text that matches a regular expression as a whole."""
+    return typed(str, expected, re.compile(pattern).fullmatch)
+
+
+def _parse_time(text: str) -> datetime:
+    time = datetime.fromisoformat(text)
+    if time.tzinfo is None:
+        raise ValueError(text)
+    return time
+
+
+_TIME = "a time with its offset from UTC"
+_ID = "an id in hexadecimal, as etcd prints it"
+_list: _Check[list[Any]] = typed(list, "a list")
+boolean = typed(bool, "true or false")
+integer = typed(int, "a whole number")
+string = typed(str, "a string")
+etcd_id = converted(matching("[1-9a-f][0-9a-f]{0,15}", _ID), _ID, partial(int, base=16))
+aware_time = converted(string, _TIME, _parse_time)
+utc_time: _Check[datetime] = converted(aware_time, _TIME, lambda at: at.astimezone(UTC))
