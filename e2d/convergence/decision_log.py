@@ -21,6 +21,8 @@ A plan with a remedy is logged as a warning. But healthy joins and restores pass
 some such plans: every new member is a learner first. These are logged as information,
 without the remedy, until they have taken longer than is usual. Their time is added up
 over an outage, so that a step which fails in every other turn is warned of as well.
+
+The waits of a start or a join are not logged at all for their first seconds.
 """
 
 from __future__ import annotations
@@ -61,6 +63,9 @@ SETTLED_SECONDS = 10.0
 Seconds for which a cause must last to be logged again. An etcd that fails over and over
 is starting for less.
 """
+
+QUIET_SECONDS = 5.0
+"""For how long a usual wait is not logged. Each wait of a healthy start is shorter."""
 
 STEP_SECONDS = 600.0
 """Steps that are repeated within this time are not logged again."""
@@ -107,13 +112,13 @@ def cause_of(report: PlanReport) -> Cause:
 _NOTHING_YET = PlanReport(
     kind="acting",
     code=None,
-    reason="the first look is under way",
+    reason="e2d has just started and is examining this node",
     remedy=None,
     steps=(),
     look_again_seconds=0.0,
 )
 
-_RESTARTING = evolve(_NOTHING_YET, reason="etcd was stopped to be started again")
+_RESTARTING = evolve(_NOTHING_YET, reason="etcd was stopped for a restart")
 
 
 @define(eq=False, kw_only=True)
@@ -285,8 +290,16 @@ class PlanLog:
             return
         (last, at), spent = self._last, self._outage.spent
         key = (last.code, last.remedy)
-        if last.usual_seconds:
+        if last.usual_seconds or last.code in TRANSIENT_CODES:
             spent[key] = spent.get(key, 0.0) + now - at
+
+    def _is_too_short(self, report: PlanReport, outage: _Outage) -> bool:
+        """Whether this is a usual wait in its first seconds. A lost quorum is not."""
+        if report.code == Code.NO_QUORUM.value and self._last_content is not None:
+            return False
+        usual = report.usual_seconds or report.code in TRANSIENT_CODES
+        spent = sum(n for (code, _), n in outage.spent.items() if code == report.code)
+        return bool(usual) and report.remedy is None and spent < QUIET_SECONDS
 
     def _may_write(self, kind: str, now: float) -> bool:
         return self._allowances.setdefault(kind, _Allowance()).take(now)
@@ -309,6 +322,8 @@ class PlanLog:
         outage = self._outage
         if outage.spent.get((code, report.remedy), 0.0) < report.usual_seconds:
             report = evolve(report, remedy=None)
+        if self._is_too_short(report, outage):
+            return
         cause = cause_of(report)
         kind = code if report.remedy is None else f"{code} warning"
         if not outage.should_log(cause, now) or not self._may_write(kind, now):
@@ -331,6 +346,8 @@ class PlanLog:
             )
 
     def _write_content(self, report: PlanReport, now: float) -> None:
+        if self._outage is not None and not self._outage.codes:
+            self._outage = None  # none of it was logged
         outage = self._outage
         if outage is None:
             if report.reason != self._last_content and self._may_write(OVER, now):
@@ -339,9 +356,6 @@ class PlanLog:
             return
         if outage.over_at is None:
             outage.over_at = now
-        if not outage.codes:
-            self._outage = None  # none of it was logged, for lack of an allowance
-            return
         if not self._may_write(OVER, now):
             return
         self._outage, self._last_content = None, report.reason
@@ -349,7 +363,7 @@ class PlanLog:
             self._log.info("{reason}", reason=report.reason)
         else:
             self._log.info(
-                "Over after {lasted} ({codes}): {reason}",
+                "Resolved after {lasted} ({codes}): {reason}",
                 lasted=duration_text(outage.over_at - outage.began),
                 codes=", ".join(outage.codes),
                 reason=report.reason,

@@ -93,15 +93,15 @@ class LoopHealth:
             if lasted < TURN_LIMIT:
                 return None
             return (
-                f"a turn of the loop has lasted {lasted:.0f} s and may last"
-                f" {TURN_LIMIT:.0f} s"
+                f"e2d's control loop is stuck: one turn has lasted {lasted:.0f} s, and"
+                f" the limit is {TURN_LIMIT:.0f} s"
             )
         late = now - self._due
         if late < LATE_LIMIT:
             return None
         return (
-            f"the next turn of the loop is {late:.0f} s late and may be"
-            f" {LATE_LIMIT:.0f} s late"
+            f"e2d's control loop is stuck: its next turn is {late:.0f} s late, and the"
+            f" limit is {LATE_LIMIT:.0f} s"
         )
 
     def problem(self, now: float) -> str | None:
@@ -113,7 +113,7 @@ class LoopHealth:
         failing = now - since
         if failing < FAILING_LIMIT:
             return None
-        return f"every turn of the loop has failed for {failing:.0f} s: {error}"
+        return f"e2d's control loop has been failing for {failing:.0f} s: {error}"
 
     def report(self, now: float) -> LoopReport:
         """The health of the loop, as the status shows it."""

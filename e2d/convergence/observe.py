@@ -385,7 +385,7 @@ class Observer:
             # The record may well hold a pause.
             return Pause(
                 until_at=datetime.max.replace(tzinfo=UTC),
-                by="a record that cannot be read",
+                by="e2d itself, because its pause file cannot be read",
                 reason=error.message,
             )
 

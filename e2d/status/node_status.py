@@ -121,7 +121,7 @@ def failed_report(step: Step, reason: str, look_again: float) -> PlanReport:
         kind="wait",
         code=Code.STEP_FAILED.value,
         reason=reason,
-        remedy="do what the message says; it is tried again",
+        remedy="e2d retries; if this lasts, fix the cause that the error names",
         steps=(describe(step),),
         look_again_seconds=look_again,
     )
@@ -136,8 +136,8 @@ def abandoned_report(error: str) -> PlanReport:
     return PlanReport(
         kind="wait",
         code=Code.TURN_ABANDONED.value,
-        reason=f"a turn of the loop was abandoned: {error}",
-        remedy="this is a defect of e2d: report it with the traceback in its log",
+        reason=f"e2d's control loop failed, and retries: {error}",
+        remedy="this is a bug in e2d: report it with the traceback in e2d's log",
         steps=(),
         look_again_seconds=1.0,
     )
@@ -153,7 +153,7 @@ def stuck_report(problem: str) -> PlanReport:
         kind="wait",
         code=Code.STANDS_STILL.value,
         reason=problem,
-        remedy="look at the disk (dmesg); if it is well, restart e2d",
+        remedy="check dmesg for disk errors; if there are none, restart e2d",
         steps=(),
         look_again_seconds=0.0,
     )
@@ -254,15 +254,15 @@ def _describe(data: DataState) -> str:
         case Empty():
             line = "empty"
         case NeverWritten():
-            line = f"{_describe_start(data.start)}, nothing was ever written"
+            line = f"{_describe_start(data.start)}, but etcd has written no data yet"
         case Lost():
             line = (
-                "lost: etcd ran here and its data is gone"
+                "lost: etcd has run here, but its data is gone"
                 if data.aside is None
-                else f"none; what etcd had here was set aside in {data.aside}"
+                else f"none; etcd's old data was set aside in {data.aside}"
             )
         case Missing():
-            line = f"missing: {data.breadcrumb} says that this host held a member"
+            line = f"missing: {data.breadcrumb} records that this host had a member"
         case HoldsMember():
             line = (
                 f"holds member {format_id(data.member_id)}"
@@ -271,7 +271,7 @@ def _describe(data: DataState) -> str:
         case Unreadable():
             line = f"unreadable: {data.reason}"
         case Swapping():
-            line = f"a swap was cut short: {data.intent}"
+            line = f"a replacement of the data was interrupted: {data.intent}"
         case _:
             assert_never(data)
     return line
@@ -279,9 +279,9 @@ def _describe(data: DataState) -> str:
 
 def _describe_start(start: BootstrapProposal | Joining) -> str:
     if isinstance(start, BootstrapProposal):
-        return "founding started"
+        return "bootstrap started"
     return (
-        f"a seat was taken (member {format_id(start.member_id)} of cluster"
+        f"joining started (member {format_id(start.member_id)} of cluster"
         f" {format_id(start.cluster_id)})"
     )
 
@@ -307,14 +307,14 @@ def facts(observation: Observation) -> Sequence[str]:
         "this member: no answer"
         if status is None
         else f"this member: {format_id(status.member_id)}, revision {status.revision}",
-        "members: no quorum proved a list"
+        "members: not known without quorum"
         if members is None
         else f"members: {', '.join(map(title, members))}",
     ]
     if observation.denied is not None:
         lines.append(f"etcd refused: {observation.denied}")
     if observation.gossip is not None:
-        lines.append(f"ring: {_ring(observation.gossip)}")
+        lines.append(f"gossip ring: {_ring(observation.gossip)}")
     if observation.pause is not None:
-        lines.append(f"pause until {observation.pause.until_at.isoformat()}")
+        lines.append(f"paused until {observation.pause.until_at.isoformat()}")
     return tuple(lines)

@@ -42,12 +42,12 @@ def _state(record: RestartRecord, membership: Membership) -> tuple[str, str | No
     first = next_to_restart(record, membership)
     if first is None:
         names = list_names(_names(record.due, membership))
-        return "running", f"e2d or etcd does not run at {names}"
+        return "running", f"waiting for {names}, where e2d or etcd is not running"
     name = title(first.member)
     if first.peer is not None and first.peer.status is NodeStatus.FAILED:
-        return "blocked", f"the etcd of {name} does not start: see e2d status there"
+        return "blocked", f"etcd does not start on {name}: run e2d status there"
     if record.holder is not None:
-        return "running", f"{name} is not back from its restart"
+        return "running", f"waiting for {name} to finish its restart"
     return "running", restart_obstacle(first, record, membership) or f"{name} is next"
 
 

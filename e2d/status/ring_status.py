@@ -68,9 +68,9 @@ def ring_warnings(report: RingReport | None) -> Sequence[str]:
         return ()
     warnings = [] if report.problem is None else [report.problem]
     warnings.extend(
-        f"another node, at {clash.claimed}, claims the name {clash.name} of this one:"
-        " names in a ring are unique. Give one of them another overrideName, or end the"
-        " copy of this machine"
+        f"the node at {clash.claimed} also uses this node's name, {clash.name}, and"
+        " names must be unique in the gossip ring. Give one of the two another"
+        " overrideName, or shut down the copy of this machine"
         for clash in report.clashes
         if clash.ours
     )

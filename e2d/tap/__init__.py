@@ -69,8 +69,8 @@ class Options(usage.Options):
             "config",
             "c",
             None,
-            "Configuration file, - for standard input. Without it config.yaml here, if"
-            " there is one, else a single node on loopback.",
+            "The configuration file, or - for standard input. The default is"
+            " ./config.yaml if it exists, otherwise a single node on loopback.",
         ]
     ]
 
@@ -320,21 +320,21 @@ class Daemon(Service):
         if self._parts is not None:
             self._parts.look_for_peers(applied)
         if at_once:
-            self._log.info("Reloaded {keys}: in force now", keys=", ".join(at_once))
+            self._log.info("Reloaded {keys}: in effect now", keys=", ".join(at_once))
         if in_force:
             self._log.info(
-                "Reloaded {keys}: it says what is in force already",
+                "Reloaded {keys}: these values are already in effect",
                 keys=", ".join(in_force),
             )
         if at_next_start and self._parts is not None:
             self._parts.reconfigure(applied)
             self._log.info(
-                "Reloaded {keys}: in force when etcd is next started (e2d restart)",
+                "Reloaded {keys}: in effect after the next start of etcd (e2d restart)",
                 keys=", ".join(at_next_start),
             )
         if after_restart:
             self._log.warn(
-                "Not changed while running: {keys}. Restart e2d to apply",
+                "Cannot change {keys} while e2d is running. Restart e2d to apply",
                 keys=", ".join(after_restart),
             )
         if not (in_force or at_once or at_next_start or after_restart):

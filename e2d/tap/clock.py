@@ -82,8 +82,9 @@ class RunningTimeClock:
         self._timer = reactor.callLater(TICK_SECONDS, self._tick, reactor)
         if self._skipped_seconds != self._logged_seconds:
             self._log.warn(
-                "e2d stood still for {seconds} s (stopped, or a paused machine): this"
-                " time counts against nobody",
+                "e2d was suspended for {seconds} s (a stopped process or a paused"
+                " machine). This time does not count towards declaring other nodes"
+                " dead",
                 seconds=round(self._skipped_seconds - self._logged_seconds, 1),
             )
             self._logged_seconds = self._skipped_seconds

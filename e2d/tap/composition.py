@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
@@ -38,7 +39,7 @@ from e2d.services import OrderedServices, ResourceService
 from e2d.status.report import NodeReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.api import ApiParts, socket_of
-from e2d.tap.configuration import default_name, etcd_url, policy_of
+from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
 from e2d.tap.feature import Feature
 from e2d.tap.loop import loop_parts
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from e2d.tap.ring import RingParts
     from e2d.tap.rotation import RotationParts
 
-__all__ = ["Composition", "CompositionError", "DaemonParts"]
+__all__ = ["Composition", "CompositionError", "DaemonParts", "default_name"]
 
 
 class CompositionError(Exception):
@@ -316,6 +317,22 @@ class Composition:
             *password_file_warnings(configuration),
             *filter(None, [exposure_warning(configuration.api.addr)]),
         )
+
+
+def default_name(configuration: Configuration) -> NodeName:
+    """Choose the name for a member that never had one."""
+    host = socket.gethostname()
+    if not configuration.gossip_ring.enabled:
+        return name_from_host(host, "")
+    # Imported here: a single node need not load the code of gossip.
+    from e2d.tap.ring import check_metadata_length
+
+    name = name_from_host(host, secrets.token_hex(3))
+    try:
+        check_metadata_length(configuration, name)
+    except MetadataTooLong:
+        return NodeName(secrets.token_hex(8))
+    return name
 
 
 def _absolute_source(source: str) -> str:

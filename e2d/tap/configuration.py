@@ -5,8 +5,6 @@ Converts a configuration: to the policy of decisions, and for a running daemon.
 from __future__ import annotations
 
 import re
-import secrets
-import socket
 from hashlib import sha256
 
 from attrs import evolve
@@ -16,11 +14,9 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.gossip import parse_ring_key
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
-from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.model import Address, NodeKeys, NodeName, name_key
 
 __all__ = [
-    "default_name",
     "etcd_url",
     "name_from_host",
     "policy_of",
@@ -31,22 +27,6 @@ __all__ = [
 
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
-
-
-def default_name(configuration: Configuration) -> NodeName:
-    """Choose the name for a member that never had one."""
-    host = socket.gethostname()
-    if not configuration.gossip_ring.enabled:
-        return name_from_host(host, "")
-    # Imported here: a single node need not load the code of gossip.
-    from e2d.tap.ring import check_metadata_length
-
-    name = name_from_host(host, secrets.token_hex(3))
-    try:
-        check_metadata_length(configuration, name)
-    except MetadataTooLong:
-        return NodeName(secrets.token_hex(8))
-    return name
 
 
 def name_from_host(host: str, digits: str) -> NodeName:

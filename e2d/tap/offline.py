@@ -26,8 +26,8 @@ from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
 from e2d.services import OrderedServices, finish_first
-from e2d.tap.composition import Composition, DaemonParts
-from e2d.tap.configuration import default_name, policy_of
+from e2d.tap.composition import Composition, DaemonParts, default_name
+from e2d.tap.configuration import policy_of
 
 __all__ = ["OfflineNode", "offline_node"]
 
@@ -140,8 +140,8 @@ class OfflineNode:
             and not self._parts.recovery.restores
         ):
             tell(
-                "warning: the store may still have this restore's claim, which stops"
-                " the old members: start e2d here, which takes it back"
+                "warning: the snapshot store may still hold this restore's claim, which"
+                " makes the old members stop: start e2d on this node to withdraw it"
             )
 
     async def _settle(self) -> Situation:
@@ -182,13 +182,15 @@ def _problem(situation: Situation) -> str | None:
     if view.record.phase is RestorePhase.INSTALL:
         return None
     if view.order is None or not view.has_work:
-        return (view.order and view.order.problem) or "another restore was first"
+        return (
+            view.order and view.order.problem
+        ) or "another node has restored the cluster first"
     if any(each.moved for each in view.stored):
         return (
             "the old cluster still has quorum, as its heartbeat in the store shows;"
-            " stop its members, or give the command on one of them"
+            " stop its members, or run this command on one of them"
         )
     unclear = situation.policy.store and view.store.state is StoreState.UNCLEAR
     if unclear and not view.order.now:
-        return f"{view.store.words}; --now goes on without the store"
+        return f"{view.store.words}; add --now to skip this check"
     return awaits.reason if isinstance(awaits, Halt) else None

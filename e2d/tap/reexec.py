@@ -54,7 +54,7 @@ def own_program() -> Callable[[], None]:
 @define(eq=False)
 class Reexec:
     """
-    Executes the daemon anew when no job runs, such as a restore.
+    Re-executes the daemon when no job runs, such as a restore.
 
     :param execute: does not return, or raises ``OSError``. None under twistd, which
         would find its own pid file.
@@ -69,14 +69,14 @@ class Reexec:
 
     def request(self, jobs: Jobs) -> Sequence[str]:
         """
-        Execute the daemon anew as soon as possible. Idempotent.
+        Re-execute the daemon as soon as possible. Idempotent.
 
         :return: the jobs that have to end first.
         :raises ConfigurationRefused: it can't be done.
         """
-        reason = "twistd runs it; restart that instead"
+        reason = "it runs under twistd; restart twistd instead"
         if self._execute is None or (reason := self._obstacle() or ""):
-            raise ConfigurationRefused(f"e2d was not executed anew: {reason}")
+            raise ConfigurationRefused(f"e2d was not re-executed: {reason}")
         if self._timer is None or not self._timer.active():
             self._try_later(jobs)
         return _running(jobs)
@@ -89,13 +89,13 @@ class Reexec:
         if _running(jobs):
             self._try_later(jobs)
         elif reason := self._obstacle():
-            self._log.error("Not executed anew: {reason}", reason=reason)
+            self._log.error("e2d was not re-executed: {reason}", reason=reason)
         else:
             self._log.info("Executing the installed e2d; etcd keeps running")
             try:
                 self._execute()
             except OSError as error:
-                self._log.error("Not executed anew: {reason}", reason=str(error))
+                self._log.error("e2d was not re-executed: {reason}", reason=str(error))
 
 
 def _running(jobs: Jobs) -> list[str]:

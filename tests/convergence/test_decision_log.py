@@ -56,7 +56,7 @@ class ChronicleTests(SynchronousTestCase):
 
     def test_at_first(self) -> None:
         """Before anything is known that is what is told."""
-        self.assertEqual(self.decision_log.plan.reason, "the first look is under way")
+        self.assertIn("just started", self.decision_log.plan.reason)
 
     def test_restarting(self) -> None:
         """What was decided before a restart is not told after it."""

@@ -100,13 +100,13 @@ class PlanLogTests(SynchronousTestCase):
         self.clock.advance(130)
         self.assertEqual(
             self.tell(CONTENT),
-            ["Over after 12 m 10 s (E2D-W05, E2D-H13): etcd serves with quorum"],
+            ["Resolved after 12 m 10 s (E2D-W05, E2D-H13): etcd serves with quorum"],
         )
         self.assertEqual(self.tell(CONTENT), [])
 
     def test_levels(self) -> None:
         """What a person can do something about is a warning."""
-        self.plans.write(STARTING)
+        self.plans.write(evolve(FAILED, remedy=None))
         self.plans.write(HALTED)
         self.assertEqual(
             [level for _at, level, _text in self.lines.lines], ["info", "warn"]
@@ -124,7 +124,7 @@ class PlanLogTests(SynchronousTestCase):
         warned = self.warnings(15, USUAL)
         self.assertEqual(
             self.lines.lines[0],
-            (0.0, "info", "E2D-W05: no majority (e2d explain E2D-W05)"),
+            (5.0, "info", "E2D-W05: no majority (e2d explain E2D-W05)"),
         )
         text = "E2D-W05 after 10 s: no majority. What to do: start the other members"
         self.assertEqual(warned, [(10.0, f"{text} (e2d explain E2D-W05)")])
@@ -136,6 +136,7 @@ class PlanLogTests(SynchronousTestCase):
 
     def test_warning_after_many_lines(self) -> None:
         """Information does not use up the lines that a warning needs."""
+        self.warnings(5, USUAL)
         self.tell(*(evolve(USUAL, reason=f"not n{number}") for number in range(9)))
         self.assertEqual(self.warnings(15, USUAL)[0][0], 10.0)
 
@@ -145,20 +146,27 @@ class PlanLogTests(SynchronousTestCase):
         self.assertEqual([at / 60 for at in said], [0, 1, 3, 7, 15, 31, 61, 91, 121])
 
     def test_a_start(self) -> None:
-        """An etcd that starts and serves had no outage."""
-        self.tell(RESTARTS, STARTING)
-        self.clock.advance(1)
-        self.assertEqual(self.tell(CONTENT), ["etcd serves with quorum"])
+        """A start without a long wait logs its step and its result, and no code."""
+        self.assertEqual(self.tell(RESTARTS, STARTING), [RESTARTS.reason])
+        self.clock.advance(4)
+        self.assertEqual(self.tell(STARTING, USUAL), [])
+        self.clock.advance(4)
+        self.assertEqual(self.tell(USUAL, CONTENT), [CONTENT.reason])
+
+    def test_quorum_lost_briefly(self) -> None:
+        """That is no start, so it is logged at once."""
+        self.tell(CONTENT)
+        self.assertIn("E2D-W05", self.tell(USUAL)[0])
 
     def test_a_long_start(self) -> None:
         """Seconds that pass are no news; that it lasts is, after a while."""
-        self.tell(STARTING)
-        self.clock.advance(30)
+        self.assertEqual(self.lasting(30, STARTING), [5.0])
         later = evolve(STARTING, reason="etcd has been starting for 30 s")
         self.assertEqual(self.tell(later), [])
         self.clock.advance(30)
+        self.clock.advance(5)
         self.assertEqual(len(self.tell(later)), 1)
-        self.assertIn("Over after 1 m", self.tell(CONTENT)[0])
+        self.assertIn("Resolved after 1 m", self.tell(CONTENT)[0])
 
     def test_the_cause_is_found(self) -> None:
         """Whom etcd waits for is told as soon as that is known."""
@@ -171,12 +179,12 @@ class PlanLogTests(SynchronousTestCase):
         """Each cause is told once, not with every attempt."""
         starting = evolve(STARTING, reason="etcd has been starting for 1 s")
         said = self.tell(FAILED, RESTARTS, STARTING)
-        self.assertEqual(len(said), 3)
         for _attempt in range(5):
             self.clock.advance(2)
-            self.assertEqual(self.tell(FAILED), [])
+            said += self.tell(FAILED)
             self.clock.advance(2)
-            self.assertEqual(self.tell(RESTARTS, starting), [])
+            said += self.tell(RESTARTS, starting)
+        self.assertEqual([each[:7] for each in said], ["E2D-W03", "start n", "E2D-W01"])
 
     def test_back_to_a_cause(self) -> None:
         """What was told before is told again once it has stood for a while."""

@@ -33,7 +33,7 @@ class LoopWatchTests(SynchronousTestCase):
         self.assertEqual(self.told, [])
         self.clock.pump([10.0] * 2)
         self.assertEqual([each.code for each in self.told], ["E2D-W45"] * 2)
-        self.assertIn("a turn of the loop has lasted 70 s", self.told[0].reason)
+        self.assertIn("lasted 70 s", self.told[0].reason)
         self.health.ended(80.0, NOW, 5.0)
         self.clock.pump([10.0] * 2)
         self.assertEqual(len(self.told), 2)

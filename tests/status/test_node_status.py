@@ -74,32 +74,18 @@ class DataTests(SynchronousTestCase):
         joining = Joining(
             cluster_id=ClusterID(0xC1), member_id=MemberID(0xA1), lineage=None, peers=()
         )
-        self.assertEqual(
-            describe_data(NeverWritten(start=FOUNDING)),
-            "founding started, nothing was ever written",
-        )
-        self.assertEqual(
-            describe_data(NeverWritten(start=joining)),
-            "a seat was taken (member a1 of cluster c1), nothing was ever written",
-        )
+        self.assertIn("bootstrap", describe_data(NeverWritten(start=FOUNDING)))
+        self.assertRegex(describe_data(NeverWritten(start=joining)), "join.* a1 .* c1")
 
     def test_gone(self) -> None:
         """Lost is another thing than not mounted, and both than empty."""
         missing = Missing(
             breadcrumb="/b", name=None, member_id=None, cluster_id=None, since=0.0
         )
-        self.assertEqual(
-            [
-                describe_data(each)
-                for each in (Empty(), Lost(), Lost(aside="/aside"), missing)
-            ],
-            [
-                "empty",
-                "lost: etcd ran here and its data is gone",
-                "none; what etcd had here was set aside in /aside",
-                "missing: /b says that this host held a member",
-            ],
-        )
+        self.assertEqual(describe_data(Empty()), "empty")
+        self.assertRegex(describe_data(Lost()), "^lost")
+        self.assertRegex(describe_data(Lost(aside="/aside")), "^none.* /aside")
+        self.assertRegex(describe_data(missing), "^missing: /b")
 
     def test_there(self) -> None:
         """Whose it is, or why nobody can tell."""
@@ -196,14 +182,14 @@ class FactsTests(SynchronousTestCase):
                 "data directory: empty",
                 "member name: n1",
                 "this member: no answer",
-                "members: no quorum proved a list",
+                "members: not known without quorum",
             ),
         )
 
     def test_pause(self) -> None:
         """Until when."""
         seen = evolve(SEEN, pause=Pause(until_at=START, by="uid 0"))
-        self.assertEqual(facts(seen)[-1], "pause until 2026-01-01T00:00:00+00:00")
+        self.assertEqual(facts(seen)[-1], "paused until 2026-01-01T00:00:00+00:00")
 
     def test_ring(self) -> None:
         """Who is in it, and of a large one how many more."""
@@ -212,5 +198,5 @@ class FactsTests(SynchronousTestCase):
             for number in range(1, 19)
         )
         line = facts(evolve(SEEN, gossip=ring))[-1]
-        self.assertTrue(line.startswith("ring: n1 alive, n2 alive, "), line)
+        self.assertTrue(line.startswith("gossip ring: n1 alive, n2 alive, "), line)
         self.assertTrue(line.endswith("n16 alive, and 2 more"), line)

@@ -299,7 +299,7 @@ class WarningsTests(SynchronousTestCase):
         """So is another node of our name, with its address and what to do."""
         report = ring_report(evolve(view(), clashes=(self.CLASH,)), NOW, LOCAL)
         (warning,) = ring_warnings(report)
-        self.assertIn("at 10.0.0.8:7980, claims the name n1", warning)
+        self.assertRegex(warning, "10.0.0.8:7980.* n1.*overrideName")
         self.assertIn("overrideName", warning)
 
     def test_names_of_others(self) -> None:

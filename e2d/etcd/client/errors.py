@@ -1,11 +1,15 @@
-"""Turns the gRPC status of a failed call into an `EtcdError`."""
+"""The errors of etcd's clients. The gRPC status of a call becomes an `EtcdError`."""
 
 from __future__ import annotations
 
 from e2d.interfaces import EtcdDenied, EtcdError, EtcdRefused, EtcdUnavailable
 from e2d.rpc.errors import is_denial, is_refusal, one_line
 
-__all__ = ["error_of"]
+__all__ = ["UnreadableMetrics", "error_of"]
+
+
+class UnreadableMetrics(Exception):
+    """The metrics are incomplete or invalid; the message is one line."""
 
 
 def error_of(endpoint: str, code: str, details: str) -> EtcdError:

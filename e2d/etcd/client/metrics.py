@@ -27,6 +27,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
 from e2d.etcd.client.connection import ClientTLS
+from e2d.etcd.client.errors import UnreadableMetrics
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor
 from e2d.model import Address, MemberID
 
@@ -38,7 +39,6 @@ __all__ = [
     "AuthRevision",
     "MetricsParser",
     "ReceivedBytes",
-    "UnreadableMetrics",
     "read_metrics",
 ]
 
@@ -107,10 +107,6 @@ async def _fetch(
         metrics.end()
     except UnreadableMetrics as error:
         raise EtcdUnavailable(str(address), str(error)) from error
-
-
-class UnreadableMetrics(Exception):
-    """The metrics are incomplete or invalid; the message is one line."""
 
 
 @define(eq=False)

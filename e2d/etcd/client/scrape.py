@@ -59,7 +59,7 @@ from e2d.connections import (
     is_cancellation,
 )
 from e2d.etcd.client.connection import ClientTLS
-from e2d.etcd.client.metrics import UnreadableMetrics
+from e2d.etcd.client.errors import UnreadableMetrics
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of

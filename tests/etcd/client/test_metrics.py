@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.etcd.client.metrics import AuthRevision, ReceivedBytes, UnreadableMetrics
+from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.client.metrics import AuthRevision, ReceivedBytes
 from e2d.model import MemberID
 
 WHOLE = b"""\

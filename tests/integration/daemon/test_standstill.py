@@ -22,7 +22,7 @@ class StandstillTests(DaemonTestCase):
         node.send(signal.SIGSTOP)
         time.sleep(STANDSTILL_SECONDS)
         node.send(signal.SIGCONT)
-        until("e2d says so", lambda: "e2d stood still for" in node.log())
+        until("e2d says so", lambda: "was suspended" in node.log())
         self.assertEqual(until("it is alive", lambda: node.get("/healthz")[0]), 200)
         until("etcd serves", lambda: node.get("/readyz")[0] == 200)
         self.assertEqual(node.etcd_pid(), before)
