@@ -12,9 +12,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d.api.documents import status_document
 from e2d.interfaces import IDaemonView
 from e2d.services import Repeater
+from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
 
@@ -29,7 +29,7 @@ MAX_STATUS_LENGTH = 500
 
 def status_line(report: Report) -> str:
     """The status in one line, for ``systemctl status``."""
-    line = " ".join(headline(status_document(report)).split())
+    line = " ".join(headline(status_of(report)).split())
     return line if len(line) <= MAX_STATUS_LENGTH else line[:MAX_STATUS_LENGTH] + "…"
 
 
@@ -142,7 +142,9 @@ class SystemdNotifier(Service):
         except OSError as error:
             if self._last_accepted:
                 self._log.warn(
-                    "systemd does not take what it is told: {error}", error=str(error)
+                    "Cannot send a notification to systemd, so systemctl status may be"
+                    " out of date; e2d retries: {error}",
+                    error=str(error),
                 )
             self._last_accepted = False
             return False

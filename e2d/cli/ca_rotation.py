@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 import click
+from attrs import asdict
 
 from e2d.cli.daemon_access import (
     DaemonLocation,
@@ -14,27 +14,35 @@ from e2d.cli.daemon_access import (
     daemon_options,
     save_snapshot_first,
 )
-from e2d.cli.following import follow_order
-from e2d.cli.rendering import Document
+from e2d.cli.following import Pending, follow_order, poll_status
 from e2d.cli.terminal import (
+    Failed,
     NotUnderstood,
-    Unreachable,
     WrongUsage,
     confirm_with_reactor,
     print_json,
     require_terminal,
+    understood,
 )
 from e2d.cli.text import printable
+from e2d.status.report import RotationReport
 
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
+    from e2d.status.document import Status
+    from e2d.status.json_form import Document
 
 __all__ = ["rotate"]
 
 POLL_SECONDS = 0.5
 
-MAX_IDLE_POLLS = 240
-"""Two minutes: for one member to stop, read its database, and catch up."""
+IDLE_TIMEOUT_SECONDS = 120.0
+"""For one member to stop, read its database, and catch up."""
+
+_NO_ROTATION = (
+    "No rotation is under way. Put a new CA into next/ beside caCert on each node;"
+    " then: e2d certs rotate trust"
+)
 
 _PREVIEWS = {
     "trust": "Each node trusts the CA {new} beside {old}, and restarts its etcd in"
@@ -99,54 +107,44 @@ def rotate(
     step = "old" if abort else step
     if step and not (yes or dry_run):
         require_terminal("a rotation of the CA concerns all clients")
-    try:
-        if step is None:
-            rotation = ask_daemon(where, lambda daemon: daemon.status()).get(
-                "ca_rotation"
-            )
-        elif dry_run:
-            rotation = ask_daemon(where, lambda daemon: daemon.preview_rotation(step))
-        else:
-            rotation = ask_daemon(where, partial(_take, step=step, yes=yes))
-        is_preview = step and dry_run
-        lines = (
-            _preview(rotation, step)
-            if rotation and is_preview
-            else _state(rotation, step)
+    if step is None:
+        answer = ask_daemon(where, lambda daemon: daemon.status()).sent.get(
+            "ca_rotation"
         )
-    except (KeyError, TypeError):
-        raise NotUnderstood from None
-    if as_json:
-        print_json({"ca_rotation": rotation})
+    elif dry_run:
+        answer = ask_daemon(where, lambda daemon: daemon.preview_rotation(step))
     else:
+        answer = ask_daemon(where, partial(_take, step=step, yes=yes))
+    if as_json:
+        print_json({"ca_rotation": answer})
+    elif answer is None:
+        click.echo(_NO_ROTATION)
+    else:
+        show = _preview if step and dry_run else _state
+        lines = show(understood(RotationReport, answer), step)
         click.echo("\n".join(map(printable, lines)))
 
 
-def _word(rotation: Document, asked: str | None) -> str:
-    """The daemon answers an abort after drop with the step trust."""
-    step: str = rotation["step"]
-    return "undo" if (asked, step) == ("old", "trust") else step
+def _text(texts: dict[str, str], rotation: RotationReport, asked: str | None) -> str:
+    # The daemon answers an abort after drop with the step trust.
+    word = "undo" if (asked, rotation.step) == ("old", "trust") else rotation.step
+    if word not in texts:
+        raise NotUnderstood
+    return texts[word].format_map(asdict(rotation))
 
 
-def _preview(rotation: Document, asked: str | None) -> list[str]:
-    return [
-        _PREVIEWS[_word(rotation, asked)].format_map(rotation),
-        f"Nodes: {', '.join(rotation['nodes'])}",
-    ]
+def _preview(rotation: RotationReport, asked: str | None) -> list[str]:
+    return [_text(_PREVIEWS, rotation, asked), f"Nodes: {', '.join(rotation.nodes)}"]
 
 
-def _state(rotation: Document | None, asked: str | None) -> list[str]:
-    if rotation is None:
-        return [
-            "No rotation is under way. Put a new CA into next/ beside caCert on each"
-            " node; then: e2d certs rotate trust"
-        ]
-    waits = [f"waiting: {each}" for each in rotation["waits_for"]]
-    return waits or [_RESULTS[_word(rotation, asked)].format_map(rotation)]
+def _state(rotation: RotationReport, asked: str | None) -> list[str]:
+    waits = [f"waiting: {each}" for each in rotation.waits_for]
+    return waits or [_text(_RESULTS, rotation, asked)]
 
 
 async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
-    for line in _preview(await daemon.preview_rotation(step), step):
+    preview = understood(RotationReport, await daemon.preview_rotation(step))
+    for line in _preview(preview, step):
         click.echo(printable(line), err=True)
     if not yes:
         confirm_with_reactor("Go on?")
@@ -162,26 +160,35 @@ async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
     )
 
 
-async def _follow(daemon: DaemonClient, rotation: Document) -> Document:
-    step, idle = rotation["step"], 0
-    seen: set[tuple[str, ...]] = set()
-    while rotation["waits_for"] or not (
-        step in {"trust", "issue"} or rotation["finished"]
-    ):
-        waits = tuple(rotation["waits_for"])
-        line = printable("; ".join(waits))
-        idle = idle + 1 if waits in seen else 0
-        seen.add(waits)
-        if waits and not idle:
-            click.echo(f"waiting: {line}", err=True)
-        if idle > MAX_IDLE_POLLS:
-            raise click.ClickException(
-                f"no progress: {line}; see e2d status there. The order stands"
-            )
-        with suppress(Unreachable):  # the next e2d carries on
-            rotation = (await daemon.status_after(POLL_SECONDS))[
-                "ca_rotation"
-            ] or rotation
-        if rotation["step"] != step:
-            raise click.ClickException("another step was ordered: see e2d certs rotate")
-    return rotation
+async def _follow(daemon: DaemonClient, answer: Document) -> Document:
+    ordered = understood(RotationReport, answer)
+
+    def judge(status: Status) -> Document | Pending:
+        rotation = status.ca_rotation or ordered
+        if rotation.step != ordered.step:
+            raise Failed("another step was ordered meanwhile: see e2d certs rotate")
+        if _is_done(rotation):
+            return dict(status.sent["ca_rotation"])
+        return Pending("; ".join(rotation.waits_for))
+
+    def news(status: Status) -> list[str]:
+        waits = (status.ca_rotation or ordered).waits_for
+        return [f"waiting: {'; '.join(waits)}"] if waits else []
+
+    if _is_done(ordered):
+        return answer
+    return await poll_status(
+        daemon,
+        judge,
+        news=news,
+        every=POLL_SECONDS,
+        limit=IDLE_TIMEOUT_SECONDS,
+        too_long="no progress: {}; see e2d status there. The step stays in force, and"
+        " goes on once that is fixed",
+        daemon_may_restart=True,
+    )
+
+
+def _is_done(rotation: RotationReport) -> bool:
+    ends_rotation = rotation.step not in {"trust", "issue"}
+    return not rotation.waits_for and (rotation.finished or not ends_rotation)

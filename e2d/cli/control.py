@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
 from e2d.cli.daemon_access import (
     DaemonLocation,
-    SocketCandidate,
+    ask_at,
     ask_daemon,
     daemon_options,
     save_snapshot_first,
     socket_candidates,
 )
-from e2d.cli.following import follow_order
-from e2d.cli.rendering import Document, resumed_text
+from e2d.cli.following import Pending, follow_order, poll_status
+from e2d.cli.rendering import pause_end
 from e2d.cli.rolling_restart import restart_all
-from e2d.cli.terminal import NotUnderstood, confirm, print_json, run_with_reactor
+from e2d.cli.terminal import Failed, confirm, print_json, understood
 from e2d.cli.text import printable
 from e2d.cluster.wording import duration_text
+from e2d.status.document import Paused, Status
+from e2d.status.json_form import Document, to_json
 
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
-    from e2d.interfaces import IDaemonReactor
 
 __all__ = ["pause", "restart", "resume"]
 
@@ -83,9 +86,9 @@ def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None
             "a rolling restart interrupts the clients of each member in turn",
             "Restart the etcd of every member, one after the other?",
         )
-    status = run_with_reactor(lambda reactor: restart_all(reactor, candidates))
+    status = ask_at(candidates, restart_all)
     if as_json:
-        print_json(status)
+        print_json(status.sent)
     else:
         click.echo("all members were restarted")
 
@@ -97,11 +100,9 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
             "restarting etcd interrupts its clients",
             "Interrupt the clients of this node's etcd?",
         )
-    status, not_applied = run_with_reactor(
-        lambda reactor: _restart(reactor, candidates)
-    )
+    status, not_applied = ask_at(candidates, _restart)
     if as_json:
-        print_json(status)
+        print_json(status.sent)
         return
     click.echo("etcd was restarted and serves")
     if not_applied:
@@ -109,77 +110,50 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
         click.echo(f"changed as well, and not in force before e2d is restarted: {keys}")
 
 
-async def _restart(
-    reactor: IDaemonReactor, candidates: list[SocketCandidate]
-) -> tuple[Document, list[object]]:
+async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
     """Return the new status, and changed keys that need a restart of e2d itself."""
-    from e2d.cli.daemon_client import find_daemon
-
-    daemon, before = await find_daemon(reactor, candidates)
+    starts = (await daemon.status()).etcd.starts
     await save_snapshot_first(daemon)
-    starts = _status_number(before, "etcd", "starts")
+
+    async def follow(answer: Document) -> tuple[Status, list[object]]:
+        turns = (await daemon.status()).loop.turns
+        status: Status = await poll_status(
+            daemon,
+            partial(judge_restart, starts=starts, turns=turns),
+            every=POLL_SECONDS,
+            limit=SERVE_TIMEOUT_SECONDS,
+            too_long="etcd was stopped and still does not serve after"
+            f" {duration_text(SERVE_TIMEOUT_SECONDS)}: see e2d status",
+        )
+        return status, answer.get("not_applied", [])
+
     return await follow_order(
-        reactor,
+        daemon.reactor,
         daemon.restart(),
-        lambda answer: _await_start(daemon, answer, starts),
+        follow,
         advice="a restart cannot be stopped, and e2d status shows when etcd serves",
     )
 
 
-async def _await_start(
-    daemon: DaemonClient, answer: Document, starts: int
-) -> tuple[Document, list[object]]:
-    from twisted.internet.task import deferLater
-
-    reactor = daemon.reactor
-    turns = _status_number(await daemon.status(), "loop", "turns")
-    deadline = reactor.seconds() + SERVE_TIMEOUT_SECONDS
-    while True:
-        status = await daemon.status()
-        if _status_number(status, "etcd", "starts") > starts and status.get("ready"):
-            return status, answer.get("not_applied", [])
-        failure = restart_failure(status, starts=starts, turns=turns)
-        if failure is not None:
-            raise click.ClickException(failure)
-        if reactor.seconds() > deadline:
-            waited = duration_text(SERVE_TIMEOUT_SECONDS)
-            raise click.ClickException(
-                f"etcd was stopped and does not serve after {waited}: see e2d status"
-            )
-        await deferLater(reactor, POLL_SECONDS)
-
-
-def _status_number(status: Document, section: str, key: str) -> int:
-    try:
-        return int(status[section][key])
-    except (KeyError, TypeError, ValueError):
-        raise NotUnderstood from None
-
-
-def restart_failure(status: Document, *, starts: int, turns: int) -> str | None:
+def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pending:
     """
-    Say why a restart failed, if it did.
+    Return the status once etcd serves again.
 
     :param starts: how often etcd had been started before it was stopped.
     :param turns: how many turns the loop had made when etcd was stopped. The plan of
         that turn and of the next one may have been made before the stop.
-    :return: one line; None if etcd may still start.
-    :raises NotUnderstood: this is not a status.
+    :raises click.ClickException: the restart has failed.
     """
-    try:
-        etcd, plan = status["etcd"], status["plan"]
-        started = etcd["starts"] > starts
-        fresh = status["loop"]["turns"] > turns + 1
-        if started and etcd["state"] == "failed":
-            return printable(
-                f"etcd does not start: {etcd['problem']}; {etcd['remedy']}"
-            )
-        if plan["kind"] != "halt" or not fresh:
-            return None
-        done = "restarted, but" if started else "stopped and is not started"
-        return printable(f"etcd was {done} ({plan['code']}): {plan['reason']}")
-    except (KeyError, TypeError):
-        raise NotUnderstood from None
+    etcd, plan = status.etcd, status.plan
+    started = etcd.starts > starts
+    if started and status.ready:
+        return status
+    if started and etcd.state == "failed":
+        raise Failed(f"etcd does not start: {etcd.problem}; {etcd.remedy}")
+    if plan.kind == "halt" and status.loop.turns > turns + 1:
+        done = "restarted, but" if started else "stopped and is not started again:"
+        raise Failed(f"etcd was {done} e2d has halted ({plan.code}): {plan.reason}")
+    return Pending()
 
 
 # -- pause and resume -------------------------------------------------------------
@@ -215,12 +189,8 @@ def pause(
     if as_json:
         print_json(answer)
         return
-    kept = answer.get("pause")
-    if not isinstance(kept, dict):
-        raise NotUnderstood
-    click.echo(
-        f"paused until {printable(kept.get('until'))}; e2d resume ends it sooner"
-    )
+    until = to_json(understood(Paused, answer.get("pause")).until)
+    click.echo(f"paused until {until}; e2d resume ends it sooner")
 
 
 @click.command()
@@ -232,14 +202,29 @@ def resume(where: DaemonLocation, *, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
-    try:
-        others = status["cluster"].get("paused_nodes", ())  # an older daemon has none
-        click.echo(resumed_text(answer["ended"], others))
-    except (AttributeError, KeyError, TypeError):
-        raise NotUnderstood from None
+    ended = answer.get("ended")
+    pause = None if ended is None else understood(Paused, ended)
+    click.echo(resumed_text(pause, status.cluster.paused_nodes))
 
 
-async def _resume(daemon: DaemonClient) -> tuple[Document, Document]:
+def resumed_text(pause: Paused | None, others: Sequence[str] = ()) -> str:
+    """
+    Say in a line which pause ``e2d resume`` ended, and which nodes are still paused.
+
+    :param others: the names of the other nodes that are paused.
+    """
+    rest = (
+        f"; still paused: {', '.join(others)}; run e2d resume there" if others else ""
+    )
+    if pause is None:
+        return printable(f"there was no pause{' on this node' if others else ''}{rest}")
+    end = pause_end(pause)
+    until = "" if end is None else f" until {end}"
+    reason = f": {pause.reason}" if pause.reason else ""
+    return printable(f"ended the pause by {pause.by}{until}{reason}{rest}")
+
+
+async def _resume(daemon: DaemonClient) -> tuple[Status, Document]:
     """Read the status first, so that its failure cannot hide a pause that has ended."""
     return await daemon.status(), await daemon.resume()
 

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 __all__ = [
     "DaemonLocation",
     "SocketCandidate",
+    "ask_at",
     "ask_daemon",
     "daemon_options",
     "save_snapshot_first",
@@ -102,7 +103,14 @@ def ask_daemon(
     :param question: called with the daemon.
     :raises click.ClickException: no daemon answers, or it refuses.
     """
-    candidates = socket_candidates(where)
+    return ask_at(socket_candidates(where), question)
+
+
+def ask_at(
+    candidates: Sequence[SocketCandidate],
+    question: Callable[[DaemonClient], Awaitable[T]],
+) -> T:
+    """The same as `ask_daemon`, for a command that has read the configuration."""
 
     async def find_and_ask(reactor: IDaemonReactor) -> T:
         from e2d.cli.daemon_client import find_daemon
@@ -235,7 +243,7 @@ async def save_snapshot_first(daemon: DaemonClient) -> None:
     """
     from e2d.cli.daemon_client import SAVE_TIMEOUT_SECONDS
 
-    if not (await daemon.status()).get("snapshots"):
+    if not (await daemon.status()).snapshots:
         return
     most = f"{SAVE_TIMEOUT_SECONDS:.0f} s at most"
     click.echo(f"saving what changed since the last snapshot, {most}", err=True)

@@ -6,10 +6,9 @@ import json
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
-from typing import Any
 
 import click
-from attrs import frozen
+from attrs import evolve, frozen
 
 import treq
 from treq.client import HTTPClient
@@ -18,7 +17,6 @@ from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.endpoints import UNIXClientEndpoint
 from twisted.internet.error import ConnectError, ConnectionClosed
 from twisted.internet.interfaces import IStreamClientEndpoint
-from twisted.internet.task import deferLater
 from twisted.web.client import (
     URI,
     Agent,
@@ -33,13 +31,13 @@ from zope.interface import implementer
 from e2d.api.control_socket import SocketRefused, check_owner
 from e2d.cli.daemon_access import SocketCandidate
 from e2d.cli.following import await_answer
-from e2d.cli.terminal import NotUnderstood, Unreachable, WrongUsage
+from e2d.cli.terminal import NotUnderstood, Unreachable, WrongUsage, understood
 from e2d.cli.text import printable
 from e2d.interfaces import IDaemonReactor
+from e2d.status.document import Status
+from e2d.status.json_form import Document
 
 __all__ = ["DaemonClient", "find_daemon"]
-
-Document = dict[str, Any]
 
 ANSWER_LIMIT_BYTES = 4 * 1024 * 1024
 """The longest answer that is read: ten times that of a hundred decisions."""
@@ -123,22 +121,14 @@ class DaemonClient:
     reactor: IDaemonReactor
     _http: HTTPClient
 
-    async def status(self) -> Document:
+    async def status(self) -> Status:
         """Read ``/status``."""
-        return await self._ask(lambda: self._http.get("http://e2d/status"))
+        sent = await self._ask(lambda: self._http.get("http://e2d/status"))
+        return evolve(understood(Status, sent), sent=sent)
 
-    async def status_after(self, seconds: float) -> Document:
-        """Wait, and read ``/status``."""
-        await deferLater(self.reactor, seconds)
-        return await self.status()
-
-    async def decisions(self) -> list[Document]:
-        """Read ``/decisions``, oldest first."""
-        document = await self._ask(lambda: self._http.get("http://e2d/decisions"))
-        decisions = document.get("decisions")
-        if not isinstance(decisions, list):
-            raise NotUnderstood
-        return decisions
+    async def decisions(self) -> Document:
+        """Read ``/decisions``."""
+        return await self._ask(lambda: self._http.get("http://e2d/decisions"))
 
     async def pause(self, request: Document) -> Document:
         """
@@ -225,20 +215,16 @@ class DaemonClient:
         """
         return await self._command(command, body, MEMBER_TIMEOUT_SECONDS)
 
-    async def members_to_remove(self, body: Document) -> list[Document] | None:
+    async def members_to_remove(self, body: Document) -> Document:
         """
-        List the members that ``scale`` would remove; None if the daemon is too old.
+        Ask which members ``scale`` would remove; none if the daemon is too old.
 
         :param body: the body for ``scale``.
         """
         try:
-            answer = await self._post("scale/leaving", body, ANSWER_TIMEOUT_SECONDS)
+            return await self._post("scale/leaving", body, ANSWER_TIMEOUT_SECONDS)
         except _NoSuchCommand:
-            return None
-        members = answer.get("leaving")
-        if not isinstance(members, list):
-            raise NotUnderstood
-        return members
+            return {"leaving": []}
 
     async def recover(self, command: str, body: Document) -> Document:
         """

@@ -1,5 +1,5 @@
 """
-Gives the daemon an order, and says what has become of it if the command is interrupted.
+Gives the daemon an order, follows it in the status, and handles an interrupt.
 
 Note [An interrupt]
 
@@ -12,19 +12,32 @@ its time limit, and a second interrupt ends the wait.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from contextlib import contextmanager
+import math
+import re
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from typing import IO, TYPE_CHECKING, Any, TypeVar
 
 import click
+from attrs import define, frozen
 
-from e2d.cli.terminal import Unreachable
+from e2d.cli.terminal import Failed, Unreachable
 from e2d.cli.text import printable
 
 if TYPE_CHECKING:
+    from e2d.cli.daemon_client import DaemonClient
     from e2d.interfaces import IDaemonReactor
+    from e2d.status.document import Status
 
-__all__ = ["Interrupted", "await_answer", "follow_order"]
+__all__ = [
+    "Interrupted",
+    "NoProgress",
+    "Pending",
+    "Progress",
+    "await_answer",
+    "follow_order",
+    "poll_status",
+]
 
 _T = TypeVar("_T")
 _R = TypeVar("_R")
@@ -36,6 +49,74 @@ class Interrupted(click.ClickException):
     def show(self, file: IO[Any] | None = None) -> None:
         """Print the message."""
         click.echo(f"Interrupted: {printable(self.message)}", file, err=True)
+
+
+class NoProgress(Failed):
+    """`poll_status` has reached its time limit."""
+
+
+@frozen
+class Pending:
+    """An order is not carried out yet; why not is for the error at the time limit."""
+
+    waits_for: str = ""
+
+
+@define
+class Progress:
+    """Prints what is going on, unless only its durations and sizes have changed."""
+
+    _last: str = ""
+
+    def tell(self, text: str) -> None:
+        """Print a line, if it is news."""
+        words = re.sub(r"[\d.]+ (?:[dhms]|[kMGT]?B)\b ?", "", text)
+        if words != self._last:
+            click.echo(printable(text), err=True)
+        self._last = words
+
+
+async def poll_status(
+    daemon: DaemonClient,
+    judge: Callable[[Status], _R | Pending],
+    *,
+    every: float,
+    limit: float = math.inf,
+    too_long: str = "",
+    daemon_may_restart: bool = False,
+    news: Callable[[Status], Iterable[str]] = lambda _status: (),
+) -> _R:
+    """
+    Read the status until an order is carried out.
+
+    :param judge: returns the result, or `Pending`; raises if the order has failed.
+    :param every: seconds before each reading.
+    :param limit: seconds without progress until the command gives up.
+    :param too_long: the error then; ``{}`` stands for `Pending.waits_for`.
+    :param daemon_may_restart: whether to wait for a daemon that does not answer.
+    :param news: what has happened. Each line is printed once, and counts as progress.
+    :raises NoProgress: the limit was reached.
+    :raises Unreachable: the daemon does not answer, and may not restart.
+    """
+    from twisted.internet.task import deferLater
+
+    reactor = daemon.reactor
+    since, shown = reactor.seconds(), set()
+    while True:
+        await deferLater(reactor, every)
+        state: _R | Pending = Pending("e2d on this node does not answer")
+        with suppress(Unreachable) if daemon_may_restart else nullcontext():
+            status = await daemon.status()
+            for line in news(status):
+                if line not in shown:
+                    shown.add(line)
+                    since = reactor.seconds()
+                    click.echo(printable(line), err=True)
+            state = judge(status)
+        if not isinstance(state, Pending):
+            return state
+        if reactor.seconds() - since > limit:
+            raise NoProgress(too_long.format(state.waits_for))
 
 
 async def follow_order(

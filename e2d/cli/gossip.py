@@ -5,33 +5,27 @@ from __future__ import annotations
 import secrets
 import sys
 from base64 import b64encode
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 import click
+from attrs import frozen
 
 from e2d.cli.daemon_access import (
     DaemonLocation,
-    SocketCandidate,
     ask_daemon,
     daemon_options,
-    socket_candidates,
 )
 from e2d.cli.following import Interrupted
-from e2d.cli.rendering import Document
 from e2d.cli.ring_table import member_lines
 from e2d.cli.terminal import (
-    NotUnderstood,
     WrongUsage,
     confirm,
     print_json,
     print_lines,
-    run_with_reactor,
+    understood,
 )
 from e2d.cli.text import printable
-
-if TYPE_CHECKING:
-    from e2d.cli.rendering import Document
-    from e2d.interfaces import IDaemonReactor
+from e2d.status.json_form import Document
 
 __all__ = ["gossip", "keys"]
 
@@ -75,11 +69,8 @@ def list_keys(where: DaemonLocation, *, as_json: bool) -> None:
     if as_json:
         print_json(answer)
         return
-    try:
-        for line in _key_lines(answer):
-            click.echo(line)
-    except (KeyError, TypeError, AttributeError):
-        raise NotUnderstood from None
+    for node, held in understood(_RingKeys, answer).nodes.items():
+        click.echo(printable(f"{node}: {_keys_text(held)}"))
 
 
 @keys.command()
@@ -201,21 +192,32 @@ def _print_answer(answer: Document, as_json: bool, line: str) -> None:
         click.echo(line)
 
 
-def _key_lines(answer: Document) -> list[str]:
-    lines = []
-    for node, keys in answer["nodes"].items():
-        if keys is None:
-            lines.append(f"{printable(node)}: no answer")
-            continue
-        accepted = [name for name in keys["accepted"] if name != keys["primary"]]
-        line = f"{printable(node)}: uses {printable(keys['primary'])}"
-        if accepted:
-            line += f", accepts {', '.join(map(printable, accepted))}"
-        change = keys["changing"]
-        if change is not None:
-            line += f"; a change to {printable(change['new'])} is under way"
-        lines.append(line)
-    return lines
+@frozen
+class _KeyChange:
+    new: str
+
+
+@frozen
+class _NodeKeys:
+    primary: str
+    accepted: tuple[str, ...]
+    changing: _KeyChange | None
+
+
+@frozen
+class _RingKeys:
+    nodes: Mapping[str, _NodeKeys | None]
+
+
+def _keys_text(keys: _NodeKeys | None) -> str:
+    if keys is None:
+        return "no answer"
+    text = f"uses {keys.primary}"
+    if accepted := [name for name in keys.accepted if name != keys.primary]:
+        text += f", accepts {', '.join(accepted)}"
+    if keys.changing is not None:
+        text += f"; a change to {keys.changing.new} is under way"
+    return text
 
 
 @click.group()
@@ -238,27 +240,10 @@ def members(where: DaemonLocation, *, everybody: bool, as_json: bool) -> None:
     dead; dead, if it vanished; departed, if the ring forgot it but etcd still lists its
     member; or left, if it announced that.
     """
-    candidates = socket_candidates(where)
-    ring = run_with_reactor(lambda reactor: _fetch_ring(reactor, candidates))
+    status = ask_daemon(where, lambda daemon: daemon.status())
+    if status.gossip is None:
+        raise click.ClickException("this node does not take part in a gossip ring")
     if as_json:
-        print_json(ring)
-        return
-    try:
-        lines = member_lines(ring, everybody=everybody)
-    except (KeyError, TypeError, ValueError):
-        raise NotUnderstood from None
-    print_lines(lines)
-
-
-async def _fetch_ring(
-    reactor: IDaemonReactor, candidates: list[SocketCandidate]
-) -> Document:
-    from e2d.cli.daemon_client import find_daemon
-
-    _daemon, status = await find_daemon(reactor, candidates)
-    ring = status.get("gossip")
-    if ring is None:
-        raise click.ClickException("this node takes part in no gossip ring")
-    if not isinstance(ring, dict):
-        raise NotUnderstood
-    return ring
+        print_json(status.sent["gossip"])
+    else:
+        print_lines(member_lines(status.gossip, everybody=everybody))

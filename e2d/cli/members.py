@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import click
+from attrs import frozen
 
 from e2d.cli.daemon_access import (
     DaemonLocation,
@@ -14,18 +15,18 @@ from e2d.cli.daemon_access import (
     save_snapshot_first,
 )
 from e2d.cli.terminal import (
-    NotUnderstood,
     WrongUsage,
     confirm,
     confirm_with_reactor,
     print_json,
     require_terminal,
+    understood,
 )
-from e2d.cli.text import printable
+from e2d.cli.text import format_count, printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
-    from e2d.cli.rendering import Document
+    from e2d.status.json_form import Document
 
 __all__ = ["member", "scale"]
 
@@ -115,7 +116,7 @@ def scale(
         require_terminal(f"a cluster of {size} may mean that members are removed")
 
     async def change(daemon: DaemonClient) -> Document:
-        leaving = await daemon.members_to_remove(body)
+        leaving = understood(_Leaving, await daemon.members_to_remove(body)).leaving
         if not yes:
             body.update(_confirm_size(size, leaving))
         if leaving:
@@ -125,24 +126,33 @@ def scale(
     _show_answer(ask_daemon(where, change), as_json)
 
 
-def _confirm_size(size: int, leaving: Sequence[Document] | None) -> Document:
+@frozen
+class _Named:
+    name: str
+    member_id: str
+
+
+@frozen
+class _Leaving:
+    leaving: tuple[_Named, ...]
+
+
+@frozen
+class _Accepted:
+    message: str
+
+
+def _confirm_size(size: int, leaving: Sequence[_Named]) -> Document:
     """
     Ask for confirmation.
 
     :return: what to add to the request, so that the members shown are those removed.
     """
-    question = f"Let the cluster have {size} {'member' if size == 1 else 'members'}?"
-    if not leaving:
-        confirm_with_reactor(question)
-        return {}
-    try:
-        names = [f"{each['name']} ({each['member_id']})" for each in leaving]
-        ids = [each["member_id"] for each in leaving]
-    except (KeyError, TypeError):
-        raise NotUnderstood from None
-    click.echo(f"removed one after the other: {printable(', '.join(names))}", err=True)
-    confirm_with_reactor(question)
-    return {"remove": ids}
+    if leaving:
+        names = printable(", ".join(f"{e.name} ({e.member_id})" for e in leaving))
+        click.echo(f"these members will be removed, one at a time: {names}", err=True)
+    confirm_with_reactor(f"Resize the cluster to {format_count(size, 'member')}?")
+    return {"remove": [each.member_id for each in leaving]} if leaving else {}
 
 
 def _checked_name(name: str) -> str:
@@ -175,8 +185,5 @@ def _change_member(
 def _show_answer(answer: Document, as_json: bool) -> None:
     if as_json:
         print_json(answer)
-        return
-    message = answer.get("message")
-    if not isinstance(message, str):
-        raise NotUnderstood
-    click.echo(printable(message))
+    else:
+        click.echo(printable(understood(_Accepted, answer).message))

@@ -39,7 +39,7 @@ COMMANDS: Mapping[str, Command] = {
     "status": Command(
         "e2d.cli.status",
         "status",
-        "Show the state of this node, its etcd and its cluster.",
+        "Show whether the cluster is healthy and, if not, what to do.",
     ),
     "why": Command(
         "e2d.cli.status", "why", "Show the last decisions and the reasons for them."

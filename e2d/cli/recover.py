@@ -2,33 +2,33 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
 
 import click
-from attrs import define, frozen
+from attrs import frozen
 
 from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
-from e2d.cli.following import await_answer, follow_order
-from e2d.cli.recovery_rows import job_rows
+from e2d.cli.following import Pending, Progress, await_answer, follow_order, poll_status
+from e2d.cli.recovery_rows import job_row
 from e2d.cli.terminal import (
-    NotUnderstood,
+    Failed,
     Unreachable,
     WrongUsage,
     confirm_with_reactor,
     print_json,
     require_terminal,
+    understood,
 )
 from e2d.cli.text import printable, with_config
 
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
-    from e2d.cli.rendering import Document
+    from e2d.status.document import Status
+    from e2d.status.json_form import Document
 
 __all__ = [
-    "Progress",
     "RecoveryOptions",
     "order_recovery",
     "recover",
@@ -70,7 +70,7 @@ class RecoveryOptions:
         for line in preview["preview"]:
             click.echo(printable(line), err=not self.dry_run)
         if preview["refusal"] is not None:
-            raise click.ClickException(printable(preview["refusal"]))
+            raise Failed(preview["refusal"])
         if not (self.dry_run or self.yes):
             require_terminal("this cannot be taken back")
             confirm_with_reactor("Go on?")
@@ -138,7 +138,7 @@ def recover(
     body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
 
     async def give(daemon: DaemonClient) -> Document:
-        config = (await daemon.status())["node"]["config"]
+        config = (await daemon.status()).node.config
         try:
             preview = await daemon.recover("recover/preview", body)
         except click.ClickException as refusal:
@@ -189,7 +189,7 @@ async def order_recovery(
             daemon.reactor, daemon.recover("recover", request), advice="see e2d status"
         )
         return {**taken, "message": _TAKEN[preview["action"]]}
-    earlier = ((await daemon.status()).get("recovery") or {}).get("order_id")
+    earlier = (await daemon.status()).recovery.order_id
 
     async def give() -> Document:
         try:
@@ -233,45 +233,45 @@ async def _withdraw(
 
 
 async def _follow(daemon: DaemonClient, taken: Document) -> Document:
-    progress = Progress()
-    while True:
-        try:
-            status = await daemon.status_after(_POLL_SECONDS)
-        except Unreachable as error:
-            stands = (
-                f"The order is on its disk, and may still be carried out; {_ADVICE}"
-            )
-            raise Unreachable(f"{error.message}. {stands}") from None
-        try:
-            outcome = _outcome(status, taken)
-            waits_for = status["recovery"]["waits_for"]
-            doing = [*job_rows(status), waits_for or status["plan"]["reason"]]
-        except (KeyError, TypeError):
-            raise NotUnderstood from None
-        if outcome is not None:
+    order, progress = understood(_Order, taken), Progress()
+
+    def judge(status: Status) -> Document | Pending:
+        if (outcome := _outcome(status, order)) is not None:
             return {**taken, **outcome}
-        progress.tell(doing[0])
+        waits_for = status.recovery.waits_for or status.plan.reason
+        progress.tell(job_row(status.jobs[0]) if status.jobs else waits_for)
+        return Pending()
+
+    try:
+        return await poll_status(daemon, judge, every=_POLL_SECONDS)
+    except Unreachable as error:
+        stands = f"The order is on its disk, and may still be carried out; {_ADVICE}"
+        raise Unreachable(f"{error.message}. {stands}") from None
 
 
-def _outcome(status: Document, taken: Document) -> Document | None:
-    recovery, plan = status["recovery"], status["plan"]
-    generation = recovery["committed"] or 0
-    if generation <= taken["after_generation"]:
-        if recovery["order_id"] == taken["order_id"]:
+@frozen
+class _Order:
+    order_id: str
+    after_generation: int
+
+
+def _outcome(status: Status, order: _Order) -> Document | None:
+    recovery, plan = status.recovery, status.plan
+    generation = recovery.committed or 0
+    if generation <= order.after_generation:
+        if recovery.order_id == order.order_id:
             return None
-        why = recovery["problem"] or "another order was given, see e2d status"
-        why = with_config(why, status["node"]["config"])
-        raise click.ClickException(printable(f"nothing was restored: {why}"))
-    ready = status["ready"] and recovery["generation"] == generation
+        why = recovery.problem or "another order was given, see e2d status"
+        raise Failed(f"nothing was restored: {with_config(why, status.node.config)}")
     done = f"restored as generation {generation}"
-    if ready:
-        alarms = {each["alarm"] for each in status["cluster"]["alarms"] or ()}
+    if status.ready and recovery.generation == generation:
+        alarms = {each.alarm for each in status.cluster.alarms or ()}
         message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
         return {"generation": generation, "ready": True, "message": message}
-    alone = plan["code"] == "E2D-W25" and plan["remedy"] is not None
-    if not (alone or plan["kind"] == "halt" or plan["code"] in _LASTING):
+    alone = plan.code == "E2D-W25" and plan.remedy is not None
+    if not (alone or plan.kind == "halt" or plan.code in _LASTING):
         return None
-    why = "; ".join(filter(None, (plan["reason"], plan["remedy"])))
+    why = "; ".join(filter(None, (plan.reason, plan.remedy)))
     message = f"{done}, but etcd does not serve here yet: {why}"
     return {"generation": generation, "ready": False, "message": message}
 
@@ -283,17 +283,3 @@ _READS_ONLY = (
 
 _LASTING = ("E2D-W07", "E2D-W11", "E2D-W21", "E2D-W30")
 """Paused, denied, a spare, a certificate: none of these ends by itself."""
-
-
-@define
-class Progress:
-    """Prints what is going on, unless only its numbers have changed."""
-
-    _last: str = ""
-
-    def tell(self, text: str) -> None:
-        """Print a line, if it is news."""
-        words = re.sub(r"[\d.]+ (?:[dhms]|[kMGT]?B)\b ?", "", text)
-        if words != self._last:
-            click.echo(printable(text), err=True)
-        self._last = words

@@ -1,422 +1,288 @@
 """
-Renders ``/status`` and ``/decisions`` as lines for people. Pure.
+Renders ``/status`` as lines for people. Pure.
 
-The first lines of a status are the most important: whether etcd serves clients and, if
-not, why and what to do.
+The answer comes first: whether etcd serves and is healthy, what to do, the warnings and
+the age of the backup. Details that an operator seldom needs come last.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
-from datetime import datetime
-from enum import Enum
-from typing import Any
-
-from attrs import frozen
+from collections.abc import Iterator
 
 from e2d.cli.member_table import member_rows
-from e2d.cli.recovery_rows import job_rows, recovery_rows
+from e2d.cli.recovery_rows import job_row, recovery_rows
 from e2d.cli.ring_summary import ring_lines
 from e2d.cli.text import (
+    Line,
+    Tone,
     format_count,
     format_days_left,
     format_size,
-    paragraph,
-    printable,
+    section,
     with_config,
 )
 from e2d.cluster.wording import duration_text
-from e2d.status.headline import CHILD_WORDS, headline
+from e2d.status.document import Cluster, Drill, Paused, Status
+from e2d.status.headline import (
+    CHILD_WORDS,
+    headline,
+    health,
+    lacks_voters,
+    voters_down,
+)
+from e2d.status.json_form import to_json
+from e2d.status.report import ChildReport, PlanReport, RestartReport
 
-__all__ = [
-    "Line",
-    "Tone",
-    "decision_lines",
-    "decisions_about",
-    "resumed_text",
-    "status_lines",
-]
-
-Document = dict[str, Any]
-
-INDENT = 10
-"""The column at which the text of a section begins."""
-
-DECISION_INDENT = 13
+__all__ = ["pause_end", "plan_text", "status_lines", "steps_of"]
 
 NO_END = "9999-12-31T23:59:59Z"
-"""The end of a pause that lasts until a person resumes."""
-
-NAME_AND_ID = re.compile(r"([^\s,]+) \(([0-9a-f]+)\)")
-"""A member with its ID, as decisions write it."""
+"""The end of a pause that lasts until an operator resumes."""
 
 STALE_SECONDS = 30.0
 """The status mentions the loop's last success if it was longer ago than this."""
 
-
-class Tone(Enum):
-    """Whether a line is good or bad news, which decides its colour."""
-
-    PLAIN = "plain"
-    GOOD = "good"
-    BAD = "bad"
-    CAUTION = "caution"
-
-
-@frozen
-class Line:
-    """One line, without the newline."""
-
-    text: str
-    tone: Tone = Tone.PLAIN
-
-
 LOOP_REMEDY = (
-    "look at e2d's log and at the disk; if neither tells, restart e2d: etcd stops and"
-    " starts with it"
+    "check e2d's log and the disk; if neither shows the cause, restart e2d, which"
+    " restarts etcd too"
 )
 
 TRANSIENT_STATES = frozenset({"starting", "stopping"})
 """States that end by themselves and are no reason for alarm."""
 
+PLAN_WORDS = {"content": "idle", "wait": "waiting", "halt": "halted"}
 
-def status_lines(status: Document) -> list[Line]:
+
+def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
     """
     Render a status.
 
-    :param status: the answer of ``/status``.
-    :raises KeyError: it has another form. TypeError and ValueError mean the same.
+    :param verbose: whether to add paths, process IDs, peer URLs and Raft's numbers.
     """
+    cluster, ring = status.cluster, status.gossip
     return [
         *_verdict(status),
+        *[
+            line
+            for warning in status.warnings
+            for line in section("warning", [warning], Tone.CAUTION)
+        ],
+        *section("paused", _pauses(status), Tone.CAUTION),
         Line(""),
-        *_section("node", _node(status)),
-        *_section("data", [f"{status['node']['data_dir']}: {status['data']}"]),
-        *_section("etcd", _etcd(status["etcd"])),
-        *_section("members", member_rows(status["cluster"])),
-        *_section("database", _database(status["cluster"])),
-        *_section("alarms", _alarms(status["cluster"])),
-        *_section("snapshots", _snapshots(status.get("snapshots"))),
-        *_section("certs", _certificates(status)),
-        *_section("recovery", recovery_rows(status)),
-        *_section("restart", _restart(status.get("restart")), Tone.CAUTION),
-        *_section("jobs", job_rows(status)),
-        *_section("gossip", _gossip(status["gossip"])),
-        *_section("loop", _loop(status)),
-        *_section("stop", [_stop(status)]),
-        *_section("paused", _pause(status) + _other_pauses(status), Tone.CAUTION),
-        *_warnings(status),
+        *section("snapshots", _snapshots(status)),
+        *section("members", member_rows(cluster, verbose=verbose)),
+        *section("alarms", _alarms(cluster), Tone.BAD),
+        *section("recovery", recovery_rows(status)),
+        *section("restart", _restart(status.restart), Tone.CAUTION),
+        *section("jobs", map(job_row, status.jobs)),
+        *section("stop", [_stop(status)]),
+        *section("gossip", [] if ring is None else ring_lines(ring)),
+        *section("certs", _certificates(status)),
+        *section("database", _database(cluster)),
+        *section("etcd", _etcd(status.etcd)),
+        *section("e2d", _loop(status)),
+        *section("node", [_node(status)]),
+        *section("data", [f"{status.node.data_dir}: {status.data}"]),
+        *section("details", _details(status) if verbose else []),
     ]
 
 
-def decision_lines(decisions: Sequence[Document]) -> list[Line]:
-    """
-    Render decisions, with a blank line between them.
-
-    :param decisions: from ``/decisions``, in the order in which they are shown.
-    :raises KeyError: they have another form.
-    """
-    lines: list[Line] = []
-    for decision in decisions:
-        if lines:
-            lines.append(Line(""))
-        lines.extend(_decision(decision))
-    return lines
+def plan_text(plan: PlanReport) -> str:
+    """The kind of a plan, its code and its reason."""
+    code = "" if plan.code is None else f" ({plan.code})"
+    return f"{PLAN_WORDS.get(plan.kind, plan.kind)}{code}: {plan.reason}"
 
 
-def resumed_text(pause: Document | None, others: Sequence[str] = ()) -> str:
-    """
-    Say in a line which pause ``e2d resume`` ended, and which nodes are still paused.
-
-    :param pause: ``ended`` of the daemon's answer.
-    :param others: the names of the other nodes that are paused.
-    :raises KeyError: it has another form. TypeError means the same.
-    """
-    rest = (
-        f"; still paused: {', '.join(others)}; run e2d resume there" if others else ""
-    )
-    if pause is None:
-        return printable(f"there was no pause{' on this node' if others else ''}{rest}")
-    until = "" if pause["until"] == NO_END else f" until {pause['until']}"
-    reason = f": {pause['reason']}" if pause["reason"] else ""
-    return printable(f"ended the pause by {pause['by']}{until}{reason}{rest}")
+def steps_of(plan: PlanReport) -> tuple[str, ...]:
+    """The steps of a plan; none if it waits, since they only repeat its reason."""
+    return plan.steps if plan.kind == "acting" else ()
 
 
-def decisions_about(decisions: Sequence[Document], member: str) -> list[Document]:
-    """
-    Select the decisions that mention a member by its name or its ID.
-
-    Their observations are ignored, since these always list all members.
-
-    :param member: the name or the ID, as a whole word.
-    """
-    names = "|".join(map(re.escape, {member, *_other_names(decisions, member)}))
-    word = re.compile(rf"(?<![\w-])(?:{names})(?![\w-])", re.IGNORECASE)
-    return [
-        decision
-        for decision in decisions
-        if any(word.search(text) for text in _decision_texts(decision))
-    ]
-
-
-def _other_names(decisions: Sequence[Document], member: str) -> set[str]:
-    """Find the IDs that go with a name, or the names that go with an ID."""
-    lists = [
-        fact
-        for decision in decisions
-        for fact in decision["observation"]
-        if fact.startswith("members: ")
-    ]
-    pairs = {pair for each in lists for pair in NAME_AND_ID.findall(each)}
-    both_ways = {*pairs, *((member_id, name) for name, member_id in pairs)}
-    return {other for one, other in both_ways if one.lower() == member.lower()}
+def pause_end(pause: Paused) -> str | None:
+    """When a pause ends; None if only ``e2d resume`` ends it."""
+    until: str = to_json(pause.until)
+    return None if until == NO_END else until
 
 
 # -- the verdict ------------------------------------------------------------------
 
 
-def _verdict(status: Document) -> Iterator[Line]:
-    text = with_config(headline(status), status["node"]["config"])
-    if status["loop"]["problem"] is not None:
-        yield from _lines("", text, Tone.BAD, indent=0)
-        yield from _lines("do:", LOOP_REMEDY, Tone.BAD)
-        return
-    if not status["ready"]:
-        tone = Tone.CAUTION if status["etcd"]["state"] in TRANSIENT_STATES else Tone.BAD
-        yield from _lines("", text, tone, indent=0)
-        yield from _remedy_lines(status)
-    elif status["plan"]["code"] is not None:
-        yield from _lines("", text, Tone.BAD, indent=0)
+def _verdict(status: Status) -> Iterator[Line]:
+    text = with_config(headline(status), status.node.config)
+    yield from section("", [text], _tone(status), indent=0)
+    if status.loop.problem is not None:
+        yield from section("do:", [LOOP_REMEDY], Tone.BAD)
+    elif not status.ready or status.plan.code is not None:
         yield from _remedy_lines(status)
     else:
-        yield from _lines("", text, Tone.GOOD, indent=0)
+        yield from section("do:", _member_remedies(status.cluster), Tone.CAUTION)
 
 
-def _remedy_lines(status: Document) -> Iterator[Line]:
-    etcd, plan = status["etcd"], status["plan"]
-    halted = plan["kind"] == "halt"
-    remedy = plan["remedy"] or etcd["remedy"]
+def _tone(status: Status) -> Tone:
+    if not status.ready:
+        soon = status.etcd.state in TRANSIENT_STATES and status.loop.problem is None
+        return Tone.CAUTION if soon else Tone.BAD
+    if status.plan.code is not None:
+        return Tone.BAD
+    well = health(status.cluster) == "healthy" and not status.warnings
+    return Tone.GOOD if well else Tone.CAUTION
+
+
+def _remedy_lines(status: Status) -> Iterator[Line]:
+    etcd, plan = status.etcd, status.plan
+    remedy = plan.remedy or etcd.remedy
     if remedy is not None:
-        yield from _lines(
-            "do:", with_config(remedy, status["node"]["config"]), Tone.BAD
+        yield from section("do:", [with_config(remedy, status.node.config)], Tone.BAD)
+    if etcd.retry_in_seconds is not None:
+        wait = duration_text(etcd.retry_in_seconds)
+        yield from section("then:", [f"e2d tries to start etcd again in {wait}"])
+    elif plan.kind == "halt":
+        yield from section("then:", ["nothing happens until an operator acts"])
+    ends_soon = etcd.state in TRANSIENT_STATES and remedy is None
+    if plan.code is not None and not ends_soon:
+        yield from section("see:", [f"e2d explain {plan.code}"])
+
+
+def _member_remedies(cluster: Cluster) -> Iterator[str]:
+    down = ", ".join(each.name or each.member_id for each in voters_down(cluster))
+    if down:
+        yield f"check {down}: run e2d status there, or start the machine if it is down"
+    if lacks_voters(cluster):
+        yield (
+            "the cluster is below its target size; unless a node is joining already,"
+            " start e2d on another machine"
         )
-    if etcd["retry_in_seconds"] is not None:
-        yield from _lines(
-            "then:", f"next try in {duration_text(etcd['retry_in_seconds'])}"
-        )
-    elif halted:
-        yield from _lines("then:", "nothing happens until a person acts")
-    ends_soon = etcd["state"] in TRANSIENT_STATES and remedy is None
-    if plan["code"] is not None and not ends_soon:
-        yield from _lines("see:", f"e2d explain {plan['code']}")
 
 
 # -- the sections -----------------------------------------------------------------
 
 
-def _certificates(status: Document) -> list[str]:
+def _pauses(status: Status) -> Iterator[str]:
+    pause, others = status.pause, status.cluster.paused_nodes
+    if pause is not None:
+        end = pause_end(pause)
+        left = duration_text((pause.until - status.at).total_seconds())
+        until = "you run e2d resume," if end is None else f"{end} ({left} left)"
+        yield f"until {until} by {pause.by}{pause.reason and f': {pause.reason}'}"
+    if others:
+        yield (
+            f"on {', '.join(others)}: no members are changed, nothing is restored, and"
+            " no old snapshots are removed; to end the pause, run e2d resume there"
+        )
+
+
+def _snapshots(status: Status) -> list[str]:
+    snapshots = status.snapshots
+    if snapshots is None:
+        return ["this node takes none: snapshot.file is not set"]
+    newest = snapshots.newest
+    words = "none yet" if status.ready else "age not known while etcd does not serve"
+    if newest is not None:
+        words = (
+            f"newest {duration_text(newest.age_seconds)} old, revision"
+            f" {newest.revision}, {format_size(newest.stored_bytes)}"
+        )
+    if snapshots.taking:
+        words += "; this node is taking one now"
+    return [words, *_drill(snapshots.drill)]
+
+
+def _drill(drill: Drill | None) -> list[str]:
+    if drill is None:
+        return []
+    if drill.verified is None:
+        return ["none verified by a drill (a trial restore) yet"]
+    age = duration_text(drill.verified.age_seconds)
+    return [f"{drill.verified.version} verified by a drill (a trial restore) {age} ago"]
+
+
+def _alarms(cluster: Cluster) -> list[str]:
+    names = {each.member_id: each.name for each in cluster.members or ()}
+    return [
+        f"{each.alarm} on {names.get(each.member_id) or each.member_id}"
+        for each in cluster.alarms or ()
+    ]
+
+
+def _restart(restart: RestartReport | None) -> list[str]:
+    if restart is None or restart.state == "done":
+        return []
+    groups = {
+        "restarted": restart.restarted,
+        "pending": restart.pending,
+        "skipped": restart.skipped,
+    }
+    return [
+        f"{restart.state}: {restart.reason}",
+        *[f"{word}: {', '.join(names)}" for word, names in groups.items() if names],
+    ]
+
+
+def _stop(status: Status) -> str:
+    if status.safe_to_stop:
+        return "safe to stop this node: the others keep quorum"
+    if status.cluster.alarms:
+        return "not safe to stop this node: etcd raised an alarm"
+    return "not safe to stop this node: there may be no quorum without it"
+
+
+def _certificates(status: Status) -> list[str]:
     kinds: dict[str, list[str]] = {}
-    for each in status.get("certificates", ()):
-        kinds.setdefault(format_days_left(each["days_left"]), []).append(each["kind"])
+    for each in status.certificates:
+        kinds.setdefault(format_days_left(each.days_left), []).append(each.kind)
     return [f"{', '.join(names)}: {left}" for left, names in kinds.items()]
 
 
-def _node(status: Document) -> list[str]:
-    node = status["node"]
-    up = (_parse_time(status["at"]) - _parse_time(node["started_at"])).total_seconds()
-    return [
-        f"{node['name'] or 'not named yet'} in cluster {node['cluster_name']},"
-        f" up {duration_text(up)}",
-        f"e2d {node['e2d_version']}, pid {node['pid']}",
-        f"configuration {node['config']}",
-        f"control socket {node['socket']}",
-    ]
-
-
-def _etcd(etcd: Document) -> list[str]:
-    state: str = etcd["state"]
-    parts = [
-        etcd["version"] or "version not known yet",
-        CHILD_WORDS.get(state, state),
-    ]
-    if etcd["for_seconds"] is not None:
-        parts[-1] += f" for {duration_text(etcd['for_seconds'])}"
-    if etcd["failures_in_a_row"]:
-        parts[-1] += (
-            f", failed {format_count(etcd['failures_in_a_row'], 'time')} in a row"
-        )
-    if etcd["pid"] is not None:
-        parts.append(f"pid {etcd['pid']}")
-    parts.append(format_count(etcd["starts"], "start"))
-    if etcd["adopted"]:
-        parts.append("adopted from an earlier e2d")
-    return [
-        ", ".join(parts),
-        f"clients {etcd['client_url']}, peers {etcd['peer_url']}",
-    ]
-
-
-def _database(cluster: Document) -> list[str]:
-    member = cluster["member"]
+def _database(cluster: Cluster) -> list[str]:
+    member = cluster.member
     if member is None:
         return []
-    sizes = format_size(member["db_size_bytes"])
-    if member["db_size_in_use_bytes"] is not None:
-        sizes += f", {format_size(member['db_size_in_use_bytes'])} in use"
-    return [
-        f"{sizes}; revision {member['revision']}, raft term {member['raft_term']},"
-        f" index {member['raft_index']}"
-    ]
+    sizes = format_size(member.db_size_bytes)
+    if member.db_size_in_use_bytes is not None:
+        sizes += f", {format_size(member.db_size_in_use_bytes)} in use"
+    return [f"{sizes}; revision {member.revision}"]
 
 
-def _alarms(cluster: Document) -> list[str]:
-    alarms = cluster["alarms"]
-    if alarms is None:
-        return ["not known"]
-    raised = [f"{alarm['alarm']} of {alarm['member_id']}" for alarm in alarms]
-    return raised or ["none"]
+def _etcd(etcd: ChildReport) -> list[str]:
+    text = f"{etcd.version or 'version not known yet'}, "
+    text += CHILD_WORDS.get(etcd.state, etcd.state)
+    if etcd.for_seconds is not None:
+        text += f" for {duration_text(etcd.for_seconds)}"
+    if etcd.failures_in_a_row:
+        text += f", failed {format_count(etcd.failures_in_a_row, 'time')} in a row"
+    return [text, f"clients {etcd.client_url}, peers {etcd.peer_url}"]
 
 
-def _snapshots(snapshots: Document | None) -> list[str]:
-    if snapshots is None:
-        return []
-    newest = snapshots["newest"]
-    words = "none yet"
-    if newest is not None:
-        words = (
-            f"newest {duration_text(newest['age_seconds'])} old, revision"
-            f" {newest['revision']}, {format_size(newest['stored_bytes'])}"
-        )
-    if snapshots["taking"]:
-        words += "; another is being taken here"
-    return [words, f"in {snapshots['store']}", *_drill(snapshots.get("drill"))]
-
-
-def _drill(drill: Document | None) -> list[str]:
-    if drill is None:
-        return []
-    verified = drill["verified"]
-    if verified is None:
-        return ["none verified by a drill yet"]
-    age = duration_text(verified["age_seconds"])
-    return [f"{verified['version']} verified by a drill {age} ago"]
-
-
-def _gossip(ring: Document | None) -> list[str]:
-    return [] if ring is None else ring_lines(ring)
-
-
-def _loop(status: Document) -> list[str]:
-    plan, loop = status["plan"], status["loop"]
-    code = "" if plan["code"] is None else f" ({plan['code']})"
-    lines = [
-        f"{plan['kind']}{code}: {plan['reason']}",
-        *[f"step: {step}" for step in _steps(plan)],
-        f"looks again in {duration_text(plan['look_again_seconds'])}",
-    ]
-    if loop["failures"]:
-        lines.append(
-            f"{format_count(loop['failures'], 'turn')} of {loop['turns']} failed"
-        )
-    age = loop["last_success_age_seconds"]
+def _loop(status: Status) -> Iterator[str]:
+    plan, loop = status.plan, status.loop
+    if plan.code is None or loop.problem is not None:  # else the headline has it
+        yield plan_text(plan)
+    yield from (f"step: {step}" for step in steps_of(plan))
+    if loop.failures:
+        yield f"{loop.failures} of its {loop.turns} checks failed; see e2d's log"
+    age = loop.last_success_age_seconds
     if age is not None and age >= STALE_SECONDS:
-        lines.append(f"last turned well {duration_text(age)} ago")
-    return lines
+        yield f"its last successful check was {duration_text(age)} ago"
 
 
-def _restart(restart: Document | None) -> list[str]:
-    if restart is None or restart["state"] == "done":
-        return []
-    rows = [f"{restart['state']}: {restart['reason']}"]
-    groups = ("restarted", "pending", "skipped")
-    return rows + [
-        f"{key}: {', '.join(restart[key])}" for key in groups if restart[key]
-    ]
+def _node(status: Status) -> str:
+    node = status.node
+    up = duration_text((status.at - node.started_at).total_seconds())
+    return (
+        f"{node.name or 'not named yet'} in cluster {node.cluster_name},"
+        f" e2d {node.e2d_version}, up {up}"
+    )
 
 
-def _stop(status: Document) -> str:
-    if status["safe_to_stop"]:
-        return "safe: a serving majority remains without this node"
-    if status["cluster"]["alarms"]:
-        return "not safe: etcd raised an alarm"
-    return "not safe: no serving majority is known to remain without this node"
-
-
-def _pause(status: Document) -> list[str]:
-    pause = status["pause"]
-    if pause is None:
-        return []
-    if pause["until"] == NO_END:
-        text = "until a person resumes,"
-    else:
-        left = (_parse_time(pause["until"]) - _parse_time(status["at"])).total_seconds()
-        text = f"until {pause['until']} ({duration_text(left)} left)"
-    text += f" by {pause['by']}"
-    return [text if not pause["reason"] else f"{text}: {pause['reason']}"]
-
-
-def _other_pauses(status: Document) -> list[str]:
-    names = status["cluster"].get("paused_nodes")  # an older daemon has none
-    if not names:
-        return []
-    return [
-        f"on {', '.join(names)}: no members are changed, nothing is restored, and no"
-        " old snapshots are removed; to end it, run e2d resume there"
-    ]
-
-
-def _warnings(status: Document) -> Iterator[Line]:
-    for warning in status["warnings"]:
-        yield from _lines("warning", warning, Tone.CAUTION)
-
-
-def _decision(decision: Document) -> Iterator[Line]:
-    plan = decision["plan"]
-    code = "" if plan["code"] is None else f" ({plan['code']})"
-    head = f"{decision['at']} {plan['kind']}{code}: {plan['reason']}"
-    yield from _lines("", head, indent=0)
-    if plan["remedy"] is not None:
-        yield from _lines("  to do", plan["remedy"], indent=DECISION_INDENT)
-    if plan["code"] is not None:
-        yield from _lines(
-            "  see", f"e2d explain {plan['code']}", indent=DECISION_INDENT
-        )
-    for number, step in enumerate(_steps(plan)):
-        label = "" if number else "  steps"
-        yield from _lines(label, step, indent=DECISION_INDENT)
-    yield from _lines("  outcome", decision["outcome"], indent=DECISION_INDENT)
-    for number, fact in enumerate(decision["observation"]):
-        label = "" if number else "  observed"
-        yield from _lines(label, fact, indent=DECISION_INDENT)
-
-
-def _steps(plan: Document) -> list[str]:
-    """The steps of a plan; none if it waits, since they only repeat its reason."""
-    return list(plan["steps"]) if plan["kind"] == "acting" else []
-
-
-def _decision_texts(decision: Document) -> Iterator[str]:
-    plan = decision["plan"]
-    yield plan["reason"]
-    yield plan["remedy"] or ""
-    yield from plan["steps"]
-    yield decision["outcome"]
-
-
-def _section(
-    label: str, texts: Sequence[str], tone: Tone = Tone.PLAIN
-) -> Iterator[Line]:
-    for number, text in enumerate(texts):
-        yield from _lines("" if number else label, text, tone)
-
-
-def _lines(
-    label: str, text: str, tone: Tone = Tone.PLAIN, *, indent: int = INDENT
-) -> Iterator[Line]:
-    for line in paragraph(label, printable(text), indent):
-        yield Line(line, tone)
-
-
-def _parse_time(text: str) -> datetime:
-    return datetime.fromisoformat(text)
+def _details(status: Status) -> Iterator[str]:
+    node, etcd, member = status.node, status.etcd, status.cluster.member
+    yield f"configuration {node.config}"
+    yield f"control socket {node.socket}"
+    if status.snapshots is not None:
+        yield f"snapshot store {status.snapshots.store}"
+    wait = duration_text(status.plan.look_again_seconds)
+    yield f"e2d has pid {node.pid} and checks again in {wait}"
+    process = "is not running" if etcd.pid is None else f"has pid {etcd.pid}"
+    adopted = ", adopted from an earlier e2d" if etcd.adopted else ""
+    yield f"etcd {process}, {format_count(etcd.starts, 'start')}{adopted}"
+    if member is not None:
+        yield f"raft term {member.raft_term}, index {member.raft_index}"

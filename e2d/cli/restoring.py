@@ -16,11 +16,11 @@ from twisted.internet.defer import CancelledError
 from e2d.api.documents import Document, preview_document
 from e2d.cli.daemon_access import DaemonLocation, save_snapshot_first, socket_candidates
 from e2d.cli.daemon_client import DaemonClient, find_daemon
-from e2d.cli.following import follow_order
-from e2d.cli.recover import Progress, RecoveryOptions, order_recovery
+from e2d.cli.following import Progress, follow_order
+from e2d.cli.recover import RecoveryOptions, order_recovery
 from e2d.cli.snapshot_origin import Origin
 from e2d.cli.snapshot_output import progress_bar
-from e2d.cli.terminal import Unreachable, WrongUsage
+from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
 from e2d.cli.text import printable, with_config
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.etcd.data.examination import DirectoryExaminer
@@ -29,6 +29,7 @@ from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.work_directory import WorkDirectory
+from e2d.status.document import Status
 from e2d.status.node_status import describe_data
 from e2d.tap.offline import OfflineNode, offline_node
 
@@ -73,10 +74,10 @@ class RestoreByHand:
             outcome = await (self._through(daemon) if daemon else self._offline())
         except (ClusterChangeRefused, DataDirectoryError, JobFailed) as error:
             why = with_config(str(error), os.path.abspath(self._loaded.source))
-            raise click.ClickException(printable(why)) from None
+            raise Failed(why) from None
         except OSError as error:
             why = explain_error(error, self._work.data_directory, "restore into it")
-            raise click.ClickException(printable(why)) from None
+            raise Failed(why) from None
         return {"version": self._backup.title, **self._origin.document, **outcome}
 
     @property
@@ -99,9 +100,8 @@ class RestoreByHand:
             daemon, status = await find_daemon(self._reactor, candidates)
         except (Unreachable, WrongUsage):  # none, or several of other directories
             return None
-        return (
-            daemon if status["node"]["data_dir"] == self._work.data_directory else None
-        )
+        data_dir = understood(Status, status).node.data_dir
+        return daemon if data_dir == self._work.data_directory else None
 
     async def _fetch(self, preview: Document) -> None:
         if not self._fetches_itself:
@@ -117,7 +117,8 @@ class RestoreByHand:
         self._work.put_signatures(self._fetcher.sign_replacement(replaced))
 
     async def _through(self, daemon: DaemonClient) -> Document:
-        store = ((await daemon.status())["snapshots"] or {}).get("store")
+        snapshots = (await daemon.status()).snapshots
+        store = None if snapshots is None else snapshots.store
         if (
             not self._fetches_itself
             and store != self._loaded.configuration.snapshot.file
@@ -132,7 +133,7 @@ class RestoreByHand:
         await self._fetch(preview)
         discard = self._work.remove_given
         try:
-            if (await daemon.status())["ready"]:
+            if (await daemon.status()).ready:
                 await save_snapshot_first(daemon)
         except (click.ClickException, CancelledError):
             discard()

@@ -7,14 +7,13 @@ Other nodes choose their names, so names are cleaned and cut before they are pri
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
 from e2d.cli.text import format_list, truncated
 from e2d.cluster.wording import duration_text
+from e2d.model import GossipState
+from e2d.status.ring_report import RingMemberReport, RingReport
 
 __all__ = ["NAME_WIDTH", "node_name", "ring_lines", "ring_remarks", "ring_summary"]
-
-Document = dict[str, Any]
 
 NAME_WIDTH = 32
 """Enough for host names, and for the names that e2d makes up."""
@@ -32,27 +31,23 @@ The status mentions health scores from here on.
 1 is usual for a while after a restart, when a node has to refute that it is dead.
 """
 
-RANKS = ("alive", "suspect", "dead", "departed", "left")
-NAMED_RANKS = ("suspect", "dead", "departed")
+NAMED_RANKS = (GossipState.SUSPECT, GossipState.DEAD, GossipState.FORGOTTEN)
 """The status names the nodes of these ranks."""
 
-PRESENT_RANKS = ("alive", "suspect")
+RANKS = (GossipState.ALIVE, *NAMED_RANKS, GossipState.LEFT)
+
+PRESENT_RANKS = (GossipState.ALIVE, GossipState.SUSPECT)
 
 FOREIGN_KINDS = (
     ("of another cluster", ("e2d",)),
-    ("of the original e2d", ("original",)),
-    ("not understood", ("unreadable", "silent")),
+    ("running Go e2d", ("original",)),
+    ("with missing or unreadable metadata", ("unreadable", "silent")),
 )
 
 
-def ring_lines(ring: Document) -> list[str]:
-    """
-    Summarize the ring, and name the nodes that have a problem.
-
-    :param ring: ``gossip`` of ``/status``.
-    :raises KeyError: it has another form. TypeError means the same.
-    """
-    if ring["members"] is None:
+def ring_lines(ring: RingReport) -> list[str]:
+    """Summarize the ring, and name the nodes that have a problem."""
+    if ring.members is None:
         return [ring_summary(ring)]
     return [
         ring_summary(ring),
@@ -62,66 +57,61 @@ def ring_lines(ring: Document) -> list[str]:
     ]
 
 
-def ring_summary(ring: Document) -> str:
+def ring_summary(ring: RingReport) -> str:
     """Count the nodes of each rank, or say why this node is not in the ring."""
-    ranks = ring["ranks"]
+    ranks = ring.ranks
     if ranks is None:
-        problem = ring["problem"]
-        return (
-            "not in the ring yet" if problem is None else f"not in the ring: {problem}"
-        )
-    counts = [f"{ranks[rank]} {rank}" for rank in RANKS if ranks[rank]]
-    sealed = "encrypted" if ring["encrypted"] else "not encrypted"
-    return f"{', '.join(counts) or 'nobody'}; {sealed}"
+        why = " yet" if ring.problem is None else f": {ring.problem}"
+        return f"this node is not in the gossip ring{why}"
+    counts = [f"{ranks[rank]} {rank.value}" for rank in RANKS if ranks.get(rank)]
+    sealed = "encrypted" if ring.encrypted else "not encrypted"
+    return f"{', '.join(counts) or 'no nodes'}; {sealed}"
 
 
-def ring_remarks(ring: Document) -> Iterator[str]:
+def ring_remarks(ring: RingReport) -> Iterator[str]:
     """Yield problems that are not about single nodes of the ring."""
-    unmet = [truncated(address, ADDRESS_WIDTH) for address in ring["unmet"]]
+    unmet = [truncated(address, ADDRESS_WIDTH) for address in ring.unmet]
     if unmet:
-        yield f"did not answer: {format_list(unmet, len(unmet), MAX_SHOWN)}"
-    for clash in ring["clashes"][:MAX_SHOWN]:
-        ago = duration_text(clash["seconds_ago"])
+        yield f"unreachable peers: {format_list(unmet, len(unmet), MAX_SHOWN)}"
+    for clash in ring.clashes[:MAX_SHOWN]:
         yield (
-            f"the name {truncated(clash['name'], NAME_WIDTH)} is claimed at"
-            f" {clash['held']} and, {ago} ago, at {clash['claimed']}"
+            f"two nodes use the name {truncated(clash.name, NAME_WIDTH)}: one at"
+            f" {clash.held} and, {duration_text(clash.seconds_ago)} ago, one at"
+            f" {clash.claimed}"
         )
-    if ring["health_score"] >= SLOW_HEALTH_SCORE:
-        score = ring["health_score"]
-        yield f"health score {score} (0 is well): this node or its network is slow"
-    if ring["members"] is not None and ring["problem"] is not None:
-        yield ring["problem"]
+    if ring.health_score >= SLOW_HEALTH_SCORE:
+        yield (
+            f"this node or its network is slow: its gossip health score is"
+            f" {ring.health_score}, and should be 0"
+        )
+    if ring.members is not None and ring.problem is not None:
+        yield ring.problem
 
 
-def node_name(member: Document) -> str:
+def node_name(member: RingMemberReport) -> str:
     """A node's name, made fit for a line."""
-    return truncated(member["name"], NAME_WIDTH)
+    return truncated(member.name, NAME_WIDTH)
 
 
-def _missing_nodes(ring: Document) -> Iterator[str]:
+def _missing_nodes(ring: RingReport) -> Iterator[str]:
     for rank in NAMED_RANKS:
-        found = [each for each in ring["members"] if each["rank"] == rank]
         texts = [
-            f"{node_name(each)} ({each['address']}) for"
-            f" {duration_text(each['for_seconds'])}"
-            for each in found[:MAX_SHOWN]
+            f"{node_name(each)} ({each.address}) for {duration_text(each.for_seconds)}"
+            for each in ring.members or ()
+            if each.rank is rank
         ]
         if texts:
-            yield f"{rank}: {format_list(texts, ring['ranks'][rank], MAX_SHOWN)}"
+            total = (ring.ranks or {}).get(rank, 0)
+            yield f"{rank.value}: {format_list(texts, total, MAX_SHOWN)}"
 
 
-def _foreign_nodes(ring: Document) -> Iterator[str]:
-    present = [each for each in ring["members"] if each["rank"] in PRESENT_RANKS]
+def _foreign_nodes(ring: RingReport) -> Iterator[str]:
+    present = [each for each in ring.members or () if each.rank in PRESENT_RANKS]
     for label, kinds in FOREIGN_KINDS:
         names = [
             node_name(each)
             for each in present
-            if each["kind"] in kinds
-            and (each["kind"] != "e2d" or _is_of_another_cluster(each))
+            if each.kind in kinds and (each.kind != "e2d" or each.own_cluster is False)
         ]
         if names:
             yield f"{label}: {format_list(names, len(names), MAX_SHOWN)}"
-
-
-def _is_of_another_cluster(member: Document) -> bool:
-    return member["own_cluster"] is False

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from e2d.cli.rendering import Document, Line, Tone
 from e2d.cli.ring_summary import node_name, ring_remarks, ring_summary
-from e2d.cli.text import printable, truncated
+from e2d.cli.text import Line, Tone, aligned, printable, truncated
 from e2d.cluster.wording import duration_text
+from e2d.model import GossipState
+from e2d.status.ring_report import RingMemberReport, RingReport
 
 __all__ = ["member_lines"]
 
@@ -30,55 +31,52 @@ COLUMNS = (
 )
 
 TONES = {
-    "suspect": Tone.CAUTION,
-    "dead": Tone.BAD,
-    "departed": Tone.CAUTION,
+    GossipState.SUSPECT: Tone.CAUTION,
+    GossipState.DEAD: Tone.BAD,
+    GossipState.FORGOTTEN: Tone.CAUTION,
 }
 
 
-def member_lines(ring: Document, *, everybody: bool) -> list[Line]:
+def member_lines(ring: RingReport, *, everybody: bool) -> list[Line]:
     """
     Render a table of the nodes, followed by a summary of the ring.
 
-    :param ring: ``gossip`` of ``/status``.
     :param everybody: whether to include nodes that left.
-    :raises KeyError: it has another form. TypeError and ValueError mean the same.
     """
     lines = [
         Line(printable(text)) for text in (ring_summary(ring), *ring_remarks(ring))
     ]
-    if ring["members"] is None:
+    if ring.members is None:
         return lines
-    shown = [each for each in ring["members"] if everybody or each["rank"] != "left"]
-    hidden = len(ring["members"]) - len(shown)
+    shown = [
+        each for each in ring.members if everybody or each.rank is not GossipState.LEFT
+    ]
+    hidden = len(ring.members) - len(shown)
     if hidden:
-        lines.append(Line(f"{hidden} that left: shown with --all"))
-    if ring["left_out"]:
-        lines.append(Line(f"{ring['left_out']} more, for which there is no room"))
+        lines.append(Line(f"{hidden} left the gossip ring; --all shows them"))
+    if ring.left_out:
+        lines.append(Line(f"{ring.left_out} more are not shown: the list is too long"))
     return [*_table(shown), Line(""), *lines]
 
 
-def _table(members: Sequence[Document]) -> Iterator[Line]:
+def _table(members: Sequence[RingMemberReport]) -> Iterator[Line]:
     rows = [(*COLUMNS, ""), *[(*_row(each), _note(each)) for each in members]]
-    tones = [Tone.PLAIN, *[TONES.get(each["rank"], Tone.PLAIN) for each in members]]
-    widths = [max(len(row[n]) for row in rows) for n in range(len(COLUMNS) + 1)]
-    for row, tone in zip(rows, tones, strict=True):
-        cells = [f"{cell:<{width}}" for cell, width in zip(row, widths, strict=True)]
-        yield Line("  ".join(cells).rstrip(), tone)
+    tones = [Tone.PLAIN, *[TONES.get(each.rank, Tone.PLAIN) for each in members]]
+    return map(Line, aligned(rows), tones)
 
 
-def _row(member: Document) -> Sequence[str]:
+def _row(member: RingMemberReport) -> Sequence[str]:
     return (
         node_name(member),
-        printable(member["rank"]),
-        duration_text(member["for_seconds"]),
-        _known(member["status"]),
-        printable(member["address"]),
-        _known(member["e2d_version"]),
-        _known(member["etcd_version"]),
-        _known(member["member_id"]),
-        _known(member["cluster_id"]),
-        str(member["incarnation"]),
+        member.rank.value,
+        duration_text(member.for_seconds),
+        _known(member.status),
+        printable(member.address),
+        _known(member.e2d_version),
+        _known(member.etcd_version),
+        _known(member.member_id),
+        _known(member.cluster_id),
+        str(member.incarnation),
     )
 
 
@@ -86,18 +84,18 @@ def _known(text: str | None) -> str:
     return UNKNOWN if text is None else truncated(text, VERSION_WIDTH)
 
 
-def _note(member: Document) -> str:
-    if member["local"]:
+def _note(member: RingMemberReport) -> str:
+    if member.local:
         return "this node"
-    if member["own_cluster"] is False:
+    if member.own_cluster is False:
         return "of another cluster"
-    match member["kind"]:
+    match member.kind:
         case "original":
-            return "original"
+            return "Go e2d"
         case "unreadable":
-            reason = truncated(member["unreadable"], REASON_WIDTH)
-            return f"not understood: {reason}"
+            reason = truncated(member.unreadable, REASON_WIDTH)
+            return f"unreadable metadata: {reason}"
         case "silent":
-            return "says nothing"
+            return "no metadata"
         case _:
             return ""

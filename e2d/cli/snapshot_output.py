@@ -14,9 +14,8 @@ from click._termui_impl import ProgressBar
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.names import SnapshotName
-from e2d.cli.rendering import Line, Tone
 from e2d.cli.terminal import print_lines
-from e2d.cli.text import format_count, format_size, format_time, printable
+from e2d.cli.text import Line, Tone, format_count, format_size, format_time, printable
 from e2d.model import format_id
 from e2d.snapshots.fetching import Backup
 

@@ -14,24 +14,23 @@ from e2d.cli.daemon_access import (
     daemon_options,
     socket_candidates,
 )
-from e2d.cli.rendering import (
-    Document,
-    Line,
-    Tone,
-    decision_lines,
-    decisions_about,
-    status_lines,
-)
+from e2d.cli.decisions import decision_lines, mentions, names_of
+from e2d.cli.rendering import status_lines
 from e2d.cli.terminal import (
-    NotUnderstood,
     Unreachable,
     print_json,
     print_lines,
     run_with_reactor,
+    understood,
 )
+from e2d.cli.text import Line, printable
+from e2d.status.document import Decisions, Status
+from e2d.status.json_form import Document
 
 if TYPE_CHECKING:
+    from e2d.cli.daemon_client import DaemonClient
     from e2d.interfaces import IDaemonReactor
+
 __all__ = ["status", "why"]
 
 WATCH_SECONDS = 1.0
@@ -39,17 +38,24 @@ WATCH_SECONDS = 1.0
 
 @click.command()
 @click.option("--watch", is_flag=True, help="Repeat every second, until Ctrl-C.")
+@click.option(
+    "-v", "--verbose", is_flag=True, help="Also show paths, process IDs and peer URLs."
+)
 @click.option("--json", "as_json", is_flag=True, help="For machines.")
 @daemon_options
-def status(where: DaemonLocation, *, watch: bool, as_json: bool) -> None:
-    """Show the state of this node, its etcd and its cluster."""
+def status(where: DaemonLocation, *, watch: bool, verbose: bool, as_json: bool) -> None:
+    """Show whether the cluster is healthy and, if not, what to do."""
     candidates = socket_candidates(where)
     if not watch:
         document = run_with_reactor(lambda reactor: _fetch(reactor, candidates))
-        _show_status(document, as_json=as_json)
+        _show_status(document, as_json=as_json, verbose=verbose)
         return
     try:
-        run_with_reactor(lambda reactor: _watch(reactor, candidates, as_json=as_json))
+        run_with_reactor(
+            lambda reactor: _watch(
+                reactor, candidates, as_json=as_json, verbose=verbose
+            )
+        )
     except click.Abort:
         return
 
@@ -64,7 +70,11 @@ async def _fetch(
 
 
 async def _watch(
-    reactor: IDaemonReactor, candidates: list[SocketCandidate], *, as_json: bool
+    reactor: IDaemonReactor,
+    candidates: list[SocketCandidate],
+    *,
+    as_json: bool,
+    verbose: bool,
 ) -> None:
     """Show the status until interrupted, also across restarts of the daemon."""
     from twisted.internet.task import deferLater
@@ -77,7 +87,7 @@ async def _watch(
             click.echo(error.format_message(), err=True)
         else:
             _clear(as_json=as_json)
-            _show_status(document, as_json=as_json)
+            _show_status(document, as_json=as_json, verbose=verbose)
         await deferLater(reactor, WATCH_SECONDS)
 
 
@@ -86,18 +96,12 @@ def _clear(*, as_json: bool) -> None:
         click.clear()
 
 
-def _show_status(document: Document, *, as_json: bool) -> None:
+def _show_status(document: Document, *, as_json: bool, verbose: bool) -> None:
     if as_json:
         print_json(document)
         return
-    try:
-        lines = status_lines(document)
-    except (KeyError, TypeError, ValueError):
-        raise NotUnderstood from None
-    if not sys.stdout.isatty():
-        print_lines(lines)
-        return
-    print_lines([*lines, Line("", Tone.PLAIN)])
+    lines = status_lines(understood(Status, document), verbose=verbose)
+    print_lines([*lines, Line("")] if sys.stdout.isatty() else lines)
 
 
 DEFAULT_DECISIONS = 5
@@ -120,20 +124,23 @@ def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) 
     """
     Show the last decisions and the reasons for them, the newest last.
 
-    With MEMBER, a name or an ID, only show decisions about that member.
+    The first decision is shown with all that e2d observed, the others with what had
+    changed. With MEMBER, a name or an ID, only decisions about that member are shown.
     """
-    decisions = ask_daemon(where, lambda daemon: daemon.decisions())
-    try:
-        if member is not None:
-            decisions = decisions_about(decisions, member)
-        shown = decisions[-last:]
-        lines = decision_lines(shown)
-    except (KeyError, TypeError, ValueError, AttributeError):
-        raise NotUnderstood from None
+
+    async def ask(daemon: DaemonClient) -> tuple[Document, set[str]]:
+        names = set() if member is None else names_of(member, await daemon.status())
+        return await daemon.decisions(), names
+
+    answer, names = ask_daemon(where, ask)
+    decisions = understood(Decisions, answer).decisions
+    shown = [
+        n for n, each in enumerate(decisions) if not names or mentions(each, names)
+    ]
     if as_json:
-        print_json({"decisions": shown})
+        print_json({"decisions": [answer["decisions"][n] for n in shown[-last:]]})
     elif shown:
-        print_lines(lines)
+        print_lines(decision_lines([decisions[n] for n in shown[-last:]]))
     else:
-        about = "" if member is None else f" that has to do with {member}"
-        click.echo(f"no decision{about} yet")
+        about = "" if member is None else f" about {printable(member)}"
+        click.echo(f"e2d on this node has no recent decision{about}")

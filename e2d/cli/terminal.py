@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from e2d.cli.rendering import Line, Tone
-from e2d.cli.text import printable
+from e2d.cli.text import Line, Tone, printable
+from e2d.status.json_form import from_json
 
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
 
 __all__ = [
+    "Failed",
     "NotUnderstood",
     "Unreachable",
     "WrongUsage",
@@ -28,6 +29,7 @@ __all__ = [
     "print_lines",
     "require_terminal",
     "run_with_reactor",
+    "understood",
     "warn_of_ignored",
 ]
 
@@ -37,6 +39,13 @@ INTERRUPT_TIMEOUT_SECONDS = 5.0
 """How long a command may clean up after Ctrl-C, unless it has given an order."""
 
 COLOURS = {Tone.GOOD: "green", Tone.BAD: "red", Tone.CAUTION: "yellow"}
+
+
+class Failed(click.ClickException):
+    """The command has failed: exit code 1. The message may quote other programs."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(printable(message))
 
 
 class Unreachable(click.ClickException):
@@ -59,6 +68,18 @@ class NotUnderstood(click.ClickException):
             "the daemon's answer is not understood: it may be of another version;"
             " use the command that came with it"
         )
+
+
+def understood(kind: type[T], answer: object) -> T:
+    """
+    Read an answer of the daemon, or a part of one, as a type.
+
+    :raises NotUnderstood: it has another form.
+    """
+    try:
+        return from_json(kind, answer)
+    except ValueError:
+        raise NotUnderstood from None
 
 
 def confirm(reason: str, question: str) -> None:

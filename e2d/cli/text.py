@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from enum import Enum
 from textwrap import wrap
 from typing import TYPE_CHECKING
+
+from attrs import frozen
 
 from e2d.cluster.wording import duration_text
 
@@ -15,6 +18,9 @@ if TYPE_CHECKING:
 
 __all__ = [
     "WIDTH",
+    "Line",
+    "Tone",
+    "aligned",
     "format_count",
     "format_days_left",
     "format_list",
@@ -22,6 +28,7 @@ __all__ = [
     "format_time",
     "paragraph",
     "printable",
+    "section",
     "truncated",
     "with_config",
 ]
@@ -31,6 +38,23 @@ WIDTH = 80
 
 _WHOLE_COMMAND = re.compile(r"e2d snapshot restore (\w+ )?-c [^;]*")
 """A command that is meant to be copied, and so is not wrapped."""
+
+
+class Tone(Enum):
+    """Whether a line is good or bad news, which decides its colour."""
+
+    PLAIN = "plain"
+    GOOD = "good"
+    BAD = "bad"
+    CAUTION = "caution"
+
+
+@frozen
+class Line:
+    """One line, without the newline."""
+
+    text: str
+    tone: Tone = Tone.PLAIN
 
 
 def format_size(size_bytes: float) -> str:
@@ -123,3 +147,18 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
         f"{each:<{indent}}{line}".replace("\0", " ")
         for each, line in zip(labels, lines or [""], strict=False)
     ]
+
+
+def section(
+    label: str, texts: Iterable[str], tone: Tone = Tone.PLAIN, *, indent: int = 10
+) -> Iterator[Line]:
+    """Printable paragraphs, with the label beside the first; nothing without any."""
+    for number, text in enumerate(texts):
+        for line in paragraph("" if number else label, printable(text), indent):
+            yield Line(line, tone)
+
+
+def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+    """The lines of a table, whose rows all have as many cells."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]

@@ -6,11 +6,13 @@ import click
 from attrs import asdict
 
 from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
-from e2d.cli.rendering import Document
-from e2d.cli.terminal import NotUnderstood, print_json
+from e2d.cli.terminal import print_json
 from e2d.cli.text import printable
 from e2d.cluster.tls_migration import MemberStage, next_action, stage_of
+from e2d.model import GossipState
 from e2d.model.tls_stage import TLSStage
+from e2d.status.document import Member, Status
+from e2d.status.json_form import Document
 
 __all__ = ["migration", "migration_document"]
 
@@ -25,11 +27,7 @@ _UNSIGNED = (
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def migration(where: DaemonLocation, *, as_json: bool) -> None:
     """Show how far the switch to TLS is, and the next step."""
-    status = ask_daemon(where, lambda daemon: daemon.status())
-    try:
-        document = migration_document(status)
-    except (KeyError, TypeError):
-        raise NotUnderstood from None
+    document = migration_document(ask_daemon(where, lambda daemon: daemon.status()))
     if as_json:
         print_json(document)
         return
@@ -41,17 +39,17 @@ def migration(where: DaemonLocation, *, as_json: bool) -> None:
     click.echo(printable(f"next: {document['next']['text']}"))
 
 
-def migration_document(status: Document) -> Document:
+def migration_document(status: Status) -> Document:
     """
     What ``--json`` prints, from a daemon's status.
 
     :raises click.ClickException: its member list may be out of date.
     """
-    cluster = status["cluster"]
-    if not (cluster["quorum"] and cluster["members"]):
-        reason = printable(status["plan"]["reason"])
+    cluster = status.cluster
+    if not (cluster.quorum and cluster.members):
+        reason = printable(status.plan.reason)
         raise click.ClickException(f"ask on a voter that serves; here, {reason}")
-    members = [_member(each, status) for each in cluster["members"]]
+    members = [_member(each, status) for each in cluster.members]
     members.sort(key=lambda each: each.name)
     action, name, text = next_action(members)
     just_keyed = all(each.stage is TLSStage.ACCEPT for each in members)
@@ -61,24 +59,24 @@ def migration_document(status: Document) -> Document:
             for each in members
         ],
         "next": {"action": action, "member": name, "text": text},
-        "notes": [_UNSIGNED] if just_keyed and status["snapshots"] else [],
+        "notes": [_UNSIGNED] if just_keyed and status.snapshots else [],
     }
 
 
-def _member(member: Document, status: Document) -> MemberStage:
-    ring, restart = status["gossip"], status["restart"]
-    restarts = restart is not None and restart["restarting"] == member["name"]
+def _member(member: Member, status: Status) -> MemberStage:
+    ring, restart = status.gossip, status.restart
+    restarts = restart is not None and restart.restarting == member.name
     nodes = [
         each
-        for each in (ring and ring["members"]) or ()
-        if each["member_id"] == member["member_id"] and each["rank"] == "alive"
+        for each in (ring and ring.members) or ()
+        if each.member_id == member.member_id and each.rank is GossipState.ALIVE
     ]
-    runs = any(each["status"] in {"running", "learning"} for each in nodes)
+    runs = any(each.status in {"running", "learning"} for each in nodes)
     return MemberStage(
-        name=member["name"] or member["member_id"],
-        member_id=member["member_id"],
-        stage=stage_of(member["peer_urls"], member["client_urls"]),
-        learner=member["role"] == "learner",
+        name=member.name or member.member_id,
+        member_id=member.member_id,
+        stage=stage_of(member.peer_urls, member.client_urls),
+        learner=member.role == "learner",
         serves=(ring is None or runs) and not restarts,
-        url_outdated=any(each["peer_url"] not in member["peer_urls"] for each in nodes),
+        url_outdated=any(each.peer_url not in member.peer_urls for each in nodes),
     )

@@ -1,12 +1,28 @@
-"""The first line of ``e2d status``, which ``systemctl status`` shows too."""
+"""
+The first line of ``e2d status``, which ``systemctl status`` shows too.
+
+Scripts match its first words: ``serving``, ``NOT serving`` or ``NOT KNOWN``.
+
+Note [Healthy]
+--------------
+A cluster is healthy if it has a leader, as many voters as its target size, all of them
+answer, and there is no alarm. If it serves and one of these is missing, it is degraded.
+If etcd did not answer all of that, its health is not known. Warnings don't change this
+word, since some last for months. But the line counts them.
+"""
 
 from __future__ import annotations
 
-from typing import Any
+from e2d.status.document import Cluster, Member, Status
 
-__all__ = ["CHILD_WORDS", "headline"]
-
-Document = dict[str, Any]
+__all__ = [
+    "CHILD_WORDS",
+    "headline",
+    "health",
+    "lacks_voters",
+    "voters_down",
+    "voters_text",
+]
 
 CHILD_WORDS = {
     "absent": "not running",
@@ -17,59 +33,80 @@ CHILD_WORDS = {
     "failed": "not running",
 }
 
-
-def headline(status: Document) -> str:
-    """
-    Say whether etcd serves clients and, if not, why.
-
-    :param status: the answer of ``/status``.
-    :raises KeyError: it has another form. TypeError means the same.
-    """
-    if status["loop"]["problem"] is not None:
-        return f"NOT KNOWN: {status['loop']['problem']}"
-    if not status["ready"]:
-        return _not_serving(status)
-    if status["plan"]["code"] is not None:
-        return _serving_but(status["plan"])
-    return _serving(status)
+_UP = ("well", "unmanaged")
+"""The standings of a voter whose etcd answers."""
 
 
-def _serving(status: Document) -> str:
-    cluster = status["cluster"]
-    members, member = cluster["members"], cluster["member"]
-    name = status["node"]["name"] or "without a name"
-    words = f"member {name}"
-    if members is not None:
-        number = len(members)
-        words = f"single {words}" if number == 1 else f"{words} of {number}"
-    if member is None:
-        return f"serving: {words}"
-    parts: list[str] = [f"{words} ({member['member_id']})"]
-    parts.append("leader" if _is_leader(member) else _follower_text(member))
-    parts.append(f"revision {member['revision']}")
-    return "serving: " + ", ".join(parts)
+def headline(status: Status) -> str:
+    """Say whether etcd serves clients and is healthy and, if not, why."""
+    plan, etcd = status.plan, status.etcd
+    halted = " halted" if plan.kind == "halt" else ""
+    if status.loop.problem is not None:
+        return f"NOT KNOWN: {status.loop.problem}"
+    if status.ready and plan.code is None:
+        return f"serving: {'; '.join(_serving(status))}"
+    if status.ready:
+        return f"serving, but{halted} ({plan.code}): {plan.reason}"
+    if plan.code is None:
+        state = CHILD_WORDS.get(etcd.state, etcd.state)
+        return f"NOT serving: {etcd.problem or f'etcd is {state}'}"
+    return f"NOT serving{halted and ', halted'} ({plan.code}): {plan.reason}"
 
 
-def _is_leader(member: Document) -> bool:
-    return bool(member["leader"] == member["member_id"])
+def health(cluster: Cluster) -> str:
+    """``healthy``, ``degraded`` or ``health not known``; see Note [Healthy]."""
+    local = cluster.member
+    leaderless = local is not None and local.leader is None
+    if cluster.alarms or leaderless or voters_down(cluster) or lacks_voters(cluster):
+        return "degraded"
+    unknown = None in (local, cluster.members, cluster.alarms) or not all(
+        _is_up(each, cluster) for each in _voters(cluster)
+    )
+    return "health not known" if unknown else "healthy"
 
 
-def _follower_text(member: Document) -> str:
-    if member["leader"] is None:
+def voters_down(cluster: Cluster) -> list[Member]:
+    """The voters whose etcd is known not to answer."""
+    return [each for each in _voters(cluster) if each.standing not in (None, *_UP)]
+
+
+def lacks_voters(cluster: Cluster) -> bool:
+    """Whether the cluster is known to have fewer voters than its target size."""
+    return cluster.members is not None and len(_voters(cluster)) < (cluster.size or 0)
+
+
+def voters_text(cluster: Cluster) -> str:
+    """``2 of 3 voters up``. Voters that are still to be added count as not up."""
+    voters = _voters(cluster)
+    up = sum(_is_up(each, cluster) for each in voters)
+    wanted = max(len(voters), cluster.size or 0)
+    return f"{up} of {wanted} voter{'' if wanted == 1 else 's'} up"
+
+
+def _voters(cluster: Cluster) -> list[Member]:
+    return [each for each in cluster.members or () if each.role != "learner"]
+
+
+def _is_up(member: Member, cluster: Cluster) -> bool:
+    local = cluster.member is not None and cluster.member.member_id == member.member_id
+    return local or member.standing in _UP
+
+
+def _serving(status: Status) -> list[str]:
+    cluster, count = status.cluster, len(status.warnings)
+    parts = [health(cluster)]
+    if count:
+        parts[0] += f", with {count} warning{'' if count == 1 else 's'}"
+    parts += sorted({f"alarm {each.alarm}" for each in cluster.alarms or ()})
+    if cluster.member is not None:
+        parts.append(_leader_text(cluster.member.leader, cluster))
+    if cluster.members is not None:
+        parts.append(voters_text(cluster))
+    return parts
+
+
+def _leader_text(leader: str | None, cluster: Cluster) -> str:
+    if leader is None:
         return "no leader"
-    role = "learner" if member["role"] == "learner" else "follower"
-    return f"{role} of {member['leader']}"
-
-
-def _serving_but(plan: Document) -> str:
-    halted = " halted" if plan["kind"] == "halt" else ""
-    return f"serving, but{halted} ({plan['code']}): {plan['reason']}"
-
-
-def _not_serving(status: Document) -> str:
-    etcd, plan = status["etcd"], status["plan"]
-    state = CHILD_WORDS.get(etcd["state"], etcd["state"])
-    if plan["code"] is None:
-        return f"NOT serving: {etcd['problem'] or f'etcd is {state}'}"
-    halted = ", halted" if plan["kind"] == "halt" else ""
-    return f"NOT serving{halted} ({plan['code']}): {plan['reason']}"
+    names = {each.member_id: each.name for each in cluster.members or ()}
+    return f"{names.get(leader) or f'member {leader}'} is the leader"

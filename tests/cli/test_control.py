@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any
+from datetime import UTC, datetime
 
+import click
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.documents import status_document
-from e2d.cli.control import restart_failure
+from e2d.cli.control import judge_restart, resumed_text
+from e2d.cli.following import Pending
+from e2d.status.document import Paused, Status, status_of
 from e2d.status.report import Report
 from simulation.fake_daemon import failed_report, serving_report, starting_report
 
 
-def status(report: Report, *, turns: int = 27) -> dict[str, Any]:
+def status(report: Report, *, turns: int = 27) -> Status:
     """The daemon's status after so many turns."""
-    return status_document(evolve(report, loop=evolve(report.loop, turns=turns)))
+    return status_of(evolve(report, loop=evolve(report.loop, turns=turns)))
 
 
 def halted(report: Report) -> Report:
@@ -28,11 +30,15 @@ def halted(report: Report) -> Report:
 
 
 class RestartFailureTests(SynchronousTestCase):
-    """`restart_failure`."""
+    """`judge_restart`."""
 
-    def failure(self, status: dict[str, Any]) -> str | None:
+    def failure(self, status: Status) -> str | None:
         """The failure of a restart before which there were two starts and 27 turns."""
-        return restart_failure(status, starts=2, turns=27)
+        try:
+            self.assertEqual(judge_restart(status, starts=2, turns=27), Pending())
+        except click.ClickException as error:
+            return error.message
+        return None
 
     def test_patience(self) -> None:
         """While etcd is starting, the restart has not failed."""
@@ -47,10 +53,7 @@ class RestartFailureTests(SynchronousTestCase):
     def test_halt(self) -> None:
         """A halt that was decided afterwards is a failure."""
         later = status(halted(failed_report()), turns=29)
-        self.assertEqual(
-            self.failure(later),
-            "etcd was stopped and is not started (E2D-H01): etcd failed 10 times",
-        )
+        self.assertRegex(self.failure(later), "not started.*E2D-H01.*failed 10 times")
 
     def started(self, report: Report) -> Report:
         """The same status with one more start."""
@@ -58,11 +61,8 @@ class RestartFailureTests(SynchronousTestCase):
 
     def test_started_and_halted(self) -> None:
         """If etcd was started before the halt, the message says so."""
-        later = status(self.started(halted(serving_report())), turns=29)
-        self.assertEqual(
-            self.failure(later),
-            "etcd was restarted, but (E2D-H01): etcd failed 10 times",
-        )
+        later = status(self.started(halted(starting_report())), turns=29)
+        self.assertRegex(self.failure(later), "restarted.*E2D-H01")
 
     def test_start_failed(self) -> None:
         """If etcd does not start, the message says why, and what to do."""
@@ -71,3 +71,30 @@ class RestartFailureTests(SynchronousTestCase):
             "etcd does not start: 127.0.0.1:2379 is in use by another process;"
             " stop that process or change clientAddr",
         )
+
+    def test_serves(self) -> None:
+        """The restart is over when etcd serves after one more start."""
+        self.assertIsNone(self.failure(status(serving_report())))
+        again = status(self.started(serving_report()))
+        self.assertIs(judge_restart(again, starts=2, turns=27), again)
+
+
+class ResumedTests(SynchronousTestCase):
+    """`resumed_text`."""
+
+    def test_pause(self) -> None:
+        """The text says who had paused e2d, until when, and why."""
+        pause = Paused(datetime(2026, 1, 2, 4, tzinfo=UTC), "uid 0", "disk")
+        self.assertEqual(
+            resumed_text(pause),
+            "ended the pause by uid 0 until 2026-01-02T04:00:00Z: disk",
+        )
+
+    def test_born_paused(self) -> None:
+        """A pause without an end and a reason is shown without them."""
+        pause = Paused(datetime.max.replace(tzinfo=UTC), "recovery.observe", "")
+        self.assertEqual(resumed_text(pause), "ended the pause by recovery.observe")
+
+    def test_none(self) -> None:
+        """The text says that there was no pause."""
+        self.assertEqual(resumed_text(None), "there was no pause")

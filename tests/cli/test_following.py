@@ -1,20 +1,60 @@
-"""Tests of `e2d.cli.following`: an interrupt at each moment of a command."""
+"""Tests of `e2d.cli.following`."""
 
 from __future__ import annotations
 
 import click
+from attrs import define, field
 
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.following import Interrupted, await_answer, follow_order
+from e2d.cli.following import (
+    Interrupted,
+    Pending,
+    await_answer,
+    follow_order,
+    poll_status,
+)
 from e2d.cli.terminal import Unreachable
+from e2d.status.document import Status, status_of
+from simulation.fake_daemon import serving_report
 
 
 async def sent(request: Deferred[str]) -> str:
     """The answer to a request."""
     return await request
+
+
+@define
+class ShowingDaemon:
+    """A client whose daemon has this status; None: it does not answer."""
+
+    reactor: Clock = field(factory=Clock)
+    shown: Status | None = None
+
+    async def status(self) -> Status:
+        """Return `shown`."""
+        if self.shown is None:
+            raise Unreachable("no daemon")
+        return self.shown
+
+
+class PollStatusTests(SynchronousTestCase):
+    """`poll_status`; ``test_rolling_restart`` has its limit and its news."""
+
+    def test_daemon_stops(self) -> None:
+        """There is no time limit unless one is given, and a lost daemon is an error."""
+        daemon = ShowingDaemon(shown=status_of(serving_report()))
+        polling = Deferred.fromCoroutine(
+            poll_status(daemon, lambda _status: Pending(), every=1.0)
+        )
+        daemon.reactor.advance(86400)
+        self.assertNoResult(polling)
+        daemon.shown = None
+        daemon.reactor.advance(1)
+        self.failureResultOf(polling, Unreachable)
 
 
 class FollowOrderTests(SynchronousTestCase):

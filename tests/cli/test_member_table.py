@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.documents import status_document
 from e2d.cli.member_table import member_rows
 from e2d.model import EtcdMember, EtcdRole, MemberID
+from e2d.status.document import status_of
 from e2d.status.report import ClusterReport, MemberReport
 from simulation.fake_daemon import MEMBER, serving_report
 
@@ -25,21 +23,17 @@ THREE = evolve(
     members=(MEMBER, JOINING, evolve(MEMBER, member_id=MemberID(0xA3), name="n3")),
     size=3,
     member_reports=(
-        MemberReport(
-            member_id=MEMBER.member_id, health="serving", since_seconds=130.0, node="n1"
-        ),
-        MemberReport(member_id=MemberID(0xA2), health="joining", node="n2"),
-        MemberReport(member_id=MemberID(0xA3), health="dead", since_seconds=4.0),
+        MemberReport(member_id=MEMBER.member_id, health="well", node="n1"),
+        MemberReport(member_id=MemberID(0xA2), health="unstarted", node="n2"),
+        MemberReport(member_id=MemberID(0xA3), health="silent", since_seconds=4.0),
     ),
 )
 
 
 def texts(cluster: ClusterReport) -> list[str]:
     """What is shown of a cluster."""
-    document: dict[str, Any] = status_document(
-        evolve(serving_report(), cluster=cluster)
-    )
-    return member_rows(document["cluster"])
+    status = status_of(evolve(serving_report(), cluster=cluster))
+    return member_rows(status.cluster, verbose=True)
 
 
 class MemberRowsTests(SynchronousTestCase):
@@ -52,14 +46,14 @@ class MemberRowsTests(SynchronousTestCase):
         self.assertEqual(
             texts(THREE),
             [
-                "2 voters; the size in force is 3",
-                "8e9e05c52164694d  n1             voter, leader  serving for 2 m 10 s",
+                "1 of 3 voters up; the target size is 3",
+                "n1         leader   well                 8e9e05c52164694d",
                 "  http://127.0.0.1:2380",
-                "a2                (not started)  learner        joining",
+                "(no name)  learner  not started          a2",
+                "  on the node n2",
                 "  http://10.0.0.2:2380",
                 "  http://[fd00::2]:2380",
-                "  on the node n2",
-                "a3                n3             voter          dead for 4 s",
+                "n3         voter    unreachable for 4 s  a3",
                 "  http://127.0.0.1:2380",
             ],
         )
@@ -68,18 +62,21 @@ class MemberRowsTests(SynchronousTestCase):
         """Without a size and e2d's judgement, only etcd's data is shown."""
         self.assertEqual(
             texts(evolve(THREE, members=(MEMBER,), size=None, member_reports=())),
-            ["8e9e05c52164694d  n1  voter, leader", "  http://127.0.0.1:2380"],
+            [
+                "1 of 1 voter up",
+                "n1  leader    8e9e05c52164694d",
+                "  http://127.0.0.1:2380",
+            ],
         )
 
     def test_a_name_that_moves_the_cursor(self) -> None:
         """Long names are cut, and control characters are removed."""
         hostile = evolve(MEMBER, name="\x1b[2J" + "n" * 99, peer_urls=("x\n",))
         lines = texts(evolve(THREE, members=(hostile,), size=None, member_reports=()))
-        self.assertIn("  ?[2Jnnnnnnnnnnnnnnnnn...  ", lines[0])
-        self.assertEqual(lines[1], "  x?")
+        self.assertIn("?[2Jnnnnnnnnnnnnnnnnn...  ", lines[1])
+        self.assertEqual(lines[2], "  x?")
 
     def test_not_known(self) -> None:
         """An unknown list of members is not shown as an empty one."""
-        self.assertEqual(
-            texts(evolve(THREE, members=None)), ["not known: no quorum proved the list"]
-        )
+        (text,) = texts(evolve(THREE, members=None))
+        self.assertRegex(text, "^not known.*quorum")

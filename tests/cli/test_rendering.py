@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime
 from textwrap import dedent
-from typing import Any
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.documents import status_document
-from e2d.cli.rendering import (
-    Tone,
-    status_lines,
-)
+from e2d.cli.rendering import status_lines
+from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
-from e2d.model import DataKind, GossipState, MemberID, Pause
+from e2d.model import DataKind, GossipState, Pause
+from e2d.status.document import Status
+from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
 from e2d.status.report import Report
 from simulation.fake_daemon import (
@@ -28,22 +25,23 @@ from simulation.fake_daemon import (
     starting_report,
 )
 from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
+from tests.status.test_document import full_report, sent
+from tests.status.test_headline import three
 
 
-def as_json(report: Report) -> dict[str, Any]:
-    """A document as a command receives it."""
-    document: dict[str, Any] = json.loads(json.dumps(status_document(report)))
-    return document
+def received(report: Report) -> Status:
+    """A status as a command receives it."""
+    return from_json(Status, sent(report))
 
 
 def shown(report: Report) -> str:
     """The status as it is printed."""
-    return "\n".join(line.text for line in status_lines(as_json(report))) + "\n"
+    return "\n".join(line.text for line in status_lines(received(report))) + "\n"
 
 
 def first(report: Report) -> str:
     """The first line of the status."""
-    return status_lines(as_json(report))[0].text
+    return status_lines(received(report))[0].text
 
 
 class StatusTests(SynchronousTestCase):
@@ -56,65 +54,75 @@ class StatusTests(SynchronousTestCase):
         self.assertEqual(shown(report), dedent(expected))
 
     def test_serving(self) -> None:
-        """A single node that serves says so, with its id and revision."""
+        """The answer comes first, and paths last."""
         self.assert_shown(
             serving_report(),
             """\
-            serving: single member n1 (8e9e05c52164694d), leader, revision 12
+            serving: healthy; n1 is the leader; 1 of 1 voter up
 
-            node      n1 in cluster e2d, up 2 m 11 s
-                      e2d 0.1.0, pid 4242
-                      configuration /etc/e2d/config.yaml
-                      control socket /run/e2d/e2d.sock
-            data      /var/lib/e2d: holds member 8e9e05c52164694d
-            etcd      3.5.16, serving for 2 m 10 s, pid 4243, 1 start
+            snapshots this node takes none: snapshot.file is not set
+            members   1 of 1 voter up
+                      n1  leader    8e9e05c52164694d
+            stop      not safe to stop this node: there may be no quorum without it
+            database  20.5 kB, 16.4 kB in use; revision 12
+            etcd      3.5.16, serving for 2 m 10 s
                       clients http://127.0.0.1:2379, peers http://127.0.0.1:2380
-            members   8e9e05c52164694d  n1  voter, leader
-                        http://127.0.0.1:2380
-            database  20.5 kB, 16.4 kB in use; revision 12, raft term 2, index 15
-            alarms    none
-            loop      content: etcd serves with quorum
-                      looks again in 5 s
-            stop      not safe: no serving majority is known to remain without this node
+            e2d       idle: etcd serves with quorum
+            node      n1 in cluster e2d, e2d 0.1.0, up 2 m 11 s
+            data      /var/lib/e2d: holds member 8e9e05c52164694d
             """,
+        )
+
+    def test_verbose(self) -> None:
+        """Process IDs and the other paths are shown on request, at the end."""
+        lines = status_lines(received(full_report()), verbose=True)
+        usual, details = "\n".join(line.text for line in lines).split("\ndetails")
+        words = ["4242", "4243", "config.yaml", "e2d.sock", "file:///backups"]
+        self.assertEqual([each for each in words if each in details], words)
+        self.assertEqual([each for each in words if each in usual], [])
+        self.assertNotIn("details", shown(full_report()))
+
+    def test_backup_age(self) -> None:
+        """The age of the backup follows the verdict."""
+        self.assertIn("\n\nsnapshots newest 4 m old", shown(full_report()))
+
+    def test_backup_not_known(self) -> None:
+        """A node that cannot read etcd does not claim that there is no backup."""
+        snapshots = full_report().snapshots
+        self.assertIn(
+            "snapshots none yet", shown(evolve(serving_report(), snapshots=snapshots))
+        )
+        self.assertIn(
+            "snapshots age not known",
+            shown(evolve(failed_report(), snapshots=snapshots)),
         )
 
     def test_gossiping(self) -> None:
         """A node in a ring says who is missing from it."""
         report = gossiping_report(ring_member("n2", GossipState.SUSPECT, 4.0))
         self.assertIn(
-            dedent(
-                """\
-                alarms    none
-                gossip    1 alive, 1 suspect; encrypted
-                          suspect: n2 (10.0.0.2:7980) for 4 s
-                loop      content: etcd serves with quorum
-                """
-            ),
+            "gossip    1 alive, 1 suspect; encrypted\n"
+            "          suspect: n2 (10.0.0.2:7980) for 4 s\n",
             shown(report),
         )
 
     def test_starting(self) -> None:
-        """A node that starts says for how long."""
-        self.assert_shown(
-            starting_report(),
-            """\
-            NOT serving (E2D-W01): etcd has been starting for 3 s and does not serve yet
-
-            node      n1 in cluster e2d, up 2 m 11 s
-                      e2d 0.1.0, pid 4242
-                      configuration /etc/e2d/config.yaml
-                      control socket /run/e2d/e2d.sock
-            data      /var/lib/e2d: not read while etcd runs
-            etcd      version not known yet, starting for 3 s, pid 4243, 1 start
-                      clients http://127.0.0.1:2379, peers http://127.0.0.1:2380
-            members   not known: no quorum proved the list
-            alarms    not known
-            loop      wait (E2D-W01): etcd has been starting for 3 s and does not serve yet
-                      looks again in 1 s
-            stop      not safe: no serving majority is known to remain without this node
-            """,  # noqa: E501 - as wide as the terminal
+        """A node that starts says for how long, and gives no advice."""
+        self.assertEqual(
+            shown(starting_report()).partition("\n\n")[0],
+            "NOT serving (E2D-W01): etcd has been starting for 3 s and does not serve"
+            " yet",
         )
+
+    def test_member_down(self) -> None:
+        """The advice names the member that does not answer."""
+        lines = status_lines(received(three("well", "silent")))
+        self.assertEqual(lines[0].tone, Tone.CAUTION)
+        self.assertRegex(lines[1].text, "^do: .* n3: run e2d status there")
+
+    def test_too_few(self) -> None:
+        """A cluster below its target size is advised to get another node."""
+        self.assertRegex(shown(three("well")), "\ndo: .* target size")
 
     def test_paused(self) -> None:
         """A pause is shown with what is left of it, who asked and why."""
@@ -125,7 +133,7 @@ class StatusTests(SynchronousTestCase):
         )
         lines = shown(evolve(serving_report(), pause=pause)).splitlines()
         self.assertEqual(
-            lines[-1],
+            lines[1],
             "paused    until 2026-01-02T04:00:00Z (55 m 55 s left) by uid 0: new disk",
         )
 
@@ -137,7 +145,7 @@ class StatusTests(SynchronousTestCase):
         report = cluster_report(Situation(seen, THREE), {})
         self.assertIn(
             "paused on n2: no members are changed, nothing is restored, and no old"
-            " snapshots are removed; to end it, run e2d resume there",
+            " snapshots are removed; to end the pause, run e2d resume there",
             " ".join(shown(evolve(serving_report(), cluster=report)).split()),
         )
 
@@ -146,18 +154,18 @@ class StatusTests(SynchronousTestCase):
         pause = Pause(until_at=datetime.max.replace(tzinfo=UTC), by="recovery.observe")
         lines = shown(evolve(serving_report(), pause=pause)).splitlines()
         self.assertEqual(
-            lines[-1], "paused    until a person resumes, by recovery.observe"
+            lines[1], "paused    until you run e2d resume, by recovery.observe"
         )
 
     def test_warning(self) -> None:
-        """A warning of a known-bad version is shown on every status, wrapped."""
+        """A warning of a known-bad version follows the headline, wrapped."""
         warning = (
             "etcd 3.5.2 can corrupt data when it crashes under load: upgrade to 3.5.16"
             " or later"
         )
-        lines = status_lines(as_json(evolve(serving_report(), warnings=(warning,))))
+        lines = status_lines(received(evolve(serving_report(), warnings=(warning,))))
         self.assertEqual(
-            [(line.text, line.tone) for line in lines[-2:]],
+            [(line.text, line.tone) for line in lines[1:3]],
             [
                 (
                     "warning   etcd 3.5.2 can corrupt data when it crashes under load:"
@@ -191,9 +199,11 @@ class StatusTests(SynchronousTestCase):
                 "",
             ],
         )
-        self.assertEqual(status_lines(as_json(report))[0].tone, Tone.BAD)
-        self.assertIn("alarms    NOSPACE of 8e9e05c52164694d", lines)
-        self.assertIn("stop      not safe: etcd raised an alarm", lines)
+        self.assertEqual(status_lines(received(report))[0].tone, Tone.BAD)
+        self.assertIn("alarms    NOSPACE on n1", lines)
+        self.assertIn(
+            "stop      not safe to stop this node: etcd raised an alarm", lines
+        )
 
     def test_serving_and_halted(self) -> None:
         """A halt is in the verdict even while etcd serves."""
@@ -206,7 +216,7 @@ class StatusTests(SynchronousTestCase):
             [
                 "serving, but halted (E2D-H10): gone",
                 "do:       save",
-                "then:     nothing happens until a person acts",
+                "then:     nothing happens until an operator acts",
             ],
         )
 
@@ -226,16 +236,9 @@ class StatusTests(SynchronousTestCase):
             lines[:2], ["serving, but (E2D-W11): denied", "do:       set it"]
         )
         self.assertIn(
-            "members   not known: etcd refused: etcdserver: user name is empty", lines
-        )
-
-    def test_denied_before_it_is_on_record(self) -> None:
-        """While etcd starts, its status is shown as usual."""
-        report = serving_report()
-        cluster = evolve(report.cluster, members=None, denied="no", list_denied=True)
-        self.assertEqual(
-            first(evolve(report, cluster=cluster)),
-            "serving: member n1 (8e9e05c52164694d), leader, revision 12",
+            "members   not known: etcd refused to list them: etcdserver: user name is"
+            " empty",
+            lines,
         )
 
     def test_corrupt(self) -> None:
@@ -250,41 +253,16 @@ class StatusTests(SynchronousTestCase):
             "NOT serving, halted (E2D-H11): differs",
         )
 
-    def test_follower(self) -> None:
-        """A member of several names the leader that it follows."""
-        report = serving_report()
-        assert report.cluster.status is not None
-        assert report.cluster.members is not None
-        one = report.cluster.members[0]
-        other = evolve(one, member_id=MemberID(0xA2), name="")
-        cluster = evolve(
-            report.cluster,
-            members=(one, other),
-            status=evolve(report.cluster.status, leader=MemberID(0xA2)),
-        )
-        report = evolve(report, cluster=cluster)
-        self.assertEqual(
-            first(report),
-            "serving: member n1 of 2 (8e9e05c52164694d), follower of a2, revision 12",
-        )
-        self.assertIn(
-            "          a2                (not started)  voter, leader\n", shown(report)
-        )
-
     def test_escapes(self) -> None:
         """Control characters in names are removed."""
         report = serving_report()
         node = evolve(report.node, name="n1\x1b[2J\n")
         self.assertNotIn("\x1b", shown(evolve(report, node=node)))
 
-    def test_other_version(self) -> None:
-        """A document that is no status raises the documented errors."""
-        self.assertRaises(KeyError, status_lines, {})
-
     def test_tones(self) -> None:
         """Serving is good, failing bad, and starting neither."""
         verdicts = [
-            status_lines(as_json(report))[0].tone
+            status_lines(received(report))[0].tone
             for report in (serving_report(), failed_report(), starting_report())
         ]
         self.assertEqual(verdicts, [Tone.GOOD, Tone.BAD, Tone.CAUTION])

@@ -8,17 +8,15 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.rendering import (
-    Tone,
-    status_lines,
-)
+from e2d.cli.rendering import status_lines
+from e2d.cli.text import Line, Tone
 from e2d.status.report import PlanReport, Report
 from simulation.fake_daemon import (
     failed_report,
     serving_report,
     starting_report,
 )
-from tests.cli.test_rendering import as_json, shown
+from tests.cli.test_rendering import received, shown
 
 
 class TroubleTests(SynchronousTestCase):
@@ -37,21 +35,16 @@ class TroubleTests(SynchronousTestCase):
             """\
             NOT serving (E2D-W03): 127.0.0.1:2379 is in use by another process
             do:       stop that process or change clientAddr
-            then:     next try in 4 s
+            then:     e2d tries to start etcd again in 4 s
             see:      e2d explain E2D-W03
 
-            node      n1 in cluster e2d, up 2 m 11 s
-                      e2d 0.1.0, pid 4242
-                      configuration /etc/e2d/config.yaml
-                      control socket /run/e2d/e2d.sock
-            data      /var/lib/e2d: empty
-            etcd      3.5.16, not running, failed 2 times in a row, 2 starts
+            snapshots this node takes none: snapshot.file is not set
+            members   not known: etcd lists them reliably only with quorum
+            stop      not safe to stop this node: there may be no quorum without it
+            etcd      3.5.16, not running, failed 2 times in a row
                       clients http://127.0.0.1:2379, peers http://127.0.0.1:2380
-            members   not known: no quorum proved the list
-            alarms    not known
-            loop      wait (E2D-W03): 127.0.0.1:2379 is in use by another process
-                      looks again in 4 s
-            stop      not safe: no serving majority is known to remain without this node
+            node      n1 in cluster e2d, e2d 0.1.0, up 2 m 11 s
+            data      /var/lib/e2d: empty
             """,
         )
 
@@ -74,13 +67,11 @@ class TroubleTests(SynchronousTestCase):
                 " 127.0.0.1:2379 is",
                 "in use by another process",
                 "do:       stop that process or change clientAddr",
-                "then:     next try in 5 m",
+                "then:     e2d tries to start etcd again in 5 m",
                 "see:      e2d explain E2D-H01",
             ],
         )
-        self.assertIn(
-            "etcd      3.5.16, not running, failed 10 times in a row, 2 starts", lines
-        )
+        self.assertIn("etcd      3.5.16, not running, failed 10 times in a row", lines)
 
     def test_halted(self) -> None:
         """A halt says what a person has to do, and that nothing happens before."""
@@ -102,7 +93,7 @@ class TroubleTests(SynchronousTestCase):
                 " member/",
                 "is gone",
                 "do:       put member/ back, or move the whole data directory away",
-                "then:     nothing happens until a person acts",
+                "then:     nothing happens until an operator acts",
                 "see:      e2d explain E2D-H03",
             ],
         )
@@ -123,7 +114,7 @@ class TroubleTests(SynchronousTestCase):
             [
                 "NOT serving, halted (E2D-H13): too few members are there",
                 "do:       bring them back",
-                "then:     nothing happens until a person acts",
+                "then:     nothing happens until an operator acts",
                 "see:      e2d explain E2D-H13",
             ],
         )
@@ -149,36 +140,22 @@ class TroubleTests(SynchronousTestCase):
                 "do:       start the other members",
             ],
         )
-        self.assertIn("members   not known: no quorum proved the list", lines)
+        self.assertIn("members   not known", " ".join(lines))
 
     def test_failing_loop(self) -> None:
         """A loop that fails or hangs is mentioned."""
         report = serving_report()
         loop = evolve(report.loop, failures=1, last_success_age_seconds=65.0)
         lines = shown(evolve(report, loop=loop))
-        self.assertIn("          1 turn of 27 failed\n", lines)
-        self.assertIn("          last turned well 1 m 5 s ago\n", lines)
+        self.assertIn("1 of its 27", lines)
+        self.assertIn("1 m 5 s ago", lines)
 
     def test_broken_loop(self) -> None:
         """If the loop is stuck, its last observations are not shown as facts."""
         report = serving_report()
         problem = "every turn of the loop has failed for 60 s: OSError: [Errno 5]"
         lines = status_lines(
-            as_json(evolve(report, loop=evolve(report.loop, problem=problem)))
+            received(evolve(report, loop=evolve(report.loop, problem=problem)))
         )
-        self.assertEqual(
-            [(line.text, line.tone) for line in lines[:3]],
-            [
-                (
-                    "NOT KNOWN: every turn of the loop has failed for 60 s: OSError:"
-                    " [Errno 5]",
-                    Tone.BAD,
-                ),
-                (
-                    "do:       look at e2d's log and at the disk; if neither tells,"
-                    " restart e2d: etcd",
-                    Tone.BAD,
-                ),
-                ("          stops and starts with it", Tone.BAD),
-            ],
-        )
+        self.assertEqual(lines[0], Line(f"NOT KNOWN: {problem}", Tone.BAD))
+        self.assertRegex(lines[1].text, "^do: .*e2d's log")

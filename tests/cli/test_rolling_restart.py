@@ -2,67 +2,83 @@
 
 from __future__ import annotations
 
-import click
+import io
+from contextlib import redirect_stderr
 
+import click
+from attrs import evolve
+
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.rendering import Document
-from e2d.cli.rolling_restart import RestartProgress
+from e2d.cli.rolling_restart import follow_restarts
+from e2d.status.document import Status, status_of
+from tests.cli.test_following import ShowingDaemon
+from tests.status.test_document import full_report
 
 
-def status(state: str, **fields: object) -> Document:
+def status(state: str, **fields: object) -> Status:
     """Of a node that serves, during the second order."""
-    usual = {
-        "order": 2,
-        "reason": "why",
-        "restarting": None,
-        "restarted": [],
-        "skipped": [],
-    }
-    return {
-        "etcd": {"state": "serving"},
-        "plan": {"kind": "content", "reason": "all is well"},
-        "restart": {"state": state, **usual, **fields},
-    }
+    usual = status_of(full_report())
+    return evolve(usual, restart=evolve(usual.restart, state=state, **fields))
 
 
-class ProgressTests(SynchronousTestCase):
-    """`RestartProgress`."""
+class FollowTests(SynchronousTestCase):
+    """`follow_restarts`."""
 
     def setUp(self) -> None:
         """Follow the second order."""
-        self.lines: list[str] = []
-        self.progress = RestartProgress(2, 0.0, self.lines.append)
-
-    def failure(self, seen: Document | None, now: float = 1.0) -> str:
-        """The line that the command ends with."""
-        return str(
-            self.assertRaises(click.ClickException, self.progress.is_done, seen, now)
+        self.daemon, self.printed = ShowingDaemon(), io.StringIO()
+        self.command = Deferred.fromCoroutine(
+            follow_restarts(self.daemon, {"order": 2, "new": True})
         )
+
+    def show(self, seen: Status | None, seconds: float = 1.0) -> None:
+        """After some time the command reads this status."""
+        self.daemon.shown = seen
+        with redirect_stderr(self.printed):
+            self.daemon.reactor.advance(seconds)
+
+    def failure(self) -> str:
+        """The line that the command ends with."""
+        return str(self.failureResultOf(self.command, click.ClickException).value)
 
     def test_earlier_order(self) -> None:
         """That the order before is done says nothing of this one."""
-        self.assertFalse(self.progress.is_done(status("done", order=1), 1.0))
-        self.assertTrue(self.progress.is_done(status("done"), 2.0))
+        self.show(status("done", order=1, restarted=("n2",)))
+        self.assertNoResult(self.command)
+        self.show(status("done", restarted=("n1",)))
+        self.successResultOf(self.command)
+        self.assertEqual(self.printed.getvalue(), "n1 was restarted and serves\n")
 
     def test_no_progress(self) -> None:
         """The time limit counts from the last news, which is shown once."""
         seen = status("running", restarting="n2")
-        self.assertFalse(self.progress.is_done(seen, 100.0))
-        self.assertFalse(self.progress.is_done(seen, 220.0))
-        self.assertIn("why; the order stands", self.failure(seen, 221.0))
-        self.assertEqual(self.lines, ["n2 is restarting"])
+        self.show(seen, 100.0)
+        self.show(seen, 120.0)
+        self.assertNoResult(self.command)
+        self.show(seen)
+        self.assertRegex(self.failure(), "why; .*--cancel")
+        self.assertEqual(self.printed.getvalue(), "n2 is restarting\n")
 
     def test_no_daemon(self) -> None:
         """A daemon that is gone is waited for, but not for ever."""
-        self.assertFalse(self.progress.is_done(None, 120.0))
-        self.assertIn("does not answer", self.failure(None, 121.0))
+        self.show(None, 120.0)
+        self.assertNoResult(self.command)
+        self.show(None)
+        self.assertIn("does not answer", self.failure())
 
-    def test_needs_a_person(self) -> None:
-        """The command does not wait for what only a person can mend."""
-        self.assertIn("why; the order stands", self.failure(status("blocked")))
-        self.assertIn("given up: why", self.failure(status("ended")))
+    def test_blocked(self) -> None:
+        """The command does not wait for what only an operator can fix."""
+        self.show(status("blocked"))
+        self.assertRegex(self.failure(), "why; .*--cancel")
+
+    def test_ended(self) -> None:
+        """An order that ended early is a failure."""
+        self.show(status("ended"))
+        self.assertIn("given up: why", self.failure())
 
     def test_skipped(self) -> None:
         """It is no success if a member was left out."""
-        self.assertIn("but n3", self.failure(status("done", skipped=["n3"])))
+        self.show(status("done", skipped=("n3",)))
+        self.assertIn("n3: run e2d restart", self.failure())

@@ -12,6 +12,8 @@ from functools import partial
 from pathlib import Path
 
 from e2d.cli.tls_migration import migration_document
+from e2d.status.document import Status
+from e2d.status.json_form import from_json
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import (
     FORMING,
@@ -37,7 +39,7 @@ def await_next(node: Node, action: str, stage: str, of: Node) -> None:
         status = node.view()
         if not (status and status["ready"] and status["cluster"]["members"]):
             return False
-        found = migration_document(status)
+        found = migration_document(from_json(Status, status))
         stages = {each["name"]: each["stage"] for each in found["members"]}
         return (found["next"]["action"], stages.get(of.name)) == (action, stage)
 

@@ -67,7 +67,7 @@ class SmokeTests(DaemonTestCase):
         self.assertEqual(only["name"], ours["node"]["name"])
         self.assertEqual(only["client_urls"], [f"http://{node.endpoint}"])
         self.assertEqual(ours["cluster"]["alarms"], [])
-        for_people = node.e2d("status")
+        for_people = node.e2d("status", "--verbose")
         self.assertEqual(for_people.code, 0)
         self.assertIn(member_id, for_people.out)
         self.assertIn(theirs["version"], for_people.out)

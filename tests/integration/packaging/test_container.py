@@ -34,7 +34,7 @@ class ContainerTests(PodmanTestCase):
     """A node in a container."""
 
     def start(
-        self, configuration: str = SINGLE, state: str = "serving: single member"
+        self, configuration: str = SINGLE, state: str = "serving: healthy"
     ) -> None:
         """Make the container, and wait for a state."""
         build_image()

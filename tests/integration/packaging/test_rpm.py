@@ -58,7 +58,7 @@ class RpmTests(PodmanTestCase):
             "podman exec -d -u e2d -e RUNTIME_DIRECTORY=/run/e2d e2d"
             " /usr/libexec/e2d/start"
         )
-        self.wait_status("serving: single member")
+        self.wait_status("serving: healthy")
 
     def test_install(self) -> None:
         """The unit is valid and disabled, and no file names the build directory."""
@@ -74,7 +74,7 @@ class RpmTests(PodmanTestCase):
         self.start()
         before = self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml")
         self.assertNotIn("not running yet", self.inside(f"{INSTALL} --replacepkgs"))
-        self.wait_status("serving: single member")
+        self.wait_status("serving: healthy")
         self.assertEqual(self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml"), before)
 
     def test_removal_keeps_data(self) -> None:

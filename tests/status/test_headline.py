@@ -1,0 +1,90 @@
+"""Tests of `e2d.status.headline`: when a cluster that serves is called healthy."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.membership.members import MemberReport
+from e2d.model import EtcdRole, MemberID
+from e2d.status.document import status_of
+from e2d.status.headline import headline
+from e2d.status.report import Report
+from simulation.fake_daemon import MEMBER, serving_report
+
+
+def three(*standings: str, **changes: object) -> Report:
+    """Of n1, with a target size of 3. n2, which leads, and n3 have the standings."""
+    report = serving_report()
+    others = {
+        evolve(
+            MEMBER,
+            member_id=MemberID(number),
+            name=f"n{number}",
+            role=EtcdRole.LEARNER if standing == "learner" else EtcdRole.VOTER,
+        ): standing
+        for number, standing in enumerate(standings, 2)
+    }
+    cluster = evolve(
+        report.cluster,
+        size=3,
+        status=evolve(report.cluster.status, leader=MemberID(2)),
+        members=(MEMBER, *others),
+        member_reports=tuple(
+            MemberReport(member_id=member.member_id, health=standing)
+            for member, standing in others.items()
+        ),
+    )
+    return evolve(report, cluster=evolve(cluster, **changes))
+
+
+def line(report: Report) -> str:
+    """The headline."""
+    return headline(status_of(report))
+
+
+class HealthTests(SynchronousTestCase):
+    """`headline`."""
+
+    def test_healthy(self) -> None:
+        """The leader is named. A member without e2d is as good as any."""
+        self.assertEqual(
+            line(three("well", "unmanaged")),
+            "serving: healthy; n2 is the leader; 3 of 3 voters up",
+        )
+
+    def test_member_down(self) -> None:
+        """One voter that does not answer is enough."""
+        self.assertEqual(
+            line(three("well", "unanswering")),
+            "serving: degraded; n2 is the leader; 2 of 3 voters up",
+        )
+
+    def test_learner(self) -> None:
+        """A learner does not make up for a voter, and does no harm beside enough."""
+        self.assertRegex(line(three("well", "learner")), "degraded.* 2 of 3 ")
+        self.assertRegex(line(three("well", "well", "learner")), "healthy.* 3 of 3 ")
+
+    def test_alarm(self) -> None:
+        """An alarm is named, also before the plan has it."""
+        report = three("well", "well", alarms=(("2", "NOSPACE"),))
+        self.assertIn("degraded; alarm NOSPACE", line(report))
+
+    def test_no_leader(self) -> None:
+        """An election is under way."""
+        status = evolve(serving_report().cluster.status, leader=None)
+        report = three("well", "well", status=status)
+        self.assertIn("degraded; no leader", line(report))
+
+    def test_not_known(self) -> None:
+        """Missing answers are not taken for good ones."""
+        denied = three(members=None, list_denied=True)
+        self.assertIn("not known; member 2 is the leader", line(denied))
+        self.assertIn("not known", line(three("well", "well", alarms=None)))
+        self.assertIn("not known", line(three("well", "well", member_reports=())))
+
+    def test_warnings(self) -> None:
+        """Warnings are counted beside the verdict."""
+        report = evolve(three("well", "well"), warnings=("one", "two"))
+        self.assertIn("healthy, with 2 warnings;", line(report))
