@@ -111,7 +111,7 @@ def error_text(error: BaseException) -> str:
     """An error as one line."""
     error = _cause(error)
     if isinstance(error, VerificationError):
-        return "TLS: the certificate is that of another host"
+        return "TLS: the server's certificate was issued for another host"
     if isinstance(error, SSLError):
         parts = error.args[0] if error.args else ()
         return "TLS: " + ("; ".join(str(part[-1]) for part in parts) or "refused")

@@ -26,23 +26,24 @@ __all__ = [
 _T = TypeVar("_T")
 
 _NOT_A_DIRECTORY = (
-    "a file is where a directory should be: move it, or name another dataDir"
+    "a file is where a directory should be: move it, or configure another dataDir"
 )
 
 _REMEDIES = {
-    errno.EACCES: "run e2d as its owner, or chown it to the user e2d runs as",
-    errno.EPERM: "run e2d as its owner, or chown it to the user e2d runs as",
+    errno.EACCES: "run e2d as the owner of this path, or chown it to e2d's user",
+    errno.EPERM: "run e2d as the owner of this path, or chown it to e2d's user",
     errno.EROFS: "the file system is read-only: mount it read-write "
     "(after an I/O error: check the disk first)",
     errno.ENOSPC: "the disk is full: free some space or enlarge it",
     errno.EDQUOT: "the disk quota is used up: free some space or raise it",
-    errno.EIO: "the disk failed: look at the kernel's log, replace the disk",
+    errno.EIO: "the disk failed: check the kernel's log, and replace the disk",
     errno.ENOTDIR: _NOT_A_DIRECTORY,
     errno.EEXIST: _NOT_A_DIRECTORY,
-    errno.ELOOP: "a symbolic link is where none may be: remove it",
-    errno.ENAMETOOLONG: "the path is too long: name another dataDir",
+    errno.ELOOP: "a symbolic link is not allowed here: remove it",
+    errno.ENAMETOOLONG: "the path is too long: configure another dataDir",
     errno.ENOLCK: "the file system cannot lock files: put dataDir on a local disk",
-    errno.ESTALE: "the file server has lost it: mount the file system again",
+    errno.ESTALE: "the network file system has lost the file: mount the file system"
+    " again",
     errno.EMFILE: "too many open files: raise LimitNOFILE",
 }
 
@@ -157,7 +158,7 @@ def set_aside(path: str) -> str:
         sync_directory(os.path.dirname(path))
     except OSError as error:
         return explain_error(error, path, "set it aside")
-    return f"it is kept as {aside}"
+    return f"the file is kept as {aside}"
 
 
 def write_file(path: str, content: bytes) -> None:

@@ -174,7 +174,7 @@ def decode(data: bytes, limits: Limits) -> Mapping[str, object]:
 def decode_stream(data: bytes, limits: Limits) -> Stream:
     """Decode as `decode` does, and keep the types."""
     if len(data) > limits.size_bytes:
-        raise GobError(f"a gob of more than {limits.size_bytes} bytes")
+        raise GobError(f"the gob data has more than {limits.size_bytes} bytes")
     stream = _Cursor(data)
     values = _ValueReader(limits)
     while True:
@@ -185,7 +185,7 @@ def decode_stream(data: bytes, limits: Limits) -> Stream:
         values.define(-identifier, message)
     structure = values.read_structure(identifier, message)
     if message.remaining or stream.remaining:
-        raise GobError("a gob with more than a value")
+        raise GobError("the gob data continues after its value")
     return Stream(fields=structure, identifier=identifier, types=values.types)
 
 
@@ -202,7 +202,7 @@ class _Cursor:
 
     def take(self, count: int) -> bytes:
         if count > self.remaining:
-            raise GobError("a gob that is cut off")
+            raise GobError("the gob data is cut off")
         start = self._position
         self._position += count
         return self._data[start : self._position]
@@ -217,7 +217,7 @@ class _Cursor:
             return first
         count = 0x100 - first
         if count > _NUMBER_BYTES:
-            raise GobError("a gob with a number of more than 64 bits")
+            raise GobError("the gob data has a number of more than 64 bits")
         return int.from_bytes(self.take(count), "big")
 
     def signed(self) -> int:
@@ -250,37 +250,39 @@ class _ValueReader:
     def define(self, identifier: int, message: _Cursor) -> None:
         """Read the definition of a type."""
         if identifier in self.types:
-            raise GobError("a gob that defines a type twice")
+            raise GobError("the gob data defines a type twice")
         if len(self.types) >= len(_BASIC) + self._limits.types:
-            raise GobError("a gob with too many types")
+            raise GobError("the gob data defines too many types")
         definition = self.read_structure(_WIRE_TYPE, message)
         if message.remaining:
-            raise GobError("a gob with more than a definition in one")
+            raise GobError("the gob data has extra bytes after a type definition")
         kind = _type_of(definition)
         if isinstance(kind, StructType) and len(kind.fields) > self._limits.fields:
-            raise GobError("a gob with too many fields")
+            raise GobError("the gob data defines a structure with too many fields")
         self.types[identifier] = kind
 
     def read_structure(self, identifier: int, cursor: _Cursor) -> Mapping[str, object]:
         """Read a value, which must be a structure."""
         kind = self.types.get(identifier)
         if not isinstance(kind, StructType):
-            raise GobError("a gob, but not of a structure")
+            raise GobError("the gob data is not a structure")
         return self._structure(kind, cursor)
 
     def _value(self, identifier: int, cursor: _Cursor) -> object:
         kind = self.types.get(identifier)
         if kind is None:
-            raise GobError("a gob of a type that it does not define")
+            raise GobError("the gob data uses a type that it does not define")
         if isinstance(kind, Kind):
             reader = _READERS.get(kind)
             if reader is None:
-                raise GobError("a gob with a value of an interface")
+                raise GobError(
+                    "the gob data has an interface value, which is not supported"
+                )
             return reader(cursor)
         if isinstance(kind, OpaqueType):
             return cursor.octets()
         if self._depth >= self._limits.depth:
-            raise GobError("a gob that nests too deeply")
+            raise GobError("the gob data is nested too deeply")
         self._depth += 1
         value = self._composite(kind, cursor)
         self._depth -= 1
@@ -293,7 +295,9 @@ class _ValueReader:
             case ListType(item, length):
                 count = cursor.unsigned()
                 if length is not None and count != length:
-                    raise GobError("a gob with an array of another length")
+                    raise GobError(
+                        "the gob data has an array whose length differs from its type"
+                    )
                 return [self._value(item, cursor) for _ in range(count)]
             case MapType(key, value):
                 return [
@@ -309,7 +313,7 @@ class _ValueReader:
         while distance := cursor.unsigned():
             index += distance
             if index >= len(kind.fields):
-                raise GobError("a gob with a field that its type has not")
+                raise GobError("the gob data has a field that its type does not define")
             name, identifier = kind.fields[index]
             values[name] = self._value(identifier, cursor)
         return values
@@ -341,7 +345,7 @@ def _type_of(definition: Mapping[str, object]) -> Type:
                 return _structure_type(kind.get("Field", []))
             case _:
                 return OpaqueType(gob_encoder=name == "GobEncoderT")
-    raise GobError("a gob with a definition of nothing")
+    raise GobError("the gob data has an empty type definition")
 
 
 def _structure_type(fields: Sequence[Mapping[str, object]]) -> StructType:

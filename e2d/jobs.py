@@ -94,7 +94,10 @@ class JobRunner:
                 STOP_SECONDS, self._clock
             )
         except defer.TimeoutError:
-            self._log.warn("A job does not end; the next start cleans up after it")
+            self._log.warn(
+                "A background job did not stop in time; e2d will clean up after it at"
+                " its next start"
+            )
 
     async def _all_ended(self) -> None:
         for lock in tuple(self._locks.values()):
@@ -118,6 +121,10 @@ class JobRunner:
 
     def _problem(self, failure: Failure, kind: JobKind) -> str:
         if failure.check(JobFailed, CancelledError):
-            return str(failure.value) or "it was cancelled"
-        self._log.failure("The job {kind} broke", failure=failure, kind=kind.value)
-        return "a defect of e2d: its log has more"
+            return str(failure.value) or "the job was cancelled"
+        self._log.failure(
+            "The job {kind} failed because of a bug in e2d",
+            failure=failure,
+            kind=kind.value,
+        )
+        return "a bug in e2d: see its log for details"

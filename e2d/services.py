@@ -195,7 +195,10 @@ class Repeater:
         # Once, not with every turn: the same error may come back all night.
         before, self._logged_error = self._logged_error, repr(failure.value)
         if before != self._logged_error:
-            self._log.failure("A turn was abandoned", failure=failure)
+            self._log.failure(
+                "A periodic task failed unexpectedly; e2d will run it again",
+                failure=failure,
+            )
         self._turn_ended(self._retry_seconds)
 
     def _turn_ended(self, delay: float) -> None:

@@ -52,7 +52,7 @@ _directory_option = click.option(
     "--cert-dir",
     metavar="DIR",
     type=click.Path(readable=False),
-    help="Where the files are. Default: here.",
+    help="The directory with the certificates. Default: the current one.",
 )
 _config_option = click.option(
     "-c",
@@ -60,19 +60,20 @@ _config_option = click.option(
     "path",
     metavar="FILE",
     type=click.Path(readable=False),
-    help="Take the files and the names from this configuration instead.",
+    help="Take the file paths and host names from this configuration instead.",
 )
 _key_option = click.option(
     "--key-type",
     type=click.Choice(list(KEY_TYPES)),
     metavar="TYPE",
-    help=f"One of {', '.join(KEY_TYPES)}. Default: {DEFAULT_KEY_TYPE}.",
+    help=f"The type of key, one of {', '.join(KEY_TYPES)}. Default:"
+    f" {DEFAULT_KEY_TYPE}.",
 )
 
 
 @click.group()
 def certs() -> None:
-    """Make, show and rotate certificates."""
+    """Create, show and rotate certificates."""
 
 
 certs.add_command(migration)
@@ -102,7 +103,7 @@ def _configuration(
         plain = config.load("{}", source="", host=host).configuration
         return evolve(plain, ca_cert=ca, ca_key=key, certs=plain.certs.next_to(ca))
     if directory is not None:
-        raise WrongUsage("give either -c or --cert-dir")
+        raise WrongUsage("give either -c or --cert-dir, not both")
     configuration = load_or_refuse(path, needs).configuration
     if not configuration.tls:
         raise WrongUsage(f"{path} has no caCert; add it, or give --cert-dir")
@@ -111,7 +112,10 @@ def _configuration(
 
 def _ca_files(configuration: Configuration) -> tuple[str, str]:
     if configuration.ca_cert is None or configuration.ca_key is None:
-        raise WrongUsage("the configuration has no caKey; give --cert-dir where it is")
+        raise WrongUsage(
+            "the configuration has no caKey; use --cert-dir with the directory that"
+            " contains ca.key"
+        )
     return configuration.ca_cert, configuration.ca_key
 
 
@@ -134,11 +138,15 @@ def _report(path: str, certificate: x509.Certificate) -> None:
     default=3650,
     show_default=True,
     metavar="N",
-    help="How long it is valid.",
+    help="How many days the CA is valid.",
 )
-@click.option("--force", is_flag=True, help="Replace a CA; its files are set aside.")
 @click.option(
-    "--renew", is_flag=True, help="Give the CA a new lifetime; its key stays."
+    "--force",
+    is_flag=True,
+    help="Replace an existing CA; copies of its files are kept.",
+)
+@click.option(
+    "--renew", is_flag=True, help="Extend the CA's validity, keeping its key."
 )
 def init(
     *,
@@ -150,16 +158,22 @@ def init(
     renew: bool,
 ) -> None:
     """
-    Make a CA: ca.crt and ca.key.
+    Create a CA: ca.crt and ca.key.
 
-    Make one for a cluster, not one for each node. Keep a copy of ca.key elsewhere: it
-    opens the cluster's backups. The original e2d needs --key-type rsa2048.
+    Create one CA for the whole cluster. Keep a copy of ca.key elsewhere: it is needed
+    to decrypt the cluster's backups. Go e2d needs --key-type rsa2048.
     """
     if renew and (force or key_type):
-        raise WrongUsage("--renew keeps the key: leave --force and --key-type out")
+        raise WrongUsage(
+            "--renew keeps the CA's key, so it cannot be used with --force or"
+            " --key-type"
+        )
     cert_path, key_path = _ca_files(_configuration(path, cert_dir, CA))
     if os.path.realpath(cert_path) == os.path.realpath(key_path):
-        raise WrongUsage(f"{cert_path} would lose its key; give that a file of its own")
+        raise WrongUsage(
+            f"caCert and caKey are both {cert_path}, so the key would be overwritten;"
+            " use a separate file for the key"
+        )
     with suppress(OSError):  # for the lock; writing says what is wrong
         os.makedirs(os.path.dirname(cert_path), 0o755)
     with _issuing(cert_path):
@@ -169,8 +183,8 @@ def init(
         existing = [each for each in (key_path, cert_path) if os.path.lexists(each)]
         if existing and not force:
             raise CertificateError(
-                f"{existing[0]} exists, and a cluster and its backups may depend on it;"
-                " name another --cert-dir, or replace it with --force"
+                f"{existing[0]} already exists, and a cluster and its backups may"
+                " depend on it; choose another --cert-dir, or replace it with --force"
             )
         key = KEY_TYPES[key_type or DEFAULT_KEY_TYPE]()
         certificate = make_authority(key, timedelta(days), _now()).certificate
@@ -186,14 +200,15 @@ def _keep_copies(paths: Sequence[str]) -> None:
             os.link(path, path + suffix, follow_symlinks=False)
         except OSError as error:
             raise CertificateError(
-                f"{path} can't be set aside: {error.strerror}; move it away"
+                f"cannot keep a copy of {path}: {error.strerror}; move the file away"
+                " and try again"
             ) from None
         _report_copies([path + suffix])
 
 
 def _report_copies(paths: Sequence[str]) -> None:
     for path in paths:
-        click.echo(printable(f"the old one is kept as {path}"))
+        click.echo(printable(f"the old file is kept as {path}"))
 
 
 def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
@@ -201,8 +216,8 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
     own = [each for each in certificates if belongs_to(key, each)]
     if not own or own[0].issuer != own[0].subject:
         raise CertificateError(
-            f"{cert_path} holds no certificate that {key_path} has signed for itself;"
-            " ask whoever made it for a new one"
+            f"{cert_path} cannot be renewed, because it contains no certificate that"
+            f" is self-signed with {key_path}; ask its issuer for a new one"
         )
     renewed = extend_authority(Authority(own[0], key), lifetime, _now())
     others = [each for each in certificates if each not in own]
@@ -219,24 +234,35 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
 @_directory_option
 @_config_option
 @click.option(
-    "--alt-names", metavar="A,B", multiple=True, help="More DNS names and addresses."
+    "--alt-names",
+    metavar="A,B",
+    multiple=True,
+    help="Additional DNS names and IP addresses for the certificates.",
 )
 @click.option(
     "--out-dir",
     metavar="DIR",
     type=click.Path(readable=False),
-    help="For another host: write there, with ca.crt and without this host's names.",
+    help="Issue for another host: write the files and a copy of ca.crt to DIR, and"
+    " leave out this host's names.",
 )
 @click.option(
-    "--client-cn", metavar="USER", help="The client's user in etcd; empty for none."
+    "--client-cn",
+    metavar="USER",
+    help="The client certificate's common name, which is its etcd user; empty for"
+    " none.",
 )
-@click.option("--json-gateway", is_flag=True, help="As certs.jsonGateway: true.")
+@click.option(
+    "--json-gateway",
+    is_flag=True,
+    help="Make server.crt usable by etcd's JSON gateway, as certs.jsonGateway does.",
+)
 @_key_option
 @click.option(
     "--days",
     type=_DAYS,
     metavar="N",
-    help="How long they are valid. Default: certs.lifetime, a year.",
+    help="How many days the certificates are valid. Default: certs.lifetime, a year.",
 )
 def generate(
     kind: str,
@@ -250,10 +276,10 @@ def generate(
     """
     Issue certificates with new keys.
 
-    Those of the server and the peer name this host, all its addresses, loopback, and
-    --alt-names. One that is replaced keeps its names, its user and its type of key;
-    remove it first to drop those. The old files are kept beside the new ones, which a
-    running etcd uses at once.
+    The server and peer certificates name this host, all its addresses, loopback, and
+    --alt-names. A certificate that is replaced keeps its names, its user and its key
+    type; remove its file first to drop those. Copies of the old files are kept. A
+    running etcd uses the new files at once.
     """
     from e2d.discovery.host import available_addresses
 
@@ -262,12 +288,12 @@ def generate(
     if not os.path.lexists(cert_path):
         raise click.ClickException(
             printable(
-                f"{cert_path} does not exist; name the CA's --cert-dir, or make one"
-                " with e2d certs init"
+                f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
+                " create a CA with e2d certs init"
             )
         )
     if out_dir is not None and path is not None:
-        raise WrongUsage("--out-dir goes with --cert-dir, not with -c")
+        raise WrongUsage("--out-dir cannot be used with -c; use it with --cert-dir")
     with _issuing(cert_path):
         authority = load_authority(cert_path, key_path, _now())
         if out_dir is not None:
@@ -292,7 +318,11 @@ def _generate(leaf: Leaf, authority: Authority, key_type: str | None) -> None:
     _report(leaf.files.cert, read_certificates(leaf.files.cert)[0])
     for each in leaf.needs.names:
         if not authority.may_certify(each):
-            click.echo(f"warning: the CA may not certify {each.value}", err=True)
+            click.echo(
+                f"warning: the CA may not certify {each.value}, so the certificate"
+                " does not include that name",
+                err=True,
+            )
 
 
 # The original's short name.
@@ -308,18 +338,24 @@ def _warn_without_names(other_host: Configuration) -> None:
         other_host.certs.alt_names or os.path.exists(other_host.certs.peer_cert or "")
     ):
         click.echo(
-            "warning: without --alt-names they are good for loopback only", err=True
+            "warning: without --alt-names the certificates are valid for loopback"
+            " addresses only",
+            err=True,
         )
 
 
 def _copy_ca(source: str, destination: Configuration) -> None:
     cert_path, key_path = _ca_files(destination)
     if os.path.lexists(key_path):
-        raise CertificateError(f"{key_path} exists; name an --out-dir without a CA")
+        raise CertificateError(
+            f"{key_path} exists; choose an --out-dir that does not contain a CA's key"
+        )
     ours = read_certificates(source)
     theirs = read_certificates(cert_path) if os.path.lexists(cert_path) else ours
     if set(map(ca_id, ours)).isdisjoint(map(ca_id, theirs)):
-        raise CertificateError(f"{cert_path} is another CA; name another --out-dir")
+        raise CertificateError(
+            f"{cert_path} belongs to another CA; choose another --out-dir"
+        )
     if os.path.lexists(cert_path):
         if theirs == ours:
             return
@@ -363,7 +399,7 @@ def _with_options(
 @certs.command()
 @_directory_option
 @_config_option
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
     """
     Show the names and the expiry of certificates, and what is wrong with them.
@@ -424,12 +460,13 @@ def _documents(kind: str, path: str, now: datetime) -> Iterator[dict[str, Any]]:
 
 def _lines(document: dict[str, Any]) -> Iterator[str]:
     yield printable(document["path"])
+    left = format_days_left(document["days_left"])
     rows = {
-        "subject": f"{document['subject']}, with a key of {document['key_type']}",
+        "subject": f"{document['subject']}, key type {document['key_type']}",
         "issuer": document["issuer"],
         "names": ", ".join(document["names"]),
         "used as": " and ".join(document["usages"]),
-        "ends": f"{document['expires_at']}: {format_days_left(document['days_left'])}",
+        "expires": f"{document['expires_at']}: {left}",
         "sha256": document["sha256"],
     }
     for label, text in rows.items():

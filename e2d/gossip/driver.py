@@ -38,7 +38,7 @@ from e2d.swim.effects import (
     Refuted,
     SendPacket,
 )
-from e2d.swim.errors import Fault, WireError
+from e2d.swim.errors import WireError
 from e2d.swim.messages import (
     Ack,
     Message,
@@ -52,15 +52,9 @@ from e2d.swim.protocol import Swim
 
 __all__ = ["Driver", "ExchangeCallback"]
 
-_REMEDIES = {
-    Fault.SEALED: "; if the keys of the ring were changed while this node was down,"
-    " give it the new one in gossip.keys",
-    Fault.LABEL: "; nodes of one ring have the same cluster.name and gossip.label",
-}
-
 _REACHES_ITSELF = (
-    "leads back to this node: name the nodes behind a balancer one by one, and leave"
-    " out a second address of this node"
+    "the address leads back to this node: list the nodes behind a load balancer"
+    " individually, and leave out other addresses of this node"
 )
 
 ExchangeCallback = Callable[[PeerAddress, str | None], None]
@@ -136,7 +130,7 @@ class Driver:
         except WireError as error:
             self._traffic.count_dropped(error.fault)
             address = address_of(source)
-            reason = f"{error.reason}{_REMEDIES.get(error.fault, '')}"
+            reason = f"dropped a packet: {error.reason}"
             self._warnings.warn(address.host, address.port, error.fault, reason)
             return
         for fault in unpacked.dropped:
@@ -284,7 +278,7 @@ class Driver:
         return result
 
     def _task_failed(self, failure: Failure) -> None:
-        self._log.failure("A connection of the ring was given up", failure=failure)
+        self._log.failure("A gossip connection failed unexpectedly", failure=failure)
 
     async def _push_pull(self, effect: ExchangeState) -> None:
         problem = await self._try_push_pull(effect)
@@ -302,7 +296,7 @@ class Driver:
         except StreamFailed as error:
             return error.reason
         if not isinstance(reply, PushPull):
-            return "answers something else than its state"
+            return "the peer did not reply with its member list"
         if self._stopped:
             return None
         if self._is_own_state(reply.user_state):
@@ -310,7 +304,10 @@ class Driver:
         effects = self._swim.handle_state_reply(effect, reply, self._now())
         self._perform(effects)
         refused = (each for each in effects if isinstance(each, MergeRefused))
-        return next((f"is refused: {each.reason}" for each in refused), None)
+        return next(
+            (f"the peer's member list was rejected: {each.reason}" for each in refused),
+            None,
+        )
 
     async def _ping_by_stream(self, effect: PingByStream) -> None:
         try:

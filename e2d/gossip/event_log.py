@@ -23,6 +23,7 @@ from e2d.swim.effects import (
     ReachedByStream,
     Refuted,
 )
+from e2d.swim.errors import Fault
 from e2d.swim.messages import MemberState
 
 __all__ = ["RateLimitedWarnings", "log_event"]
@@ -34,6 +35,13 @@ A warning is repeated after this time, so that a person who reads the log later 
 
 MAX_REMEMBERED = 256
 """The limit for remembered warnings: forged source addresses do not flood the log."""
+
+_REMEDIES: dict[str, str] = {
+    **dict.fromkeys(Fault, "; this is harmless unless that is a node of this cluster"),
+    Fault.SEALED: "; all nodes need the same key: if it was changed while this node was"
+    " down, put the new one in gossip.keys and restart e2d",
+    Fault.LABEL: "; all nodes of a cluster need the same cluster.name and gossip.label",
+}
 
 
 @define(eq=False)
@@ -69,7 +77,7 @@ class RateLimitedWarnings:
             "Gossip with {host} port {port}: {reason}",
             host=host,
             port=port,
-            reason=reason,
+            reason=reason + _REMEDIES.get(kind, ""),
         )
 
     def _has_room(self, now: float) -> bool:
@@ -97,23 +105,26 @@ def log_event(event: Event, own_name: bytes, log: Logger) -> None:
         case PeerJoined() | PeerCleared() | PeerForgotten() | PeerLeft():
             _log_peer(event.peer, _describe(event), log)
         case PeerSuspected(peer=peer, by=by):
-            _log_peer(peer, f"does not answer gossip, says {name_of(by)}", log)
+            _log_peer(
+                peer, f"does not answer gossip, as reported by {name_of(by)}", log
+            )
         case ReachedByStream():
             _log_peer(
                 event.peer,
-                "answers gossip by TCP and not by UDP: a firewall, or a network that"
-                " loses packets? Open the gossip port for UDP both ways",
+                "answers gossip over TCP but not over UDP, because of a firewall or"
+                " packet loss; open the gossip port for UDP in both directions",
                 log,
             )
         case Refuted():
             log.info(
-                "The ring had a wrong state of this node, which refuted it"
-                " (incarnation {incarnation})",
+                "The gossip ring had wrong information about this node, and this node"
+                " has corrected it (incarnation {incarnation})",
                 incarnation=event.incarnation,
             )
         case PauseDetected():
             log.info(
-                "Gossip stood still for {seconds} s: this counts against nobody",
+                "Gossip on this node was suspended for {seconds} s; other nodes are"
+                " not suspected for their silence during that time",
                 seconds=round(event.seconds, 1),
             )
         case _:
@@ -123,15 +134,18 @@ def log_event(event: Event, own_name: bytes, log: Logger) -> None:
 def _describe(event: PeerJoined | PeerCleared | PeerForgotten | PeerLeft) -> str:
     match event:
         case PeerJoined():
-            return "is in the ring"
+            return "is in the gossip ring"
         case PeerCleared():
             return "answers gossip again"
         case PeerForgotten():
-            return "has been gone for long: the ring forgets it"
+            return "has been gone for a long time, and is dropped from the gossip ring"
         case PeerLeft():
             if event.peer.state is MemberState.LEFT:
-                return "left the ring, as it said"
-            return "is dead to the ring: it did not answer gossip for too long"
+                return "left the gossip ring cleanly"
+            return (
+                "is declared dead in the gossip ring, because it did not answer for"
+                " too long"
+            )
 
 
 def _log_peer(peer: Peer, what: str, log: Logger) -> None:

@@ -133,7 +133,7 @@ class Payloads:
 
     def _read_metadata(self, metadata: bytes) -> GossipMeta:
         if len(metadata) > MAX_METADATA_BYTES:
-            raise PayloadError(f"more than {MAX_METADATA_BYTES} bytes")
+            raise PayloadError(f"the metadata has more than {MAX_METADATA_BYTES} bytes")
         if self._compat is None or is_packed(metadata):
             return decode_meta(metadata)
         member = decode_member(metadata)
@@ -203,5 +203,7 @@ class Payloads:
         :raises PayloadError: it is not a status message, or this ring has no originals.
         """
         if self._compat is None:
-            raise PayloadError("a message that this ring does not carry")
+            raise PayloadError(
+                "broadcasts are accepted only from Go e2d, and only with gossip.compat"
+            )
         return decode_status(payload)

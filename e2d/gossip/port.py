@@ -133,7 +133,9 @@ class StreamServer(ServerFactory):
         self._connections.pop(connection, None)
 
     def _serving_failed(self, failure: Failure) -> None:
-        self._log.failure("An answer to a peer was given up", failure=failure)
+        self._log.failure(
+            "Answering a gossip request failed unexpectedly", failure=failure
+        )
 
 
 @define(eq=False, kw_only=True)

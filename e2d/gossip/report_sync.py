@@ -265,7 +265,9 @@ class _ReportSender:
         return True
 
     def _sending_failed(self, failure: Failure) -> bool:
-        self._sync.log.failure("A report could not be sent", failure=failure)
+        self._sync.log.failure(
+            "This node's state could not be sent to a gossip peer", failure=failure
+        )
         return False
 
     def _sending_done(self, succeeded: bool) -> None:

@@ -199,7 +199,7 @@ class GossipService(Service):
             self._framing = evolve(self._framing, keyring=keyring)
             await self._port.open()
         except RingKeyError as error:
-            self._retry_later(f"gossip has no key: {error}")
+            self._retry_later(f"gossip cannot start without a usable key: {error}")
             return
         except CannotListenError as error:
             reason = getattr(error.socketError, "strerror", None) or error.socketError
@@ -218,13 +218,13 @@ class GossipService(Service):
         return str(self._settings.listen)
 
     def _open_failed(self, failure: Failure) -> None:
-        self._log.failure("Gossip could not begin", failure=failure)
-        self._retry_later("gossip could not begin: a defect of e2d, see its log")
+        self._log.failure("Gossip could not start", failure=failure)
+        self._retry_later("gossip could not start because of a bug in e2d, see its log")
 
     def _retry_later(self, problem: str) -> None:
         self._failures += 1
         if problem != self._problem:
-            self._log.error("{problem}. It is tried again", problem=problem)
+            self._log.error("{problem}. e2d keeps retrying", problem=problem)
             self._problem = problem
             self._notify_listeners()
         if not self.running:
@@ -290,7 +290,7 @@ class GossipService(Service):
     async def send_message(self, to: NodeName, message: bytes) -> None:
         """See `IGossipRing.send_message`."""
         if self._session is None:
-            raise MessageUndelivered(to, "this node does not gossip")
+            raise MessageUndelivered(to, "gossip is not running on this node")
         await self._session.send_message(to, message)
 
     def subscribe_to_messages(
@@ -374,7 +374,9 @@ class GossipService(Service):
             leaving.addCallback(self._session_ended)  # type: ignore[unused-awaitable]
 
     def _leave_failed(self, failure: Failure) -> None:
-        self._log.failure("The ring was not left in order", failure=failure)
+        self._log.failure(
+            "This node could not leave the gossip ring cleanly", failure=failure
+        )
 
     def _session_ended(self, _result: None) -> None:
         self._session = None
@@ -415,4 +417,6 @@ class GossipService(Service):
         try:
             listener()
         except Exception:  # noqa: BLE001 - awaits nothing; the ring must go on
-            self._log.failure("A listener of the ring failed")
+            self._log.failure(
+                "Handling a change in the gossip ring failed unexpectedly"
+            )

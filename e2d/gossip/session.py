@@ -268,11 +268,13 @@ class RingSession:
         """See `IGossipRing.send_message`."""
         peer = self._find_peer(to)
         if peer is None or peer.state in _GONE:
-            raise MessageUndelivered(to, "is not alive in the ring")
+            raise MessageUndelivered(
+                to, "the recipient is not alive in the gossip ring"
+            )
         sender = self._local_node.announcement.name
         message = UserMessage(payload=pack_direct_message(sender, content))
         if to == sender:
-            raise MessageUndelivered(to, "is this node")
+            raise MessageUndelivered(to, "the recipient is this node itself")
         self._sent_messages.append(message_fingerprint(message.payload, to))
         try:
             await self._driver.send_message(peer.address, message)
@@ -289,8 +291,8 @@ class RingSession:
             await left
         except defer.TimeoutError:
             self._context.log.warn(
-                "The ring could not be told that this node leaves: it will declare the"
-                " node dead instead"
+                "The other nodes could not be notified that this node is leaving the"
+                " gossip ring; they will declare it dead instead"
             )
         await self.stop()
 
@@ -355,7 +357,7 @@ class RingSession:
             case BroadcastDone(subject=BroadcastSubject.LEAVE):
                 self._leave_broadcast_done()
             case MergeRefused(source=source, reason=reason):
-                self._warn(source, "merge", f"a state is refused: {reason}")
+                self._warn(source, "merge", f"rejected its member list: {reason}")
             case NameConflict(claimed=claimed, held=held):
                 self._warn_name_clash(
                     name_of(held.name), address_of(held.address), claimed
@@ -368,21 +370,29 @@ class RingSession:
             return self._member_table.handle_event(event, self._now())
         except PayloadError as error:
             assert isinstance(event, StateMerged)
-            self._warn(event.source, "state", f"its report is {error.reason}")
+            self._warn(
+                event.source,
+                "state",
+                f"ignored its invalid state report: {error.reason}",
+            )
             return False
 
     def _read_broadcast(self, source: PeerAddress, payload: bytes) -> bool:
         try:
             return self._member_table.read_broadcast(payload)
         except PayloadError as error:
-            self._warn(source, "message", f"a message is {error.reason}")
+            self._warn(
+                source, "message", f"ignored an invalid broadcast: {error.reason}"
+            )
             return False
 
     def _read_direct_message(self, source: PeerAddress, payload: bytes) -> None:
         try:
             sender, content = unpack_direct_message(payload)
         except PayloadError as error:
-            self._warn(source, "message", f"a direct message is {error.reason}")
+            self._warn(
+                source, "message", f"ignored an invalid direct message: {error.reason}"
+            )
             return
         peer = self._find_peer(sender)
         if peer is None or peer.name == self._own_name:
@@ -417,7 +427,7 @@ class RingSession:
         try:
             fingerprint = unpack_sent_query(payload)
         except PayloadError as error:
-            self._warn(source, "message", f"a question is {error.reason}")
+            self._warn(source, "message", f"ignored an invalid query: {error.reason}")
             return None
         return Ack(sequence=0) if fingerprint in self._sent_messages else None
 
@@ -429,7 +439,9 @@ class RingSession:
         try:
             message = unpack_report_message(payload)
         except PayloadError as error:
-            self._warn(source, "report", f"its report is {error.reason}")
+            self._warn(
+                source, "report", f"ignored its invalid state report: {error.reason}"
+            )
             return
         report = message.report
         peer = self._find_peer(report.name)
@@ -464,9 +476,9 @@ class RingSession:
         self._warn(
             source,
             "source",
-            f"what it sends for the node at {address_of(to)} does not count: that node"
-            " was asked there, and did not confirm it. Is its gossip port open for"
-            " TCP, and gossipAddr what others reach?",
+            f"ignored a message sent on behalf of the node at {address_of(to)},"
+            " because that node did not confirm it. Check that its gossip port is open"
+            " for TCP, and that other nodes can reach its gossipAddr",
         )
 
     def _find_peer(self, name: NodeName) -> Peer | None:
@@ -491,8 +503,8 @@ class RingSession:
         self._warn(
             claimed,
             "name",
-            f"it claims the name {name}, which {held} has: names in a ring are unique"
-            " (overrideName; or was a disk copied?)",
+            f"it claims the name {name}, which the node at {held} already has; node"
+            " names must be unique: check overrideName, and whether a disk was copied",
         )
 
     def _warn(self, source: PeerAddress, kind: str, reason: str) -> None:

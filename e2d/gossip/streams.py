@@ -82,7 +82,7 @@ class NodeStopping(StreamFailed):
     """This node aborted a connection because it stops."""
 
     def __init__(self) -> None:
-        super().__init__("stopped", "this node stops")
+        super().__init__("stopped", "this node is shutting down")
 
 
 @frozen(kw_only=True)
@@ -207,7 +207,9 @@ class StreamConnection(Protocol):
 
     def close_reason(self) -> StreamFailed:
         """Why the connection is closed: this side's reason, if it had one."""
-        return self._abort_reason or StreamFailed("lost", "broke the connection off")
+        return self._abort_reason or StreamFailed(
+            "lost", "the peer broke off the connection"
+        )
 
     def abort(self) -> None:
         """Close the connection at once."""
@@ -273,9 +275,11 @@ class StreamConnection(Protocol):
             self._producer.resumeProducing()
 
     def _decoding_failed(self, failure: Failure) -> None:
-        self._log.failure("A stream of the ring was given up", failure=failure)
+        self._log.failure(
+            "Decoding a gossip stream failed unexpectedly", failure=failure
+        )
         self._decoding = False
-        self._abort(StreamFailed("defect", "a defect of e2d; see its log"))
+        self._abort(StreamFailed("defect", "a bug in e2d; see its log"))
 
     def _finish_reading(self) -> None:
         if self._has_result:
@@ -288,7 +292,7 @@ class StreamConnection(Protocol):
             self._set_result(None)
 
     def _timed_out(self) -> None:
-        self._abort(StreamFailed("timeout", "no answer in time"))
+        self._abort(StreamFailed("timeout", "the connection timed out with no answer"))
 
     def _abort(self, reason: StreamFailed) -> None:
         self._set_result(reason)
@@ -398,9 +402,13 @@ class StreamClient:
             connection.close()
         match reply:
             case None:
-                raise StreamFailed("no-reply", "closed the connection without a reply")
+                raise StreamFailed(
+                    "no-reply", "the peer closed the connection without a reply"
+                )
             case ErrorReply(reason):
-                raise StreamFailed("refused", f"answers: {_printable(reason)}")
+                raise StreamFailed(
+                    "refused", f"the peer replied with an error: {_printable(reason)}"
+                )
             case _:
                 return reply
 
@@ -417,7 +425,9 @@ class StreamClient:
         if self._stopped:
             raise NodeStopping
         if self._active_requests > MAX_CLIENT_CONNECTIONS:
-            raise StreamFailed("too-many", "too many connections are open already")
+            raise StreamFailed(
+                "too-many", "this node already has too many gossip connections open"
+            )
         address = address_of(to)
         source = self._source_address(address.host)
         factory = _ConnectionFactory(self._options, self._connections)
@@ -433,7 +443,9 @@ class StreamClient:
             )
             connection = await connecting
         except (ConnectError, ConnectingCancelledError, OSError) as error:
-            raise StreamFailed("unreachable", f"cannot be reached: {error}") from None
+            raise StreamFailed(
+                "unreachable", f"the peer cannot be reached: {error}"
+            ) from None
         finally:
             self._connecting.pop(connecting, None)
         self._traffic.streams_out += 1

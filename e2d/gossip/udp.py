@@ -75,7 +75,7 @@ class UDPProtocol(DatagramProtocol):
         """
         transport = self.transport
         if transport is None:
-            raise SendFailed("the port is closed")
+            raise SendFailed("this node's gossip port is closed")
         try:
             # Twisted raises InvalidAddressError for an IPv6 address on an IPv4 port.
             host = udp_host(to, over_ipv6=self._over_ipv6)

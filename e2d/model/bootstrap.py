@@ -151,11 +151,11 @@ def proposal_problem(proposal: BootstrapProposal) -> str | None:
         ("a name or URL", all(is_initial_peer(*each) for each in proposal.peers)),
     ):
         if not valid:
-            return f"{what} is not what it should be"
+            return f"{what} is not valid"
     if list(node_ids) != sorted(set(node_ids)) or proposal.proposer not in node_ids:
-        return "the founders are not in order, or lack the proposer"
+        return "the initial members are not sorted, or do not include the proposer"
     if proposal.required_size != len(node_ids):
-        return "there are more or fewer founders than it says"
+        return "the number of initial members differs from the cluster size"
     return None
 
 

@@ -160,7 +160,7 @@ def _load_certificates(
         try:
             return certificates_in(file.content)
         except ValueError:
-            problem = "holds no certificate in PEM that can be understood"
+            problem = "contains no valid PEM certificate"
     found.append(_unusable_file(file.path, problem))
     return None
 
@@ -169,8 +169,8 @@ def _unusable_file(path: str, problem: str) -> CertificateFinding:
     return CertificateFinding(
         path=path,
         problem=problem,
-        remedy="put the right one there, readable for the user that e2d runs as: it is"
-        " needed for etcd to start, and for e2d to ask it",
+        remedy="put the correct file there, and make it readable by e2d's user: it is"
+        " needed to start etcd and to connect to it",
         stops=True,
     )
 
@@ -203,7 +203,8 @@ class _Checker:
         except EXTENSION_ERRORS as error:
             yield CertificateFinding(
                 path=path,
-                problem=f"holds what e2d can't understand: {_shortened(str(error))}",
+                problem="contains a certificate that e2d cannot parse:"
+                f" {_shortened(str(error))}",
                 remedy=remedy,
                 stops=False,
             )
@@ -259,15 +260,19 @@ class _Checker:
         begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
         soon = warning_time(certificate, self.warn_before)
         if self.now > ends:
-            problem = f"holds a certificate{where} that expired on {_format_time(ends)}"
+            problem = (
+                f"contains a certificate{where} that expired on {_format_time(ends)}"
+            )
         elif self.now < begins:
             problem = (
-                f"holds a certificate{where} that is valid only from"
-                f" {_format_time(begins)} on, and the clock of this machine is not"
-                " there yet"
+                f"contains a certificate{where} that is not valid before"
+                f" {_format_time(begins)}, which is in the future by this machine's"
+                " clock"
             )
         elif self.now > ends - soon:
-            problem = f"holds a certificate{where} that expires on {_format_time(ends)}"
+            problem = (
+                f"contains a certificate{where} that expires on {_format_time(ends)}"
+            )
         else:
             return
         yield CertificateFinding(
@@ -279,8 +284,8 @@ class _Checker:
 
 
 _NEW_CA = (
-    "give it a new lifetime with e2d certs init --renew, and put that file on all nodes"
-    " and clients"
+    "renew the CA with e2d certs init --renew, and copy the new file to all nodes and"
+    " clients"
 )
 
 
@@ -306,9 +311,10 @@ def _remedy(same: Sequence[NodeCertificate], authority: str) -> str:
     uses = dict.fromkeys(use.word for leaf in same for use in leaf.uses)
     names = f"names {' and '.join(hosts)}, " if hosts else ""
     return (
-        f"put a certificate into {same[0].certificate.path} that {names}may be used as"
-        f" {' and '.join(uses)} and is signed by the CA of {authority}, and its key"
-        f" into {same[0].key.path}, as e2d certs generate does; no restart is needed"
+        f"replace {same[0].certificate.path} and {same[0].key.path} (e2d certs"
+        f" generate does this) with a certificate that {names}may be used as"
+        f" {' and '.join(uses)} and is signed by the CA in {authority}; no restart is"
+        " needed"
     )
 
 
@@ -331,12 +337,12 @@ def _key_problem(content: bytes, path: str, certificate: x509.Certificate) -> st
         fits = belongs_to(load_key(content), certificate)
     except ValueError as error:
         return str(error)
-    return "" if fits else f"is the key of another certificate than {path}"
+    return "" if fits else f"does not match the certificate {path}"
 
 
 # -- limits and names -------------------------------------------------------------
 
-_OTHER_CA = "get a certificate for that CA without this limit, or use another CA"
+_OTHER_CA = "get a certificate for that CA without this restriction, or use another CA"
 
 
 def _check_limits(
@@ -347,7 +353,7 @@ def _check_limits(
     for use in leaf.uses:
         for each in chain:
             if not allows_use(each, _USAGES[use.word]):
-                verb = "may not be used" if each is chain[0] else "is not for use"
+                verb = "may not be used" if each is chain[0] else "does not permit use"
                 faults.append((each, f"{verb} as {use.word}: {use.why}", use.stops))
     for each, fault, stops in faults:
         name = _shortened(each.subject.rfc4514_string())
@@ -376,7 +382,7 @@ def _name_problems(
     if leaf.hosts and not names:
         for use in leaf.uses:
             if use.word == SERVER:
-                problem = f"names no host (its common name is none): {use.why}"
+                problem = f"names no host (the common name does not count): {use.why}"
                 yield problem, use.stops
         return
     shown = _shortened(", ".join(names[:NAMES_SHOWN]))
@@ -384,4 +390,4 @@ def _name_problems(
         shown += f" and {len(names) - NAMES_SHOWN} more"
     for host in leaf.hosts:
         if not names_host(names, host.name):
-            yield f"names {shown}, and not {host.name}, {host.why}", host.stops
+            yield f"names {shown} but not {host.name}, {host.why}", host.stops

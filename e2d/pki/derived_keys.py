@@ -73,8 +73,8 @@ def derive_original_key(ca_key: bytes) -> bytes:
     block = _FIRST_BLOCK.search(ca_key)
     if block is None or block[1] != _PKCS1:
         raise CAKeyError(
-            "the CA's key is not RSA in the form PKCS #1, the only one that the "
-            "original takes: convert it with `openssl rsa -traditional`"
+            "the CA's key is not an RSA key in PKCS #1 format, the only format that Go"
+            " e2d accepts: convert it with `openssl rsa -traditional`"
         )
     _load(ca_key)
     digest = Hash(SHA512_256())
@@ -86,14 +86,15 @@ def _load(ca_key: bytes) -> _PrivateKey:
     try:
         key = load_pem_private_key(ca_key, password=None)
     except (ValueError, UnsupportedAlgorithm):
-        raise CAKeyError(
-            "there is no private key in PEM in the CA's key file"
-        ) from None
+        raise CAKeyError("the CA's key file contains no PEM private key") from None
     except TypeError:
-        raise CAKeyError("the CA's key is encrypted with a passphrase") from None
+        raise CAKeyError(
+            "the CA's key is encrypted with a passphrase: decrypt it with `openssl"
+            " pkey`"
+        ) from None
     if isinstance(key, _PrivateKey):
         return key
-    raise CAKeyError("the CA's key is neither RSA, nor ECDSA, nor Ed25519")
+    raise CAKeyError("the CA's key has an unsupported type: use RSA, ECDSA or Ed25519")
 
 
 def _secret(key: _PrivateKey) -> bytes:

@@ -46,13 +46,15 @@ def load_key(content: bytes) -> PrivateKey:
         )
     except TypeError:
         raise ValueError(
-            "is encrypted with a passphrase, for which nobody can be asked"
+            "is encrypted with a passphrase, which e2d and etcd cannot prompt for"
         ) from None
     except (ValueError, UnsupportedAlgorithm):
-        raise ValueError("holds no private key in PEM that can be understood") from None
+        raise ValueError("contains no valid PEM private key") from None
     if isinstance(key, PrivateKey):
         return key
-    raise ValueError("holds a key that is neither RSA, nor ECDSA, nor Ed25519")
+    raise ValueError(
+        "contains a key of an unsupported type (not RSA, ECDSA or Ed25519)"
+    )
 
 
 def key_pem(key: PrivateKey) -> bytes:

@@ -104,7 +104,10 @@ def renewal_due(
         return Renewal(reason)
     for name in _lacking(old, needs, authority):
         if name in needs.names or looks_own(old):
-            return Renewal(f"it does not name {name.value}", urgent=name in needs.names)
+            return Renewal(
+                f"the old certificate does not name {name.value}",
+                urgent=name in needs.names,
+            )
     return None
 
 
@@ -112,23 +115,27 @@ def _date_fault(
     old: x509.Certificate, needs: LeafNeeds, authority: Authority, now: datetime
 ) -> str | None:
     if now < old.not_valid_before_utc:
-        return "it is not valid yet"
+        return "the old certificate is not valid yet"
     end = old.not_valid_after_utc
     can_last_longer = end < authority.certificate.not_valid_after_utc
     if can_last_longer and now >= renews_at(old, needs.renew_before):
-        return "it has expired" if now > end else "it expires soon"
+        return (
+            "the old certificate has expired"
+            if now > end
+            else "the old certificate expires soon"
+        )
     return None
 
 
 def _fault(old: x509.Certificate, needs: LeafNeeds, authority: Authority) -> str | None:
     for usage in needs.usages:
         if not allows_use(old, usage):
-            return f"it may not be used as {USAGE_WORDS[usage]}"
+            return f"the old certificate may not be used as {USAGE_WORDS[usage]}"
     for name in alt_names_of(old):
         if not authority.may_certify(name):
-            return "it has a name that its CA may not certify"
+            return "the old certificate has a name that its CA may not certify"
     fault = fault_of(old)
-    return fault and f"it {fault}"
+    return fault and f"the old certificate {fault}"
 
 
 def request_for(

@@ -235,7 +235,9 @@ class GossipSender:
         """
         message = wire.encode(UserMessage(payload))
         if not self._fits_packet(message):
-            raise ValueError(f"too large to be broadcast: {len(payload)} bytes")
+            raise ValueError(
+                f"the message is too large to be broadcast: {len(payload)} bytes"
+            )
         done = BroadcastDone(subject=BroadcastSubject.USER, name=name)
         self._user_broadcasts.add(Broadcast(key=name, message=message, on_done=done))
         self._schedule_round()

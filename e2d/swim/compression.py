@@ -29,8 +29,10 @@ def decompress_message(body: bytes, max_bytes: int) -> bytes:
     """
     fields = read_fields(body, _NAMES)
     if read_number(fields, b"Algo", UINT8) != _LZW:
-        raise WireError(Fault.COMPRESSION, "compressed in an unknown way")
+        raise WireError(
+            Fault.COMPRESSION, "the message is compressed with an unknown algorithm"
+        )
     message = lzw.decompress(read_bytes(fields, b"Buf"), max_bytes)
     if not message:
-        raise WireError(Fault.COMPRESSION, "nothing was compressed")
+        raise WireError(Fault.COMPRESSION, "the compressed message is empty")
     return message

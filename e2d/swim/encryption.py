@@ -136,10 +136,13 @@ class Keyring:
         :raises WireError: no key fits, or it is not an encrypted message.
         """
         if len(sealed) < _HEAD_BYTES + _TAG_BYTES:
-            raise WireError(Fault.SEALED, "too short to be encrypted")
+            raise WireError(Fault.SEALED, "the message is too short to be encrypted")
         version = sealed[0]
         if version > _UNPADDED:
-            raise WireError(Fault.SEALED, f"encrypted in unknown version {version}")
+            raise WireError(
+                Fault.SEALED,
+                f"the message uses the unknown encryption version {version}",
+            )
         nonce = sealed[1:_HEAD_BYTES]
         ciphertext = memoryview(sealed)[_HEAD_BYTES:]
         for cipher in self._ciphers:
@@ -148,7 +151,10 @@ class Keyring:
             except InvalidTag:
                 continue
             return plain if version == _UNPADDED else _remove_padding(plain)
-        raise WireError(Fault.SEALED, "encrypted with no key of ours")
+        raise WireError(
+            Fault.SEALED,
+            "the message cannot be decrypted with any of this node's gossip keys",
+        )
 
 
 def _padding_bytes(plain_bytes: int) -> int:
@@ -158,7 +164,7 @@ def _padding_bytes(plain_bytes: int) -> int:
 def _remove_padding(plain: bytes) -> bytes:
     padding = plain[-1] if plain else 0
     if not 1 <= padding <= _BLOCK_BYTES or len(plain) % _BLOCK_BYTES:
-        raise WireError(Fault.SEALED, "padded wrongly")
+        raise WireError(Fault.SEALED, "the encrypted message has invalid padding")
     if plain[-padding:] != bytes([padding]) * padding:
-        raise WireError(Fault.SEALED, "padded wrongly")
+        raise WireError(Fault.SEALED, "the encrypted message has invalid padding")
     return plain[:-padding]

@@ -78,14 +78,18 @@ def read_fields(packed: bytes, names: Sequence[bytes]) -> Fields:
         value = error.unpacked
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
         # TypeError: a map's key cannot be one, such as an array.
-        raise WireError(Fault.MALFORMED, "not a structure in MessagePack") from None
+        raise WireError(
+            Fault.MALFORMED, "the message is not valid MessagePack"
+        ) from None
     if isinstance(value, dict):
         return value
     if isinstance(value, list):
         return dict(zip(names, value, strict=False))
     if value is None:
         return {}
-    raise WireError(Fault.MALFORMED, "a value in MessagePack, but not a structure")
+    raise WireError(
+        Fault.MALFORMED, "the message is MessagePack, but not a map or an array"
+    )
 
 
 def read_number(fields: Fields, name: bytes, maximum: int) -> int:
@@ -142,7 +146,10 @@ def read_address(fields: Fields, host: bytes, port: bytes) -> PeerAddress:
     """
     ip = read_bytes(fields, host)
     if len(ip) not in _IP_BYTES:
-        raise WireError(Fault.ADDRESS, f"an address of {len(ip)} bytes")
+        raise WireError(
+            Fault.ADDRESS,
+            f"an IP address in the message has {len(ip)} bytes, not 4 or 16",
+        )
     return PeerAddress(ip, read_number(fields, port, UINT16))
 
 
@@ -161,7 +168,10 @@ def _unpack_versions(packed: bytes) -> Versions | None:
     if not packed:
         return None
     if len(packed) != _VERSION_COUNT:
-        raise WireError(Fault.VERSIONS, f"{len(packed)} versions")
+        raise WireError(
+            Fault.VERSIONS,
+            f"the message lists {len(packed)} protocol versions, not {_VERSION_COUNT}",
+        )
     return Versions(
         protocol_min=packed[0],
         protocol_max=packed[1],
@@ -189,4 +199,6 @@ def pack_versions(versions: Versions | None) -> bytes | None:
 
 
 def _field_error(name: bytes) -> WireError:
-    return WireError(Fault.FIELD, f"{name.decode()} has the wrong type or range")
+    return WireError(
+        Fault.FIELD, f"the message's field {name.decode()} has the wrong type or range"
+    )

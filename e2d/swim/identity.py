@@ -47,7 +47,9 @@ class Identity:
         lowest = max(ours.protocol_min, versions.protocol_min)
         highest = min(ours.protocol_max, versions.protocol_max)
         if not lowest <= versions.protocol <= highest:
-            raise ValueError(f"no such version of the protocol: {versions.protocol}")
+            raise ValueError(
+                f"unsupported version of the gossip protocol: {versions.protocol}"
+            )
 
     @property
     def source(self) -> Source:

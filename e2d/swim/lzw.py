@@ -140,7 +140,9 @@ def _incomplete_entry(ahead: int, previous: bytes) -> bytes:
     :param ahead: how many entries are missing before it.
     """
     if ahead or not previous:
-        raise WireError(Fault.COMPRESSION, "a code that means nothing")
+        raise WireError(
+            Fault.COMPRESSION, "the compressed data contains an invalid LZW code"
+        )
     return previous + previous[:1]
 
 
@@ -149,10 +151,10 @@ def _chunk(packed: bytes, position: int, room: int) -> bytes:
     _check_room(room)
     chunk = packed[position : position + _CHUNK_BYTES]
     if not chunk:
-        raise WireError(Fault.COMPRESSION, "compressed data without its end")
+        raise WireError(Fault.COMPRESSION, "the compressed data is cut off")
     return chunk
 
 
 def _check_room(room: int) -> None:
     if room < 0:
-        raise WireError(Fault.LIMIT, "more comes out of compression than is accepted")
+        raise WireError(Fault.LIMIT, "the message is too large after decompression")

@@ -205,8 +205,8 @@ class StateUpdates:
         )
         if not self._gossip.can_broadcast(largest):
             raise ValueError(
-                f"no packet has room for our name and {len(largest.meta)} bytes of "
-                "metadata"
+                "a gossip packet has no room for this node's name and"
+                f" {len(largest.meta)} bytes of metadata"
             )
 
     def _is_own(self, message: Alive | Suspect | Dead) -> bool:

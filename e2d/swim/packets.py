@@ -178,7 +178,7 @@ def _pack_compound(parts: Sequence[bytes]) -> bytes:
 def _remove_label(packet: bytes, framing: Framing) -> bytes:
     header = framing.label_header
     if packet.startswith(header or _LABEL_PREFIX) != bool(header):
-        raise WireError(Fault.LABEL, "a packet with another label than ours")
+        raise WireError(Fault.LABEL, "the packet's label differs from this node's")
     return packet[len(header) :]
 
 
@@ -198,7 +198,9 @@ def _verify_checksum(packet: bytes) -> bytes:
     _, promised = _CHECKSUM.unpack_from(packet)
     packet = packet[_CHECKSUM.size :]
     if crc32(packet) != promised:
-        raise WireError(Fault.CHECKSUM, "a packet that was damaged on its way")
+        raise WireError(
+            Fault.CHECKSUM, "the packet was damaged in transit (wrong checksum)"
+        )
     return packet
 
 
@@ -229,10 +231,10 @@ class _Unpacker:
     def _take(self, part: bytes, depth: int) -> None:
         self._parts_left -= 1
         if self._parts_left < 0:
-            raise WireError(Fault.LIMIT, "too many parts")
+            raise WireError(Fault.LIMIT, "the packet has too many parts")
         kind = part[0] if part else None
         if kind in _WRAPPERS_IN_PACKETS and depth < 1:
-            raise WireError(Fault.LIMIT, "wrapped too deeply")
+            raise WireError(Fault.LIMIT, "the packet's messages are nested too deeply")
         if kind == COMPOUND:
             for each in _split_compound(part):
                 self.take(each, depth - 1)
@@ -243,7 +245,10 @@ class _Unpacker:
             self._bytes_left = room - len(inside)
             self.take(inside, depth - 1)
         elif kind in _NOT_IN_PACKETS:
-            raise WireError(Fault.MISPLACED, "not a message for a packet")
+            raise WireError(
+                Fault.MISPLACED,
+                "the packet contains a type of message that is not allowed over UDP",
+            )
         else:
             self.messages.append(wire.decode(part))
 
@@ -257,10 +262,15 @@ def _split_compound(compound: bytes) -> Iterator[bytes]:
     count = compound[1] if len(compound) > 1 else 0
     start = _COMPOUND_HEAD_BYTES + 2 * count
     if len(compound) < start:
-        raise WireError(Fault.TRUNCATED, "a compound without all its lengths")
+        raise WireError(
+            Fault.TRUNCATED, "a compound message is cut off in its list of lengths"
+        )
     for length in struct.unpack_from(f">{count}H", compound, _COMPOUND_HEAD_BYTES):
         end = start + length
         if end > len(compound):
-            raise WireError(Fault.TRUNCATED, "a compound without all its messages")
+            raise WireError(
+                Fault.TRUNCATED,
+                "a compound message is cut off before the end of its parts",
+            )
         yield compound[start:end]
         start = end

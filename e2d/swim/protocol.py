@@ -345,7 +345,9 @@ class Swim:
     def _check_meta(self, meta: bytes) -> None:
         limit = self._settings.meta_bytes
         if len(meta) > limit:
-            raise ValueError(f"{len(meta)} bytes of metadata; {limit} at most")
+            raise ValueError(
+                f"the gossip metadata has {len(meta)} bytes; the limit is {limit}"
+            )
 
     def _receive(self, message: Message, source: PeerAddress, now: float) -> None:
         match message:

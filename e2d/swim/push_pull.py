@@ -74,9 +74,15 @@ def version_conflict(
     for node, _, versions in peers:
         current = versions or _NO_VERSIONS
         if current.protocol not in common.protocol:
-            return f"{_text(node)} speaks version {current.protocol} of the protocol"
+            return (
+                f"{_text(node)} uses the incompatible version {current.protocol} of"
+                " the gossip protocol"
+            )
         if current.delegate not in common.delegate:
-            return f"{_text(node)} speaks version {current.delegate} of the delegate's"
+            return (
+                f"{_text(node)} uses the incompatible version {current.delegate} of"
+                " memberlist's delegate protocol"
+            )
     return None
 
 

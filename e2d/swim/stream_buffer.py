@@ -109,7 +109,9 @@ class ValueEndFinder:
                 self._position > self._max_bytes
                 or self._read_values + self._open_values > _MAX_VALUES
             ):
-                raise WireError(Fault.LIMIT, "a structure is too large")
+                raise WireError(
+                    Fault.LIMIT, "a structure in the TCP stream is too large"
+                )
         return None if self._open_values or self._position > arrived else self._position
 
 
@@ -173,5 +175,7 @@ class StreamBuffer:
 
     def _wait_for_data(self) -> Incremental[None]:
         if self._ended:
-            raise WireError(Fault.TRUNCATED, "the stream ends too early")
+            raise WireError(
+                Fault.TRUNCATED, "the TCP stream ends in the middle of a message"
+            )
         yield

@@ -151,7 +151,10 @@ class StreamReader:
             error.owes_reply = self._is_server
             raise
         if kind not in (_REQUESTS if self._is_server else _REPLIES):
-            raise WireError(Fault.MISPLACED, f"type {kind} is not expected here")
+            raise WireError(
+                Fault.MISPLACED,
+                f"the TCP stream has a message of the unexpected type {kind}",
+            )
         return (yield from self._read_message(kind, inside))
 
     def _read_label(self) -> Incremental[int]:
@@ -164,7 +167,9 @@ class StreamReader:
             size = yield from self._buffer.byte()
             label = yield from self._buffer.take(size)
         if label != self._framing.label or (kind == LABEL and not label):
-            raise WireError(Fault.LABEL, "a stream with another label than ours")
+            raise WireError(
+                Fault.LABEL, "the TCP stream's label differs from this node's"
+            )
         return (yield from self._buffer.byte()) if label else kind
 
     def _unwrap(self, kind: int) -> Incremental[tuple[int, StreamBuffer]]:
@@ -174,7 +179,10 @@ class StreamReader:
             inside = StreamBuffer((yield from self._decrypt_frame()), ended=True)
             kind = yield from inside.byte()
         elif self._framing.keyring is not None and self._framing.verify_incoming:
-            raise WireError(Fault.SEALED, "not encrypted, though it has to be")
+            raise WireError(
+                Fault.SEALED,
+                "the TCP stream is not encrypted, but this node requires encryption",
+            )
         if kind == COMPRESS:
             body = yield from inside.value(self._limits.frame_bytes)
             message = decompress_message(body, self._limits.inflated_bytes)
@@ -184,11 +192,16 @@ class StreamReader:
 
     def _decrypt_frame(self) -> Incremental[bytes]:
         if self._framing.keyring is None:
-            raise WireError(Fault.SEALED, "encrypted, though there are no keys")
+            raise WireError(
+                Fault.SEALED,
+                "the TCP stream is encrypted, but this node has no gossip key",
+            )
         packed = yield from self._buffer.take(_FRAME.size - 1)
         size = int.from_bytes(packed, "big")
         if size > self._limits.frame_bytes:
-            raise WireError(Fault.LIMIT, f"an encrypted frame of {size} bytes")
+            raise WireError(
+                Fault.LIMIT, f"an encrypted frame of {size} bytes is too large"
+            )
         sealed = yield from self._buffer.take(size)
         associated = b"%c%b%b" % (ENCRYPT, packed, self._framing.label)
         return self._framing.keyring.open(sealed, associated)

@@ -156,7 +156,9 @@ def _read_length(header: Fields, name: bytes, maximum: int) -> int:
     length = read_number(header, name, _INT64)
     if length > maximum:
         raise WireError(
-            Fault.LIMIT, f"{name.decode()} is {length}, more than {maximum}"
+            Fault.LIMIT,
+            f"the message's field {name.decode()} is {length}, more than the limit of"
+            f" {maximum}",
         )
     return length
 
@@ -176,7 +178,9 @@ def _entry_fields(peer: PushPullEntry) -> Fields:
 def _read_entry(fields: Fields) -> PushPullEntry:
     state = read_number(fields, b"State", _INT64)
     if (member_state := _MEMBER_STATES.get(state)) is None:
-        raise WireError(Fault.RANK, f"a peer in state {state}")
+        raise WireError(
+            Fault.RANK, f"the member list has a node in the unknown state {state}"
+        )
     return PushPullEntry(
         incarnation=read_number(fields, b"Incarnation", UINT32),
         node=read_bytes(fields, b"Name"),
@@ -223,14 +227,16 @@ def decode(data: bytes, limits: Limits = DEFAULT_LIMITS) -> Message:
     :raises WireError: it is damaged, invalid, or a wrapper of messages.
     """
     if not data:
-        raise WireError(Fault.TRUNCATED, "an empty message")
+        raise WireError(Fault.TRUNCATED, "the message is empty")
     kind = data[0]
     if (read := _READERS.get(kind)) is not None:
         return read(data[1:])
     if kind == PUSH_PULL:
         return _read_push_pull(data[1:], limits)
     if kind in WRAPPERS:
-        raise WireError(Fault.MISPLACED, f"type {kind} where a message should be")
+        raise WireError(
+            Fault.MISPLACED, f"a wrapper of type {kind} was found in place of a message"
+        )
     return UnknownMessage(kind, data[1:])
 
 

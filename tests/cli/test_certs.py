@@ -152,9 +152,9 @@ class GenerateTests(CertsTestCase):
     def test_directory_of_another_ca(self) -> None:
         """Its files stay."""
         words = ("generate", "all", "--out-dir", str(self.pki.parent / "n1"))
-        self.assertIn("loopback only", self.certs(*words))
+        self.assertIn("without --alt-names", self.certs(*words))
         self.certs("init", "--force")
-        self.assertIn("is another CA", self.certs(*words, code=1))
+        self.assertIn("to another CA", self.certs(*words, code=1))
 
     def test_again(self) -> None:
         """The key is new, and the rest stays."""
@@ -181,9 +181,9 @@ class GenerateTests(CertsTestCase):
         """Each gets a line of its own."""
         self.certs("generate", "peer")
         (self.pki / "peer.key").replace(self.pki / "ca.key")
-        self.assertIn("key of another certificate", self.certs("gen", "all", code=1))
+        self.assertIn("does not match", self.certs("gen", "all", code=1))
         (self.pki / "peer.crt").replace(self.pki / "ca.crt")
-        self.assertIn("not the certificate of a CA", self.certs("gen", "all", code=1))
+        self.assertIn("not a CA", self.certs("gen", "all", code=1))
         (self.pki / "ca.crt").unlink()
         self.assertIn("e2d certs init", self.certs("gen", "all", code=1))
 

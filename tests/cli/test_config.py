@@ -147,8 +147,10 @@ class CertificateTests(SynchronousTestCase):
         self.authority.issue("server", until=self.now - timedelta(hours=1))
         result = self.check()
         self.assertEqual(("", 2), (result.stdout, result.exit_code))
-        self.assertIn(f"{self.directory}/server.crt holds a certificate", result.stderr)
-        self.assertIn("server.crt that names 127.0.0.1, may be used", result.stderr)
+        self.assertIn(
+            f"{self.directory}/server.crt contains a certificate", result.stderr
+        )
+        self.assertIn("that names 127.0.0.1, may be used", result.stderr)
 
     def test_files_of_another_user(self) -> None:
         """Files that only e2d's user can read are warnings."""

@@ -209,19 +209,22 @@ class StreamEffectTests(DriverTestCase):
         self.says(MergeRefused(source=TO, join=True, reason="versions"))
         accepted[0].tcp.write(self.answered(STATE))
         self.network.advance(0.05)
-        self.assertEqual(self.outcomes, ["is refused: versions"])
+        (outcome,) = self.outcomes
+        self.assertIn("rejected: versions", str(outcome))
 
     def test_no_answer(self) -> None:
         """A missing reply is reported with the reason, but not to the core."""
         self.exchange(None)
         self.assertEqual(self.core.calls, [("start", 1000.0)])
-        self.assertEqual(self.outcomes, ["closed the connection without a reply"])
+        (outcome,) = self.outcomes
+        self.assertIn("without a reply", str(outcome))
 
     def test_another_answer(self) -> None:
         """A reply that is not a state counts as a failure."""
         self.exchange(self.answered(Ack(sequence=7)))
         self.assertEqual(self.core.calls, [("start", 1000.0)])
-        self.assertEqual(self.outcomes, ["answers something else than its state"])
+        (outcome,) = self.outcomes
+        self.assertIn("did not reply", str(outcome))
 
     def ping(self, reply: bytes | None) -> list[tuple[object, ...]]:
         """Ping a peer that replies with this; returns the calls of the core."""

@@ -24,9 +24,10 @@ class RateLimitedWarningsTests(SynchronousTestCase):
         self.warnings.warn(host, port, why, "a reason")
 
     def test_said(self) -> None:
-        """From where, and why."""
+        """From where, why, and what to do."""
         self.about("10.0.0.1", port=7)
-        self.assertEqual(self.said, ["Gossip with 10.0.0.1 port 7: a reason"])
+        (line,) = self.said
+        self.assertRegex(line, "10.0.0.1 port 7: a reason; .*gossip.label")
 
     def test_once(self) -> None:
         """An address and a reason are logged once, whatever the port."""

@@ -143,25 +143,25 @@ class MetadataTests(SynchronousTestCase):
         """Invalid metadata gives an `UndecodableMeta` with the reason."""
         for ring, metadata, reason in (
             (OWN, b"\xff\x01tags", "not MessagePack"),
-            (OWN, b"\x91\x02", "in format 2, which this version of e2d does not read"),
+            (OWN, b"\x91\x02", "in format 2"),
             (OWN, bytes(513), "more than 512 bytes"),
             (MIXED, bytes(513), "more than 512 bytes"),
-            (MIXED, b"tags", "a gob that is cut off"),
-            (MIXED, b"\xf8tags", "a gob that is cut off"),
-            (MIXED, b"\x94\x01tag", "values are missing"),
-            (MIXED, _original(name=""), "the name is not text in one line"),
-            (MIXED, _original(client_url=""), "the client URL is not text in one line"),
+            (MIXED, b"tags", "cut off"),
+            (MIXED, b"\xf8tags", "cut off"),
+            (MIXED, b"\x94\x01tag", "too few"),
+            (MIXED, _original(name=""), "the name is not one line"),
+            (MIXED, _original(client_url=""), "the client URL is not one line"),
             (MIXED, _original(peer_url="a:1"), "the peer URL is not a URL"),
-            (MIXED, _original(extra=b"x"), "not a payload of e2d"),
+            (MIXED, _original(extra=b"x"), "e2d's format"),
             (
                 MIXED,
                 _original(extra=b"\x91\x02"),
-                "in format 2, which this version of e2d does not read",
+                "in format 2",
             ),
         ):
-            self.assertEqual(
-                UndecodableMeta(reason=reason), ring.read_metadata(metadata)
-            )
+            meta = ring.read_metadata(metadata)
+            assert isinstance(meta, UndecodableMeta)
+            self.assertIn(reason, meta.reason)
 
     @settings(max_examples=300)
     @given(st.binary(max_size=520))

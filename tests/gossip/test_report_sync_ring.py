@@ -352,7 +352,7 @@ class ForgedTests(ReportRingTestCase):
         self.network.send(packet, (self.one.host, PORT), (self.two.host, PORT))
         self.network.advance(0.05)
         self.assertEqual(self.kinds(self.two), {"n1": DataKind.EMPTY})
-        self.assertEqual(self.two.said("a message is"), ["warn"])
+        self.assertEqual(self.two.said("invalid broadcast"), ["warn"])
 
     def test_from_its_address(self) -> None:
         """From its own address it would be believed: so the others prove something."""
@@ -372,7 +372,7 @@ class ForgedTests(ReportRingTestCase):
         for _ in range(3):
             self.stream(self.payload(self.forged), "10.0.0.9")
         self.assertEqual(self.kinds(self.two), {"n1": DataKind.EMPTY})
-        said = "what it sends for the node at 10.0.0.1:7980 does not count"
+        said = "on behalf of the node at 10.0.0.1:7980"
         self.assertEqual(self.two.said(said), ["warn"])
         traffic = self.two.service.view().traffic
         self.assertEqual(traffic.packets_dropped, {"source": 3})
@@ -410,5 +410,5 @@ class ForgedTests(ReportRingTestCase):
         """What cannot be read is complained of, once."""
         for _ in range(3):
             self.stream(self.payload(self.forged)[:-3], self.one.host)
-        self.assertEqual(self.two.said("its report is"), ["warn"])
+        self.assertEqual(self.two.said("invalid state report"), ["warn"])
         self.assertEqual(self.kinds(self.two), {"n1": DataKind.EMPTY})

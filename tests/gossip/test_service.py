@@ -162,9 +162,8 @@ class ListeningTests(RingTestCase):
         node = self.make(1)
         node.keyring = RingKeyError("caKey: /etc/ca.key: No such file or directory")
         node.service.startService()
-        self.assertEqual(
-            self.problem(node),
-            "gossip has no key: caKey: /etc/ca.key: No such file or directory",
+        self.assertIn(
+            "key: caKey: /etc/ca.key: No such file or directory", self.problem(node)
         )
         self.assertEqual(self.network.datagram_ports, {})
         self.assertIs(node.service.view().encrypted, False)
@@ -172,15 +171,15 @@ class ListeningTests(RingTestCase):
         self.network.advance(1.1)
         self.assertIsNone(node.service.view().problem)
         self.assertIs(node.service.view().encrypted, True)
-        self.assertEqual(node.said("no key"), ["error"])
+        self.assertEqual(node.said("usable key"), ["error"])
 
     def test_defect(self) -> None:
         """An unexpected error is logged as a failure, and the attempt is repeated."""
         node = self.make(1)
         node.keyring = ZeroDivisionError()
         node.service.startService()
-        self.assertIn("a defect of e2d", self.problem(node))
-        self.assertEqual(node.said("could not begin"), ["critical", "error"])
+        self.assertIn("a bug", self.problem(node))
+        self.assertEqual(node.said("could not start"), ["critical", "error"])
         node.keyring = None
         self.network.advance(1.1)
         self.assertIsNone(node.service.view().problem)
@@ -229,7 +228,7 @@ class StoppingTests(RingTestCase):
         one, two = self.ring(2)
         self.end(two)
         self.eventually(lambda: one.ranks()["n2"] is GossipState.LEFT, 1.0)
-        self.assertEqual(two.said("could not be told"), [])
+        self.assertEqual(two.said("could not be notified"), [])
 
     def test_nobody_hears(self) -> None:
         """If no node can be reached, leaving ends after 5 seconds with a warning."""
@@ -250,7 +249,7 @@ class StoppingTests(RingTestCase):
         self.assertNoResult(stopped)
         self.network.advance(0.2)
         self.successResultOf(stopped)
-        self.assertEqual(two.said("could not be told"), ["warn"])
+        self.assertEqual(two.said("could not be notified"), ["warn"])
         self.assertEqual(two.leftovers(), [])
 
     def test_twice(self) -> None:

@@ -63,7 +63,7 @@ class DirectMessageTests(RingTestCase):
         """A message from another address than its sender's arrives without a sender."""
         self.stream(pack_direct_message(NodeName("n1"), b"forged"), host="10.0.0.9")
         self.assertEqual(self.received, [(None, b"forged")])
-        said = "what it sends for the node at 10.0.0.1:7980 does not count"
+        said = "on behalf of the node at 10.0.0.1:7980"
         self.assertEqual(self.two.said(said), ["warn"])
 
     def test_translated(self) -> None:
@@ -72,7 +72,7 @@ class DirectMessageTests(RingTestCase):
         self.result_of(self.one.service.send_message(NodeName("n2"), b"hello"))
         self.network.advance(0.1)
         self.assertEqual(self.received, [("n1", b"hello")])
-        self.assertEqual(self.two.said("does not count"), [])
+        self.assertEqual(self.two.said("on behalf of"), [])
 
     def test_translated_forged(self) -> None:
         """While a sender is being asked, a forged message still has no sender."""
@@ -94,7 +94,7 @@ class DirectMessageTests(RingTestCase):
         """An invalid query causes one warning."""
         for _ in range(3):
             self.stream(pack_sent_query(b"x"))
-        self.assertEqual(self.two.said("a question is"), ["warn"])
+        self.assertEqual(self.two.said("invalid query"), ["warn"])
 
     def test_unknown_sender(self) -> None:
         """A message in the name of an unknown node arrives without a sender."""
@@ -110,21 +110,21 @@ class DirectMessageTests(RingTestCase):
         self.network.send(packet, ("10.0.0.1", PORT), (self.two.host, PORT))
         self.network.advance(0.05)
         self.assertEqual(self.received, [])
-        self.assertEqual(self.two.said("a message is"), ["warn"])
+        self.assertEqual(self.two.said("invalid broadcast"), ["warn"])
 
     def test_malformed(self) -> None:
         """An invalid message causes one warning, and is not delivered."""
         for _ in range(3):
             self.stream(pack_direct_message(NodeName("n1"), b"x")[:-2])
         self.assertEqual(self.received, [])
-        self.assertEqual(self.two.said("a direct message is"), ["warn"])
+        self.assertEqual(self.two.said("invalid direct message"), ["warn"])
 
     def test_oversized(self) -> None:
         """A message that is too long causes one warning, and is not delivered."""
         content = pack_direct_message(NodeName("n1"), b"x")
         self.stream(content + bytes(300 * 1024))
         self.assertEqual(self.received, [])
-        self.assertEqual(self.two.said("a direct message is"), ["warn"])
+        self.assertEqual(self.two.said("invalid direct message"), ["warn"])
 
     def test_reader_raises(self) -> None:
         """A reader that raises hides nothing from the others, nor the error."""
@@ -135,7 +135,7 @@ class DirectMessageTests(RingTestCase):
         )
         self.stream(pack_direct_message(NodeName("n1"), b"x"))
         self.assertEqual((len(self.received), more), (1, [b"x"]))
-        self.assertEqual(self.two.said("A listener of the ring failed"), ["critical"])
+        self.assertEqual(self.two.said("Handling a change"), ["critical"])
 
     def test_cut_off(self) -> None:
         """Sending to an unreachable node fails within a second."""
@@ -214,7 +214,7 @@ class AnnouncementTests(RingTestCase):
         node.service.announce(announcement("second", number=1))
         self.network.advance(1.0)
         self.assertEqual(node.alive(), ["fourth"])
-        self.assertEqual(node.said("not left in order"), [])
+        self.assertEqual(node.said("could not leave"), [])
 
     def test_listener_raises(self) -> None:
         """A listener that raises neither breaks the ring nor hides the error."""
@@ -226,7 +226,7 @@ class AnnouncementTests(RingTestCase):
         two.service.join([one.address])
         self.eventually(lambda: one.alive() == ["n1", "n2"])
         self.assertTrue(heard)
-        self.assertIn("critical", one.said("A listener of the ring failed"))
+        self.assertIn("critical", one.said("Handling a change"))
         two.service.announce(announcement("n2", NodeStatus.RUNNING, 2))
         self.eventually(lambda: self.incarnation(one, "n2") > 1)
 

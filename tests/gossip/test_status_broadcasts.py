@@ -85,4 +85,4 @@ class StatusBroadcastTests(RingTestCase):
         for _ in range(3):
             self.network.send(packet, ("10.0.0.9", 5), (self.one.host, PORT))
         self.network.advance(0.05)
-        self.assertEqual(self.one.said("a message is"), ["warn"])
+        self.assertEqual(self.one.said("invalid broadcast"), ["warn"])

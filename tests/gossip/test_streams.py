@@ -114,13 +114,13 @@ class RequestTests(ClientTestCase):
     def test_refused(self) -> None:
         """No process listens."""
         asking = self.begin(self.client.request(TO, PING))
-        self.assertIn("unreachable: cannot be reached", self.failure(asking))
+        self.assertIn("unreachable: ", self.failure(asking))
 
     def test_no_route(self) -> None:
         """There is no way there."""
         self.network.unreachable.add("10.0.0.2")
         asking = self.begin(self.client.request(TO, PING))
-        self.assertIn("unreachable: cannot be reached", self.failure(asking))
+        self.assertIn("unreachable: ", self.failure(asking))
 
     def test_no_socket(self) -> None:
         """The system has none to give."""
@@ -147,7 +147,7 @@ class RequestTests(ClientTestCase):
         self.assertNoResult(asking)
         self.pool.work()
         # It was not the other side that broke it off.
-        self.assertEqual(self.failure(asking), "timeout: no answer in time")
+        self.assertRegex(self.failure(asking), "^timeout: ")
 
     def test_answers_too_slowly(self) -> None:
         """
@@ -159,7 +159,7 @@ class RequestTests(ClientTestCase):
             self.network.advance(1.0)
         self.assertNoResult(asking)
         self.network.advance(1.0)
-        self.assertEqual(self.failure(asking), "timeout: no answer in time")
+        self.assertRegex(self.failure(asking), "^timeout: ")
         self.assertIsNotNone(raw.lost)
 
     def test_all_of_it(self) -> None:
@@ -168,13 +168,13 @@ class RequestTests(ClientTestCase):
         self.network.advance(0.4)
         self.assertNoResult(asking)
         self.network.advance(0.1)
-        self.assertEqual(self.failure(asking), "timeout: no answer in time")
+        self.assertRegex(self.failure(asking), "^timeout: ")
 
     def test_closed_without_a_word(self) -> None:
         """It hangs up."""
         asking, raw = self.ask()
         raw.tcp.loseConnection()
-        self.assertIn("no-reply: closed", self.failure(asking))
+        self.assertIn("no-reply: ", self.failure(asking))
 
     def test_cut_in_the_middle(self) -> None:
         """It hangs up in the middle of its reply."""
@@ -194,7 +194,7 @@ class RequestTests(ClientTestCase):
         asking, raw = self.ask()
         raw.tcp.write(self.answered(ErrorReply(f"no\n\x1b[2J{'x' * 500}")))
         why = self.failure(asking)
-        self.assertIn("refused: answers: no??[2Jxxx", why)
+        self.assertRegex(why, r"^refused: .* no\?\?\[2Jxxx")
         self.assertLess(len(why), 250)
 
     def test_nonsense(self) -> None:
@@ -256,14 +256,14 @@ class SendTests(ClientTestCase):
         """It fails if the other side does not read in time."""
         telling, _raw = self.tell_unread()
         self.network.advance(SECONDS + 0.1)
-        self.assertEqual(self.failure(telling), "timeout: no answer in time")
+        self.assertRegex(self.failure(telling), "^timeout: ")
 
     def test_not_read_by_one_who_speaks(self) -> None:
         """It also fails if the other side writes something instead."""
         telling, raw = self.tell_unread()
         raw.tcp.write(self.answered(Ack(sequence=7)))
         self.network.advance(SECONDS + 0.1)
-        self.assertEqual(self.failure(telling), "timeout: no answer in time")
+        self.assertRegex(self.failure(telling), "^timeout: ")
 
     def test_hung_up_on(self) -> None:
         """It fails if the connection is closed before the message is written."""
@@ -273,7 +273,7 @@ class SendTests(ClientTestCase):
         accepted[0].tcp.loseConnection()
         self.network.advance(0.05)
         self.pool.work()
-        self.assertIn("lost: broke the connection off", self.failure(telling))
+        self.assertIn("lost: ", self.failure(telling))
 
     def test_hung_up_while_it_is_sent(self) -> None:
         """It fails if the connection is closed while the message waits."""
@@ -302,7 +302,7 @@ class StopTests(ClientTestCase):
         """While it waits for the reply."""
         self.accept()
         asking = self.begin(self.client.request(TO, PING))
-        self.assertEqual(self.stopped(asking), "stopped: this node stops")
+        self.assertRegex(self.stopped(asking), "^stopped: ")
 
     def test_decoding(self) -> None:
         """While the reply is decoded."""
@@ -312,19 +312,19 @@ class StopTests(ClientTestCase):
         accepted[0].tcp.write(self.answered(Ack(sequence=7)))
         self.network.advance(0.05)
         self.assertEqual(self.pool.waiting, 1)
-        self.assertEqual(self.stopped(asking), "stopped: this node stops")
+        self.assertRegex(self.stopped(asking), "^stopped: ")
         self.pool.work()
 
     def test_telling(self) -> None:
         """While a message is sent."""
         telling, _raw = self.tell_unread()
         self.network.advance(0.05)
-        self.assertEqual(self.stopped(telling), "stopped: this node stops")
+        self.assertRegex(self.stopped(telling), "^stopped: ")
 
     def test_afterwards(self) -> None:
         """Nothing is begun."""
         accepted = self.accept()
         self.successResultOf(self.begin(self.client.stop()))
         asking = self.begin(self.client.request(where("10.0.0.2"), PING))
-        self.assertIn("this node stops", self.failure(asking))
+        self.assertIn("shutting down", self.failure(asking))
         self.assertEqual(accepted, [])

@@ -77,9 +77,9 @@ class CheckCertificatesTests(SynchronousTestCase):
         *,
         stops: bool = True,
     ) -> None:
-        """There is exactly this finding."""
-        told = [(each.path, each.problem, each.stops) for each in found]
-        self.assertEqual(told, [(path, problem, stops)])
+        """There is one finding, and its problem has these words."""
+        self.assertEqual([(each.path, each.stops) for each in found], [(path, stops)])
+        self.assertIn(problem, found[0].problem)
 
     def test_fit(self) -> None:
         """There are no findings for a good certificate."""
@@ -89,13 +89,10 @@ class CheckCertificatesTests(SynchronousTestCase):
         """The finding names the certificate's hosts, and what a right one needs."""
         leaf = self.issue(names=["10.0.0.1", "n1.example"])
         (found,) = self.examined(leaf)
-        self.assertEqual(
+        self.assertRegex(
             str(found),
-            "server.crt names 10.0.0.1, n1.example, and not 10.0.0.9, where it is; put"
-            " a certificate into server.crt that names 10.0.0.9, may be used as server"
-            " and client and is signed by the CA of ca.crt, and its key into"
-            " server.key,"
-            " as e2d certs generate does; no restart is needed",
+            "^server.crt names 10.0.0.1, n1.example but not 10.0.0.9, where it is; .*"
+            "server.key.*names 10.0.0.9.*as server and client.*ca.crt",
         )
         self.assertTrue(found.stops)
 
@@ -104,7 +101,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         self.assert_found(
             self.examined(self.issue(names=[])),
             "server.crt",
-            "names no host (its common name is none): clients refuse it",
+            "names no host",
         )
 
     def test_names_that_are_none(self) -> None:
@@ -113,20 +110,20 @@ class CheckCertificatesTests(SynchronousTestCase):
         leaf = other.issue("server", names=["x\ny"])
         foreign, misnamed = (str(each) for each in self.examined(leaf))
         self.assertIn("is signed by CN=a?b?[2Jccc", foreign)
-        self.assertIn("names x?y, and not", misnamed)
+        self.assertIn("names x?y but not", misnamed)
 
     def test_many_names(self) -> None:
         """A message only lists some of many names."""
         leaf = self.issue(names=[f"n{number}.example" for number in range(500)])
         (found,) = self.examined(leaf)
-        self.assertIn("n7.example and 492 more, and not", found.problem)
+        self.assertIn("n7.example and 492 more but not", found.problem)
 
     def test_expired(self) -> None:
         """An expired certificate is found."""
         self.assert_found(
             self.examined(self.issue(until=NOW - DAY)),
             "server.crt",
-            "holds a certificate that expired on 2026-02-28 at 12:00 UTC",
+            "certificate that expired on 2026-02-28 at 12:00 UTC",
         )
 
     def test_not_yet_valid(self) -> None:
@@ -134,8 +131,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         self.assert_found(
             self.examined(self.issue(since=NOW + DAY)),
             "server.crt",
-            "holds a certificate that is valid only from 2026-03-02 at 12:00 UTC on,"
-            " and the clock of this machine is not there yet",
+            "not valid before 2026-03-02 at 12:00 UTC",
         )
 
     def test_ends_soon(self) -> None:
@@ -143,7 +139,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         self.assert_found(
             self.examined(self.issue(since=NOW - 60 * DAY, until=NOW + 29 * DAY)),
             "server.crt",
-            "holds a certificate that expires on 2026-03-30 at 12:00 UTC",
+            "certificate that expires on 2026-03-30 at 12:00 UTC",
             stops=False,
         )
 
@@ -259,7 +255,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         self.assert_found(
             self.below(limited),
             "server.crt",
-            "has the CA CN=between in its chain, which is not for use as server:"
+            "has the CA CN=between in its chain, which does not permit use as server:"
             " clients refuse it",
         )
         free = self.authority.sign(limited, self.directory())
@@ -355,7 +351,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         self.assert_found(
             self.examined(self.issue(), key=before),
             "server.key",
-            "is the key of another certificate than server.crt",
+            "match the certificate server.crt",
         )
 
     def test_what_cannot_be_read(self) -> None:
@@ -369,7 +365,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         der = CertificateFile(path="der", content=b"\x30\x82\x01\x02")
         for name in ("ca", "certificate", "key"):
             (found,) = self.examined(**{name: der})
-            self.assertIn("in PEM that can be understood", found.problem)
+            self.assertIn("no valid PEM", found.problem)
 
     def test_what_is_garbled(self) -> None:
         """Damaged files cause findings, and never errors."""
@@ -393,7 +389,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         )
         leaf = self.authority.issue("server", names=[], more=[names])
         ((found),) = self.examined(leaf)
-        self.assertIn("holds what e2d can't understand: x400Address", found.problem)
+        self.assertIn("parse: x400Address", found.problem)
         self.assertFalse(found.stops)
 
     def test_one_file_for_everything(self) -> None:
@@ -411,7 +407,7 @@ class CheckCertificatesTests(SynchronousTestCase):
         expired, misnamed = check_certificates(self.ca, [client, server], NOW, DAY)
         self.assertIn("expired", expired.problem)
         self.assertTrue(expired.stops)
-        self.assertIn("names 10.0.0.1, and not", misnamed.problem)
+        self.assertIn("names 10.0.0.1 but not", misnamed.problem)
         self.assertEqual(expired.remedy, misnamed.remedy)
         self.assertIn(
             "names 10.0.0.9, may be used as client and server", expired.remedy

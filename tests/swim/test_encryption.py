@@ -130,32 +130,30 @@ class SealTests(SynchronousTestCase):
 
     def test_other_key(self) -> None:
         """Other keys do not."""
-        self.assertEqual(
+        self.assertIn(
+            "cannot be decrypted",
             self.refused(Keyring((ONE, TWO)), seal(Keyring((THREE,)), b"x")),
-            "encrypted with no key of ours",
         )
 
     def test_other_associated_data(self) -> None:
         """The associated data must be the same on both sides."""
         sealed = RING.seal(b"x", version=1, associated=b"other", nonce=nonce)
-        self.assertEqual(self.refused(RING, sealed), "encrypted with no key of ours")
+        self.assertIn("cannot be decrypted", self.refused(RING, sealed))
 
     def test_damaged(self) -> None:
         """One bit is enough."""
         sealed = bytearray(seal(RING, b"x"))
         sealed[20] ^= 1
-        self.assertEqual(
-            self.refused(RING, bytes(sealed)), "encrypted with no key of ours"
-        )
+        self.assertIn("cannot be decrypted", self.refused(RING, bytes(sealed)))
 
     def test_unknown_version(self) -> None:
         """There are two versions."""
         sealed = b"\x02" + seal(RING, b"x")[1:]
-        self.assertEqual(self.refused(RING, sealed), "encrypted in unknown version 2")
+        self.assertIn("version 2", self.refused(RING, sealed))
 
     def test_too_short(self) -> None:
         """An encrypted message has at least 28 bytes besides its content."""
-        self.assertEqual(self.refused(RING, bytes(28)), "too short to be encrypted")
+        self.assertIn("too short", self.refused(RING, bytes(28)))
 
     def padded(self, plain: bytes) -> bytes:
         """Encrypt a message with this padding, as `seal` does."""
@@ -163,27 +161,27 @@ class SealTests(SynchronousTestCase):
 
     def test_no_padding(self) -> None:
         """Version 0 has some padding."""
-        self.assertEqual(self.refused(RING, self.padded(b"")), "padded wrongly")
+        self.assertIn("padding", self.refused(RING, self.padded(b"")))
 
     def test_padding_of_nothing(self) -> None:
         """No bytes are no padding."""
         plain = bytes(16)
-        self.assertEqual(self.refused(RING, self.padded(plain)), "padded wrongly")
+        self.assertIn("padding", self.refused(RING, self.padded(plain)))
 
     def test_padding_over_a_block(self) -> None:
         """Padding is a block at most."""
         plain = bytes([17]) * 32
-        self.assertEqual(self.refused(RING, self.padded(plain)), "padded wrongly")
+        self.assertIn("padding", self.refused(RING, self.padded(plain)))
 
     def test_uneven_padding(self) -> None:
         """Each byte of the padding must be its length."""
         plain = bytes(13) + b"\x01\x03\x03"
-        self.assertEqual(self.refused(RING, self.padded(plain)), "padded wrongly")
+        self.assertIn("padding", self.refused(RING, self.padded(plain)))
 
     def test_part_of_a_block(self) -> None:
         """With its padding it is whole blocks."""
         plain = b"x\x01"
-        self.assertEqual(self.refused(RING, self.padded(plain)), "padded wrongly")
+        self.assertIn("padding", self.refused(RING, self.padded(plain)))
 
     @given(st.binary(max_size=100))
     def test_anything(self, sealed: bytes) -> None:

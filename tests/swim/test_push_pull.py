@@ -96,16 +96,10 @@ class MergeTests(SynchronousTestCase):
     def test_versions_do_not_fit(self) -> None:
         """The state of a ring with unsuitable versions is refused."""
         effects = self.a.merge(state(b"e", 5), state(b"f", 6, versions=None))
-        self.assertEqual(
-            effects,
-            [
-                MergeRefused(
-                    source=address(99),
-                    join=False,
-                    reason="f speaks version 0 of the protocol",
-                )
-            ],
-        )
+        (refused,) = effects
+        assert isinstance(refused, MergeRefused)
+        self.assertEqual((refused.source, refused.join), (address(99), False))
+        self.assertRegex(refused.reason, "^f .*version 0 of the gossip")
         self.assertIsNone(self.a.swim.peer(b"e"))
 
     def test_user_state(self) -> None:

@@ -81,16 +81,22 @@ class VersionConflictTests(SynchronousTestCase):
         other = _versions((4, 4, 4))
         ours = [_local(_versions((1, 5, 2)))]
         self.assertIsNone(version_conflict([_remote(narrow, MemberState.DEAD)], ours))
-        self.assertEqual(
-            version_conflict([_remote(narrow), _remote(other, MemberState.DEAD)], ours),
-            "b speaks version 4 of the protocol",
+        self.assertRegex(
+            str(
+                version_conflict(
+                    [_remote(narrow), _remote(other, MemberState.DEAD)], ours
+                )
+            ),
+            "^b .*version 4 of the gossip",
         )
 
     def test_without_versions(self) -> None:
         """A peer without versions fits nowhere, even dead."""
-        self.assertEqual(
-            version_conflict(
-                [_remote(None, MemberState.DEAD)], [_local(_versions((1, 5, 2)))]
+        self.assertRegex(
+            str(
+                version_conflict(
+                    [_remote(None, MemberState.DEAD)], [_local(_versions((1, 5, 2)))]
+                )
             ),
-            "b speaks version 0 of the protocol",
+            "^b .*version 0 of the gossip",
         )

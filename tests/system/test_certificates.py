@@ -44,7 +44,7 @@ class CertificateTests(ClusterTestCase):
         third.move(at("127.0.0.4"))
         checked = third.e2d("config", "check")
         self.assertEqual(checked.code, 2, checked)
-        problem = f"{peer.cert} names 127.0.0.1, 127.0.0.3, and not 127.0.0.4, where"
+        problem = f"{peer.cert} names 127.0.0.1, 127.0.0.3 but not 127.0.0.4"
         self.assertIn(problem, checked.err)
         third.start()
         plan = self.told(third, "E2D-W30")

@@ -114,7 +114,9 @@ class CADirectory:
                 "finished"
             ] is True
         except (KeyError, TypeError, ValueError, RecursionError):
-            raise CertificateError(f"{path} is not understood; remove it") from None
+            raise CertificateError(
+                f"{path} is not a valid record of a CA rotation; remove the file"
+            ) from None
 
     def _write_record(self, order: RotationOrder, *, finished: bool) -> None:
         text = json.dumps({"order": order.values(), "finished": finished})
@@ -148,9 +150,9 @@ class CADirectory:
         stage = self.stage(order)
         if stage is None:
             raise CertificateError(
-                f"the certificates are of neither the CA {order.old} nor {order.new};"
-                f" replace the files in {self.path()} by those for a new node, and"
-                " restart e2d"
+                "this node's certificates were issued by neither the old CA"
+                f" {order.old} nor the new CA {order.new}; replace the files in"
+                f" {self.path()} with those that a new node would get, and restart e2d"
             )
         used = order.new if stage >= Stage.ISSUE else order.old
         if stage.trusts_both:
@@ -246,7 +248,8 @@ class CADirectory:
         found = self._examine(directory, now)
         if found != ca:
             raise CertificateError(
-                f"{directory} has the CA {found}; put the files of the CA {ca} there"
+                f"{directory} contains the wrong CA, {found}; put the files of the CA"
+                f" {ca} there"
             )
         return directory
 
@@ -254,7 +257,9 @@ class CADirectory:
         configuration, cert = self.configuration, f"{directory}/ca.crt"
         ca, *more = trusted_in(read_certificates(cert))
         if more:
-            raise CertificateError(f"{cert} holds several CAs; leave only the new one")
+            raise CertificateError(
+                f"{cert} contains several CAs; leave only the new CA in that file"
+            )
         self._check_replaceable()
         if configuration.ca_key is not None:
             load_authority(cert, f"{directory}/ca.key", now)
@@ -282,7 +287,8 @@ class CADirectory:
                 read_key(path), Ed25519PrivateKey
             ):
                 raise CertificateError(
-                    f"{path} can't seal backups; make a CA with RSA or ECDSA"
+                    f"{path} is an Ed25519 key, which cannot encrypt backups; create a"
+                    " CA with an RSA or ECDSA key"
                 )
             if ring.compat is not None and not (ring.keys or ring.keys_file):
                 derive_original_key(content)
@@ -292,7 +298,8 @@ class CADirectory:
     def _check_replaceable(self) -> None:
         if b"PRIVATE KEY" in read_content(self.ca_cert):
             raise CertificateError(
-                f"{self.ca_cert} holds a private key; give that a file of its own"
+                f"{self.ca_cert} also contains a private key; move the key to a"
+                " separate file"
             )
         leaves = [
             path
@@ -303,6 +310,6 @@ class CADirectory:
             directory = os.path.dirname(os.path.abspath(path))
             if os.path.islink(path) or not os.access(directory, os.W_OK):
                 raise CertificateError(
-                    f"{path} can't be replaced; make it a file, not a link, in a"
-                    " directory that the user that e2d runs as can write to"
+                    f"{path} cannot be replaced for the CA rotation; make it a regular"
+                    " file, not a link, in a directory that e2d's user can write to"
                 )

@@ -83,7 +83,7 @@ class Leaf:
         if os.path.islink(cert) or os.path.islink(key):
             return None
         if not os.path.exists(cert):
-            return Renewal("it was missing")
+            return Renewal("the certificate was missing")
         chain = self.chain()
         if not chain or not is_signed_by(chain[0], authority.certificate):
             return None
@@ -91,7 +91,7 @@ class Leaf:
             return None
         held = self._key()
         if held is None or not belongs_to(held, chain[0]):
-            return Renewal(f"its key is not in {key}")
+            return Renewal(f"{key} does not contain the certificate's key")
         return renewal_due(chain[0], self.needs, authority, now)
 
     def _key(self) -> PrivateKey | None:
@@ -111,7 +111,8 @@ class Leaf:
         old, *above = self.chain() or (None,)
         if old == authority.certificate:
             raise CertificateError(
-                f"{cert_path} is the CA's own; name another file in certs"
+                f"{cert_path} is the CA's certificate and will not be overwritten; set"
+                " a different file in the certs section of the configuration"
             )
         kept_key = None if new_key else self._key()
         key = new_key or kept_key or KEY_TYPES[DEFAULT_KEY_TYPE]()

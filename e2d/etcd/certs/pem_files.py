@@ -63,7 +63,7 @@ def read_pem(path: str) -> CertificateFile:
         return CertificateFile(path=path, problem=f"can't be read: {error.strerror}")
     if len(content) > _MAX_FILE_BYTES:
         return CertificateFile(
-            path=path, problem=f"is longer than {_MAX_FILE_BYTES >> 20} MiB"
+            path=path, problem=f"is larger than {_MAX_FILE_BYTES >> 20} MiB"
         )
     return CertificateFile(path=path, content=content)
 
@@ -78,8 +78,8 @@ def read_content(path: str) -> bytes:
 
 def _unusable(path: str, problem: str) -> CertificateError:
     return CertificateError(
-        f"{path} {problem}; put the right one there, readable for the user that e2d"
-        " runs as"
+        f"{path} {problem}; put the correct file there, and make it readable by e2d's"
+        " user"
     )
 
 
@@ -93,9 +93,7 @@ def read_certificates(path: str) -> tuple[x509.Certificate, ...]:
         found = certificates_in(read_content(path))
         names_of(found[0])
     except EXTENSION_ERRORS:
-        raise _unusable(
-            path, "holds no certificate in PEM that can be understood"
-        ) from None
+        raise _unusable(path, "contains no valid PEM certificate") from None
     return found
 
 
@@ -132,7 +130,7 @@ def load_authority(cert_path: str, key_path: str, now: datetime) -> Authority:
     certificates, key = read_certificates(cert_path), read_key(key_path)
     own = [each for each in certificates if belongs_to(key, each)]
     if not own:
-        raise _unusable(key_path, f"is the key of another certificate than {cert_path}")
+        raise _unusable(key_path, f"does not match the certificate {cert_path}")
     begun = [each for each in own if each.not_valid_before_utc <= now]
     if not begun:
         raise CertificateError(
@@ -141,11 +139,11 @@ def load_authority(cert_path: str, key_path: str, now: datetime) -> Authority:
     certificate = max(begun, key=lambda each: each.not_valid_after_utc)
     if certificate.not_valid_after_utc <= now:
         raise CertificateError(
-            f"{cert_path} has expired; check this machine's clock, or give it a new"
-            " lifetime with e2d certs init --renew"
+            f"{cert_path} has expired; check this machine's clock, or renew the CA"
+            " with e2d certs init --renew"
         )
     if not may_sign(certificate):
-        raise _unusable(cert_path, "is not the certificate of a CA")
+        raise _unusable(cert_path, "is not a CA certificate")
     return Authority(certificate, key, issuers_of(certificate, certificates))
 
 
@@ -208,8 +206,8 @@ def replace_files(contents: Mapping[str, bytes], *, secret: bool = False) -> Non
             with suppress(OSError):
                 os.unlink(temporary)
         raise CertificateError(
-            f"{path} can't be written: {error.strerror}; let the user that e2d runs as"
-            " write to its directory, or name another place"
+            f"{path} can't be written: {error.strerror}; give e2d's user write access"
+            " to its directory, or choose another path"
         ) from None
 
 

@@ -70,7 +70,7 @@ class CertificateRenewer(Service):
         try:
             problems = self._renew_all()
         except CertificateError as error:
-            problems = [f"no certificate can be issued: {error}"]
+            problems = [f"e2d cannot issue or renew this node's certificates: {error}"]
         for each in problems:
             if each not in self.warnings:
                 self._log.warn("{problem}", problem=each)
@@ -95,12 +95,13 @@ class CertificateRenewer(Service):
             issued = read_certificates(leaf.files.cert)[0]
         except CertificateError as error:
             return (
-                f"not issued, though {renewal.reason}: {error}"
+                f"a new certificate is needed ({renewal.reason}), but could not be"
+                f" issued: {error}"
                 if renewal.urgent
                 else None
             )
         self._log.info(
-            "Issued {path}, valid until {end}: {reason}{kept}",
+            "Issued a new {path}, valid until {end}, because {reason}{kept}",
             path=leaf.files.cert,
             end=f"{issued.not_valid_after_utc:%Y-%m-%d %H:%M:%S} UTC",
             reason=renewal.reason,

@@ -41,8 +41,8 @@ _T = TypeVar("_T")
 BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0
 
 _UNKNOWN_CAS = (
-    "the e2d that started etcd left no record of its CAs,"
-    " so a renewed caCert is not taken up: run e2d restart once"
+    "etcd was started by an e2d that did not record which CAs it loaded, so a change"
+    " of caCert will not be noticed: run e2d restart once"
 )
 
 
@@ -105,7 +105,11 @@ class CARotator(Service):
         else:
             loaded = running == file.trusted
         # The file may have changed once more, before an etcd that has just started.
-        defect = file.defect if running == file.started_with else "it is being read"
+        defect = (
+            file.defect
+            if running == file.started_with
+            else "e2d is still reading the new file"
+        )
         return evolve(file, report=evolve(file.report, loaded=loaded), defect=defect)
 
     def report(self) -> RotationReport | None:
@@ -141,7 +145,8 @@ class CARotator(Service):
         if problem is None and report is not None and not report.finished:
             problem = (
                 "; ".join(report.waits_for[:3])
-                or f"the step {report.step} is done; e2d certs rotate says what is next"
+                or f"the step {report.step} is done; run e2d certs rotate to see the"
+                " next step"
             )
         if problem is not None:
             yield StatusWarning(Code.CA_ROTATION, f"the CA is being rotated: {problem}")
@@ -157,7 +162,7 @@ class CARotator(Service):
             if order != rotation.own.order:
                 await self._or_refuse(partial(self._files.adopt, order))
                 self._log.info(
-                    "{by} orders the stage {stage} of the CA's rotation",
+                    "{by} requested the stage {stage} of the CA rotation",
                     by=by,
                     stage=order.goal.word,
                 )
@@ -168,9 +173,14 @@ class CARotator(Service):
     async def _decide(self, goal: Stage) -> tuple[Rotation, RotationOrder]:
         rotation, now, new = self._rotation(), self._utc_now(), None
         if rotation is None:
-            raise ClusterChangeRefused("e2d has only just started: try again")
+            raise ClusterChangeRefused(
+                "e2d has only just started: try again in a few seconds"
+            )
         if self._files.configuration.tls_stage.is_mixed:
-            raise ClusterChangeRefused("finish the switch to TLS first")
+            raise ClusterChangeRefused(
+                "the CA cannot be rotated while certs.migration is set: finish the"
+                " switch to TLS first"
+            )
         standing = rotation.own.order
         if goal is Stage.TRUST and not (standing and standing.goal.trusts_both):
             new = await self._or_refuse(partial(self._files.next_ca, now))
@@ -228,7 +238,8 @@ class CARotator(Service):
                 partial(self._files.enter, stage, order, self._utc_now())
             )
             self._log.info(
-                "Rotation from the CA {old} to {new}: entered the stage {stage}",
+                "Rotation from the CA {old} to {new}: this node entered the stage"
+                " {stage}",
                 old=order.old,
                 new=order.new,
                 stage=stage.word,
@@ -249,7 +260,9 @@ class CARotator(Service):
         file = await self._on_disk(partial(self._read, report, self._started_with()))
         before, self._file, self._finished = self._file, file, finished
         if problem and (before is None or before.report.problem != problem):
-            self._log.warn("The CA's rotation waits: {problem}", problem=problem)
+            self._log.warn(
+                "The CA rotation is blocked on this node: {problem}", problem=problem
+            )
         if file != before:
             self._loop.wake()
         return file

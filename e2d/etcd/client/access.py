@@ -62,8 +62,8 @@ def password_file_warnings(configuration: Configuration) -> tuple[str, ...]:
     if path is None or os.access(path, os.R_OK):
         return ()
     return (
-        f"etcd.auth.passwordFile: {path} could not be read when e2d started, and"
-        " without it e2d cannot ask etcd anything",
+        f"etcd.auth.passwordFile: {path} could not be read when e2d started, so e2d"
+        " cannot log in to etcd; make the file readable by e2d's user, and restart e2d",
     )
 
 

@@ -101,8 +101,8 @@ def _exposed_keys(configuration: Configuration) -> Iterator[CertificateFinding]:
             if os.stat(path).st_mode & stat.S_IROTH:
                 yield CertificateFinding(
                     path=path,
-                    problem="is a private key, and its mode lets all users read it",
-                    remedy="give it to the user that e2d runs as, and chmod o-r it",
+                    problem="is a private key that all users can read",
+                    remedy="chown it to e2d's user, and run chmod o-r on it",
                     stops=False,
                 )
 
@@ -168,9 +168,10 @@ def tls_error_findings(
     if server is not None and client is not None:
         yield CertificateFinding(
             path=server.cert,
-            problem=f"or {client} is refused between etcd and e2d: {tls_error}",
-            remedy="make both with keys that gRPC takes, by which e2d asks etcd: RSA,"
-            " or EC on the curve P-256 or P-384"
+            problem=f"or {client} was rejected in the TLS handshake between e2d and"
+            f" etcd: {tls_error}",
+            remedy="issue both again with a key type that e2d's gRPC client supports:"
+            " RSA, or EC on the curve P-256 or P-384"
             if any(map(_has_unusual_key, (server.cert, client)))
             else "see etcd's log for the reason, and check both with openssl verify",
             stops=True,
@@ -195,7 +196,7 @@ def _leaves(configuration: Configuration) -> Iterator[NodeCertificate]:
     if cert is not None and key is not None:
         yield _leaf(
             CertificatePair(cert=cert, key=key),
-            RequiredUse(word=CLIENT, why="etcd refuses e2d", stops=True),
+            RequiredUse(word=CLIENT, why="etcd refuses e2d's connections", stops=True),
         )
 
 
@@ -207,12 +208,13 @@ def _server_leaf(
     advertised = configuration.client.advertise.host
     for_gateway = RequiredUse(
         word=CLIENT,
-        why="etcd's JSON gateway, which is a client of etcd, cannot work",
+        why="etcd's JSON gateway cannot work, because it connects to etcd with this"
+        " certificate",
         stops=False,
     )
     for_others = RequiredHost(
         name=advertised,
-        why="where clients and other nodes are told to ask",
+        why="the address that is advertised to clients and other nodes",
         stops=False,
     )
     return _leaf(
@@ -222,8 +224,8 @@ def _server_leaf(
         *([] if advertised == local else [for_others]),
         RequiredHost(
             name=local,
-            why="where etcdctl asks on this machine, and e2d, which makes do with"
-            " another of its names",
+            why="the address that etcdctl uses on this machine (e2d itself falls back"
+            " on another name in the certificate)",
             stops=False,
         ),
     )
@@ -239,7 +241,7 @@ def _peer_leaf(configuration: Configuration, pair: CertificatePair) -> NodeCerti
         RequiredUse(word=CLIENT, why=refused, stops=several),
         RequiredHost(
             name=configuration.peer.advertise.host,
-            why=f"where this member is now: {refused}",
+            why=f"this member's current peer address: {refused}",
             stops=several,
         ),
     )

@@ -349,7 +349,7 @@ class Connection:
 
     def _check_not_closed(self) -> None:
         if self._closed:
-            raise EtcdUnavailable(self.endpoint, "this client was closed")
+            raise EtcdUnavailable(self.endpoint, "e2d has closed this connection")
 
     def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.
@@ -375,7 +375,9 @@ class Connection:
         try:
             return await done
         except defer.TimeoutError:
-            raise EtcdUnavailable(self.endpoint, "no thread was free") from None
+            raise EtcdUnavailable(
+                self.endpoint, "the request timed out waiting for a free thread in e2d"
+            ) from None
         except (OSError, ValueError) as problem:
             raise EtcdUnavailable(
                 self.endpoint, f"{NO_CREDENTIALS}{problem}"

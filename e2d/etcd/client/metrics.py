@@ -80,7 +80,7 @@ async def read_metrics(
     try:
         await reading
     except defer.TimeoutError:
-        reason = f"no metrics within {METRICS_TIMEOUT_SECONDS:g} s"
+        reason = f"etcd did not send its metrics within {METRICS_TIMEOUT_SECONDS:g} s"
         raise EtcdUnavailable(str(address), reason) from None
 
 
@@ -101,7 +101,10 @@ async def _fetch(
     try:
         scrape = await deferToThreadPool(reactor, pool, prepare)
     except (OSError, ValueError) as problem:
-        raise EtcdUnavailable(str(address), f"credentials: {problem}") from problem
+        raise EtcdUnavailable(
+            str(address),
+            f"cannot load the TLS files needed to read etcd's metrics: {problem}",
+        ) from problem
     try:
         await scrape.run(metrics.feed)
         metrics.end()
@@ -124,7 +127,9 @@ class MetricsParser:
         """
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         if len(self._partial_line) > _MAX_LINE_BYTES:
-            raise UnreadableMetrics("not metrics: a line is too long")
+            raise UnreadableMetrics(
+                "the reply to /metrics is invalid: a line is too long"
+            )
         for line in lines:
             if line.startswith(_ETCD_METRIC):
                 self._is_etcd = True
@@ -138,9 +143,9 @@ class MetricsParser:
         :raises UnreadableMetrics: they are not, or are not those of an etcd.
         """
         if self._partial_line:
-            raise UnreadableMetrics("the metrics are cut short")
+            raise UnreadableMetrics("the reply to /metrics is cut short")
         if not self._is_etcd:
-            raise UnreadableMetrics("the metrics are not those of an etcd")
+            raise UnreadableMetrics("the reply to /metrics does not come from an etcd")
 
     def _parse_line(self, line: bytes) -> None:
         """Parse a line, if it is one that this parser needs."""
@@ -163,13 +168,15 @@ class ReceivedBytes(MetricsParser):
         found = _RECEIVED_BYTES_VALUE.fullmatch(line, len(_RECEIVED_BYTES) - 1)
         count = -1 if found is None else int(float(found[2]))
         if found is None or count >= _MAX_COUNT:
-            raise UnreadableMetrics("the bytes received from a peer are not a count")
+            raise UnreadableMetrics(
+                "etcd's metric of the bytes received from a peer is not a valid count"
+            )
         member_id = MemberID(int(found[1], 16))
         if member_id == 0:
             return  # bytes that came before the peer sent its id
         self.counts[member_id] = count
         if len(self.counts) > _MAX_PEERS:
-            raise UnreadableMetrics("too many peers")
+            raise UnreadableMetrics("etcd's metrics list too many peers")
 
 
 @define(eq=False)

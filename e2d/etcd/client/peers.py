@@ -125,7 +125,7 @@ class EtcdPeers:
         """`IEtcdPeers.received_bytes`."""
         address = self._usable_address(client_urls)
         if address is None:
-            reason = "none of its client URLs is one that can be used here"
+            reason = "the member has no client URL that this node can use"
             raise EtcdUnavailable("an unknown address", reason)
         if self._closed:
             raise EtcdUnavailable(str(address), "closed")
@@ -193,12 +193,14 @@ class EtcdPeers:
         try:
             await client.close()
         except EtcdUnavailable as error:
-            self._log.warn("Closing a client of etcd's: {reason}", reason=str(error))
+            self._log.warn(
+                "Could not close a connection to etcd: {reason}", reason=str(error)
+            )
 
     def _on_closed(self, result: object, closing: Deferred[None]) -> None:
         self._closing.discard(closing)
         if isinstance(result, Failure):
-            self._log.failure("Closing a client of etcd's", failure=result)
+            self._log.failure("Could not close a connection to etcd", failure=result)
 
     # -- metrics ----------------------------------------------------------------
 

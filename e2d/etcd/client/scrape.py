@@ -182,7 +182,11 @@ class Scrape:
                 raise CancelledError from error
             connection = self._connection
             overrun = connection is not None and connection.is_over_limit
-            reason = f"more than {LIMIT_BYTES} bytes" if overrun else error_text(error)
+            reason = (
+                f"the reply to /metrics has more than {LIMIT_BYTES} bytes"
+                if overrun
+                else error_text(error)
+            )
             raise UnreadableMetrics(reason) from error
         finally:
             if self._connection is not None:
@@ -195,7 +199,7 @@ class Scrape:
         url = f"{scheme}://{self._address}/metrics".encode("ascii")
         response = await agent.request(b"GET", url)
         if response.code != HTTPStatus.OK:
-            raise UnreadableMetrics(f"HTTP status {response.code}")
+            raise UnreadableMetrics(f"/metrics returned HTTP status {response.code}")
         body = _Body(on_data)
         response.deliverBody(body)
         await body.done

@@ -237,7 +237,10 @@ class Session:
         except FailureGroup as group:
             for failure in group.failures:
                 if not failure.check(*_TOKEN_REQUEST_ERRORS):
-                    self._log.failure("etcd's token could not be had", failure=failure)
+                    self._log.failure(
+                        "Could not get an authentication token from etcd",
+                        failure=failure,
+                    )
             return None
         return token
 

@@ -71,7 +71,7 @@ class PullStream:
 
     def stop(self) -> None:
         """End the stream. Idempotent."""
-        self._end(EtcdUnavailable(self._endpoint, "it was stopped"))
+        self._end(EtcdUnavailable(self._endpoint, "e2d stopped the stream"))
 
     def fail(self, error: EtcdError) -> None:
         """End the stream; each later `receive` raises this error."""
@@ -113,7 +113,9 @@ class PullStream:
         self._end(error_of(self._endpoint, error.code, error.details))
 
     def _on_timeout(self, seconds: float) -> None:
-        self._end(EtcdUnavailable(self._endpoint, f"silent for {seconds:g} s"))
+        self._end(
+            EtcdUnavailable(self._endpoint, f"the stream was silent for {seconds:g} s")
+        )
 
     def _end(self, error: EtcdError) -> None:
         if self._error is None:

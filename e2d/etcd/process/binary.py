@@ -161,7 +161,7 @@ class BinaryFinder:
         try:
             return parse_version(output)
         except NotEtcd as error:
-            reason = f"'{path} --version' does not say which etcd it is"
+            reason = f"'{path} --version' does not print an etcd version"
             if flags and protocol.errors:
                 reason = protocol.errors.decode(errors="replace").partition("\n")[0]
             raise BinaryUnusable(self._unusable_problem(path, reason)) from error
@@ -171,9 +171,9 @@ class BinaryFinder:
             return self._unusable_problem(self._name, "it is not an executable file")
         return ChildProblem(
             kind=ProblemKind.BINARY_MISSING,
-            message=f"there is no etcd: `{self._name}` is not on PATH"
+            message=f"etcd was not found: `{self._name}` is not on PATH"
             if os.path.sep not in self._name
-            else f"there is no etcd: {self._name} does not exist",
+            else f"etcd was not found: {self._name} does not exist",
             remedy="install etcd (Debian: apt install etcd-server), or set etcd.binary",
         )
 

@@ -386,7 +386,10 @@ class ProcessGroup:
         try:
             self._signal_remaining()
         except OSError as error:
-            self._log.warn("What etcd left can't be ended: {reason}", reason=str(error))
+            self._log.warn(
+                "Cannot stop the processes that etcd left behind: {reason}",
+                reason=str(error),
+            )
         self._timer = self._clock.callLater(_GROUP_POLL_SECONDS, self.terminate, on_end)
 
     def _signal_remaining(self) -> None:
@@ -395,8 +398,8 @@ class ProcessGroup:
             self.send_signal(signal.SIGKILL)
         elif not self._is_signalled:
             self._log.warn(
-                "What was started as etcd has ended, and left processes that run on"
-                " (group {group}): they are ended",
+                "The program started as etcd has exited and left processes running"
+                " (process group {group}); e2d is stopping them",
                 group=self._group,
             )
             self.send_signal(signal.SIGTERM)

@@ -223,12 +223,13 @@ def settings_warnings(settings: EtcdSettings) -> tuple[str, ...]:
         )
     if settings.options.unsafe_no_fsync:
         warnings.append(
-            "unsafeNoFsync is on: a power failure loses acknowledged writes"
+            "unsafeNoFsync is on: a power failure loses acknowledged writes; use it"
+            " only for tests"
         )
     if settings.options.log_level == "debug":
         warnings.append(
-            "EtcdLogLevel: debug counts as info for etcd 3.5 and later, which at debug "
-            "serve their memory to every client"
+            "EtcdLogLevel: debug is treated as info for etcd 3.5 and later, because at"
+            " debug they expose their memory to every client"
         )
     return tuple(warnings)
 

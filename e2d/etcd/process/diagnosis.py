@@ -41,15 +41,15 @@ _DATA_DIR = "{data_dir}"
 _ETCD = "{etcd}"
 """In a message: etcd with its version, as far as that is known."""
 
-_LOG_REMEDY = f"its log has the details: {_DATA_DIR}/e2d/etcd.log"
+_LOG_REMEDY = f"see etcd's log for details: {_DATA_DIR}/e2d/etcd.log"
 _FULL_REMEDY = (
     "free some space (etcd needs 150 MB for its log alone) or enlarge the disk"
 )
-_CERTIFICATE_REMEDY = "check the files that caCert and certs name"
+_CERTIFICATE_REMEDY = "check the files configured in caCert and certs"
 _CORRUPT_REMEDY = (
-    "delete nothing, and check the disk. If the other members serve, give this node a "
-    f"new seat: mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged. If it is the only "
-    "member, restore a snapshot: e2d explain E2D-H01 says how"
+    "delete nothing, and check the disk. If the other members are serving, make this"
+    f" node rejoin as a new member: mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged."
+    " If it is the only member, restore a snapshot: see e2d explain E2D-H01"
 )
 
 
@@ -90,8 +90,11 @@ _REMOVED = _rule(
     r"permanently removed|data-dir used by this member must be removed"
     r"|^listener failed error=server is stopping",
     ProblemKind.MEMBER_REMOVED,
-    lambda _: "this member was removed from the cluster; its id never comes back",
-    "it can only join anew, with an empty data directory",
+    lambda _: (
+        "this member was removed from the cluster, and its member ID cannot be used"
+        " again"
+    ),
+    "this node can only join again as a new member, with an empty data directory",
 )
 
 _RULES = (
@@ -99,26 +102,26 @@ _RULES = (
         r"listen \w+ (\S+): bind: address already in use",
         ProblemKind.PORT_IN_USE,
         lambda match: f"etcd can't listen on {match[1]}: the port is in use",
-        "end what listens there (ss -ltnp shows it), or choose another clientAddr, "
-        "peerAddr or metrics.addr",
+        "stop the process that listens there (ss -ltnp shows it), or choose another"
+        " clientAddr, peerAddr or metrics.addr",
     ),
     _rule(
         r"listen \w+ (\S+): bind: cannot assign requested address",
         ProblemKind.ADDRESS_UNAVAILABLE,
         lambda match: f"etcd can't listen on {match[1]}: this host has no such address",
-        "correct clientAddr, peerAddr or metrics.addr, or configure the address",
+        "correct clientAddr, peerAddr or metrics.addr, or add the address to this host",
     ),
     _rule(
         r"listen \w+ (\S+): bind: permission denied",
         ProblemKind.PERMISSION_DENIED,
-        lambda match: f"etcd may not listen on {match[1]}",
+        lambda match: f"etcd is not permitted to listen on {match[1]}",
         "choose a port above 1023, or give e2d CAP_NET_BIND_SERVICE",
     ),
     _rule(
         r"flocked by another process|file already locked|cannot lock",
         ProblemKind.DATA_LOCKED,
         _quoted("another process has the data directory open"),
-        f"find it with fuser -v {_DATA_DIR}/member/snap/db and end it",
+        f"find it with fuser -v {_DATA_DIR}/member/snap/db and stop it",
     ),
     _REMOVED,
     _rule(
@@ -126,9 +129,9 @@ _RULES = (
         r"|(?:storage|cluster) version.*(?:newer|higher)"
         r"|error=version \"[\d.]+\" is not supported",
         ProblemKind.DATA_TOO_NEW,
-        _quoted("the data is of a newer etcd than this one"),
-        "install the etcd that wrote it (etcd steps back one minor version at most, "
-        "and only when prepared: etcdctl downgrade)",
+        _quoted("the data was written by a newer etcd than this one"),
+        "install the etcd version that wrote it (etcd can be downgraded by one minor"
+        " version at most, and only after etcdctl downgrade)",
     ),
     _rule(
         r"incompatible with current running cluster",
@@ -136,13 +139,13 @@ _RULES = (
         lambda _: (
             "the cluster runs another version of etcd, which this one cannot join"
         ),
-        "run the etcd here that the other members run",
+        "install the etcd version that the other members run",
     ),
     _rule(
         r"cluster ID mismatch|error validating peerURLs|member count is unequal"
         r"|couldn't find local name|has not been bootstrapped|unmatched member",
         ProblemKind.CLUSTER_MISMATCH,
-        _quoted("the data or the members named are of another cluster"),
+        _quoted("the data directory or the initial members belong to another cluster"),
         "compare the initial members and the data directory with the cluster's "
         "member list; don't delete data to make it start",
     ),
@@ -156,7 +159,9 @@ _RULES = (
     _rule(
         r"cannot fetch cluster info from peer urls",
         ProblemKind.NOT_READY,
-        lambda _: "etcd could not join: none of the members named to it answered",
+        lambda _: (
+            "etcd could not join: none of the cluster's existing members answered"
+        ),
         "start the other members, or check that their peer addresses can be reached",
     ),
     _rule(
@@ -181,9 +186,8 @@ _RULES = (
     _rule(
         r"permission denied|operation not permitted",
         ProblemKind.PERMISSION_DENIED,
-        _quoted("etcd may not use its files"),
-        "give the data directory to the user that e2d runs as: chown -R USER "
-        f"{_DATA_DIR}",
+        _quoted("etcd is not permitted to access its files"),
+        f"make e2d's user the owner of the data directory: chown -R USER {_DATA_DIR}",
     ),
     _rule(
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"
@@ -198,13 +202,13 @@ _RULES = (
         r"flag provided but not defined: -+(\S+)",
         ProblemKind.BAD_FLAG,
         lambda match: f"{_ETCD} has no flag --{match[1]}",
-        "take it out of etcd.extraArgs, or install an etcd that has it",
+        "remove it from etcd.extraArgs, or install an etcd that has it",
     ),
     _rule(
         r"invalid value .* for flag -+(\S+):",
         ProblemKind.BAD_FLAG,
         lambda match: (
-            f"{_ETCD} does not take --{match[1]} as it is given: {_quote(match.string)}"
+            f"{_ETCD} rejects the value of --{match[1]}: {_quote(match.string)}"
         ),
         "correct etcd.extraArgs",
     ),
@@ -315,18 +319,18 @@ def _exit_zero_problem(lines: Sequence[LogLine]) -> ChildProblem:
             return _problem(_REMOVED, match)
     return ChildProblem(
         kind=ProblemKind.EXITED,
-        message="etcd ended with exit code 0 without saying why; a member that was "
-        "removed from its cluster does so",
-        remedy="compare with the cluster's member list; EtcdLogLevel: info makes etcd "
-        "say why",
+        message="etcd exited with code 0 and logged no reason, which happens when its"
+        " member was removed from the cluster",
+        remedy="check whether the cluster's member list still has this member; set"
+        " EtcdLogLevel: info to make etcd log the reason",
     )
 
 
 def _disk_full_problem(ended: Exit) -> ChildProblem:
-    how = "" if ended.code is None else f" with exit code {ended.code}"
+    how = "" if ended.code is None else f" with code {ended.code}"
     return ChildProblem(
         kind=ProblemKind.DISK_FULL,
-        message=f"the disk is full: etcd ended{how} and had no room to log why",
+        message=f"the disk is full: etcd exited{how} and had no room to log why",
         remedy=_FULL_REMEDY,
     )
 
@@ -339,25 +343,27 @@ def _unknown_problem(ended: Exit, lines: Sequence[LogLine]) -> ChildProblem:
             remedy="install etcd, or correct etcd.binary",
         )
     errors = [line for line in lines if line.is_error] or list(lines)
-    how = "" if ended.code is None else f" with exit code {ended.code}"
+    how = "" if ended.code is None else f" with code {ended.code}"
     if errors:
         return ChildProblem(
             kind=ProblemKind.EXITED,
-            message=f"etcd ended{how}: {_quote(errors[-1].text)}",
+            message=f"etcd exited{how}: {_quote(errors[-1].text)}",
             remedy=_LOG_REMEDY,
         )
     if ended.code is None:
         return ChildProblem(
             kind=ProblemKind.EXITED,
-            message="etcd ended; how can't be known, an earlier e2d had started it",
+            message="etcd exited; its exit code is unknown, because an earlier e2d"
+            " process started it",
             remedy=_LOG_REMEDY,
         )
     # 3.4 and 3.5 log settings that contradict each other only at level warn.
     return ChildProblem(
         kind=ProblemKind.BAD_FLAG,
-        message=f"etcd ended{how} without a word, as it does when it refuses its "
-        "settings",
-        remedy="check etcd.extraArgs and etcd.env; EtcdLogLevel: info makes it say why",
+        message=f"etcd exited{how} and logged nothing, which happens when it refuses"
+        " its settings",
+        remedy="check etcd.extraArgs and etcd.env; set EtcdLogLevel: info to make etcd"
+        " log the reason",
     )
 
 
@@ -369,8 +375,8 @@ def _killed_problem(number: int) -> ChildProblem:
     remedy = _LOG_REMEDY
     if number == signals.SIGKILL:
         remedy = (
-            "if nobody did, it was out of memory: see dmesg | grep -i oom, and give "
-            "the machine or the unit more"
+            "if nobody killed it, it ran out of memory: check dmesg | grep -i oom, and"
+            " give the machine or the systemd unit more memory"
         )
     return ChildProblem(
         kind=ProblemKind.KILLED, message=f"etcd was killed by {name}", remedy=remedy

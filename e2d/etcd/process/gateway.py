@@ -46,6 +46,7 @@ def gateway_warnings(settings: EtcdSettings, command: Sequence[str]) -> tuple[st
     if tls is None or not is_missed or gateway_in(command):
         return ()
     return (
-        f"etcd's JSON gateway is off, because {tls.cert} was not good for a client when"
-        " etcd started: once it is, run e2d restart",
+        f"etcd's JSON gateway is off, because {tls.cert} was not usable as a client"
+        " certificate when etcd started: replace it if e2d has not done so (e2d certs"
+        " generate server --json-gateway), then run e2d restart",
     )

@@ -120,7 +120,9 @@ class HealthChecker:
             self._report_reply(self._on_denial)
             return
         if not failure.check(EtcdError, defer.TimeoutError, CancelledError):
-            self._log.failure("etcd could not be probed", failure=failure)
+            self._log.failure(
+                "The health check of etcd failed unexpectedly", failure=failure
+            )
         self._pending_probe = None
         again = min(self._interval, _RETRY_SECONDS)
         self._schedule(again if self._ready else self._startup_interval)

@@ -112,13 +112,13 @@ def _disk_problem(error: DataDirectoryError | OSError, what: str) -> ChildProble
     return ChildProblem(
         kind=_PROBLEM_KINDS.get(number or 0, ProblemKind.EXITED),
         message=f"{what}: {error}",
-        remedy="etcd is not started before this is put right",
+        remedy="fix this error; etcd cannot be started until then",
     )
 
 
 def os_error_problem(error: OSError) -> ChildProblem:
     """The problem that an unexpected error of the operating system is reported as."""
-    return _disk_problem(error, "the machine refused what e2d needs")
+    return _disk_problem(error, "an operating system error prevented etcd's start")
 
 
 @frozen(kw_only=True)
@@ -358,7 +358,7 @@ class Launcher:
             await self._write_record(launch)
         except (DataDirectoryError, OSError) as error:
             self._continue_on_existing_data(
-                launch, error, "the start can't be recorded"
+                launch, error, "etcd's start can't be recorded on disk"
             )
 
     async def _open_log(self, launch: LaunchRecord) -> int:
@@ -375,7 +375,9 @@ class Launcher:
         """Turn a write error into a warning; see Note [Start on a full disk]."""
         if launch.start.state is not InitialState.EXISTING:
             raise LaunchFailed(_disk_problem(error, what)) from error
-        self._write_warnings.append(f"{what}: {error}; etcd was started on its data")
+        self._write_warnings.append(
+            f"{what}: {error}; etcd was started anyway, on its existing data"
+        )
         self._log.warn("{reason}", reason=self._write_warnings[-1])
 
     async def _write_record(self, launch: LaunchRecord) -> None:
@@ -407,8 +409,8 @@ class Launcher:
             raise LaunchFailed(
                 ChildProblem(
                     kind=ProblemKind.EXITED,
-                    message=f"no process could be made: {error}",
-                    remedy="raise the limits of processes and memory",
+                    message=f"could not start a process for etcd: {error}",
+                    remedy="raise the limits on processes and memory",
                 )
             ) from error
         self._prefer_for_oom_kill(child.pid)
@@ -423,7 +425,7 @@ class Launcher:
             )
         except (DataDirectoryError, OSError) as error:
             self._log.warn(
-                "etcd's pid could not be written down: {reason}", reason=str(error)
+                "etcd's pid could not be recorded on disk: {reason}", reason=str(error)
             )
 
     async def remove_record(self) -> None:
@@ -498,13 +500,17 @@ class Launcher:
         try:
             binary = await self._binary_finder.find()
         except BinaryUnusable as error:
-            return f"etcd runs, but could not be started again: {error}"
+            return f"etcd is running, but a restart would fail: {error}"
         self._set_version(binary.version)
         if line_of(binary.version) is None:
-            return f"etcd runs, but could not be started again: {binary.version}"
+            return (
+                "etcd is running, but a restart would fail: the installed etcd"
+                f" {binary.version} is not supported; install a supported version"
+            )
         if launch is None:
             return (
-                "etcd runs with unknown settings: e2d restart applies the present ones"
+                "etcd is running with unknown settings: run e2d restart to apply the"
+                " current configuration"
             )
         return settings_warning(launch, self._settings, binary.path, binary.version)
 
@@ -513,6 +519,6 @@ class Launcher:
             self._processes.prefer_for_oom_kill(pid, _OOM_SCORE_INCREASE)
         except (OSError, ValueError) as error:
             self._log.debug(
-                "The order in which memory is taken back stays as it is: {reason}",
+                "Could not adjust the OOM scores of e2d and etcd: {reason}",
                 reason=str(error),
             )

@@ -170,7 +170,8 @@ class SupervisedProcess:
             delay = self.backoff.maximum
         # The decision core reports the problem to the operator, with a code.
         self.log.debug(
-            "etcd failed ({reason}, {times} in a row): not before {seconds} s again",
+            "etcd failed ({reason}, {times} in a row): the next start is in {seconds}"
+            " s at the earliest",
             reason=problem.kind.value,
             times=self.failures,
             seconds=round(delay, 1),
@@ -202,8 +203,8 @@ class SupervisedProcess:
             self.child.send_signal(number)
         except OSError as error:
             self.stop_problem = (
-                f"etcd (pid {self.child.pid}) can't be told to end: {error.strerror}; "
-                f"end it yourself: kill {self.child.pid}"
+                f"etcd (pid {self.child.pid}) can't be sent a signal to stop:"
+                f" {error.strerror}; stop it yourself: kill {self.child.pid}"
             )
             self.log.warn("{reason}", reason=self.stop_problem)
 
@@ -417,7 +418,7 @@ def _start_serving(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
     process.health.mark_ready()
     started, now = process.state, process.clock.seconds()
     process.log.info(
-        "etcd serves (pid {pid}), {seconds} s after its start",
+        "etcd is serving (pid {pid}), {seconds} s after its start",
         pid=started.pid,
         seconds=round(now - started.since, 3),
     )
@@ -465,7 +466,8 @@ def _record_missed_probe(inputs: LifecycleInputs, process: SupervisedProcess) ->
         and process.state.answering
     ):
         process.log.error(
-            "etcd (pid {pid}) runs but does not answer: {misses} checks failed",
+            "etcd (pid {pid}) is running but does not answer: {misses} health checks"
+            " failed",
             pid=process.state.pid,
             misses=process.missed_checks,
         )
@@ -510,7 +512,8 @@ def _terminate_at_once(
 def _kill(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
     assert process.child is not None
     process.log.warn(
-        "etcd (pid {pid}) did not end within {seconds} s of SIGTERM: SIGKILL",
+        "etcd (pid {pid}) did not exit within {seconds} s of SIGTERM, so e2d sends"
+        " SIGKILL",
         pid=process.child.pid,
         seconds=process.stop_seconds,
     )
@@ -522,9 +525,9 @@ def _kill(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
 def _report_unkillable(inputs: LifecycleInputs, process: SupervisedProcess) -> None:
     assert process.child is not None
     process.stop_problem = (
-        f"etcd (pid {process.child.pid}) did not end within"
-        f" {process.limits.kill_seconds:g} s of SIGKILL: its disk hangs (see"
-        " dmesg); only the disk or a reboot can end it"
+        f"etcd (pid {process.child.pid}) did not exit within"
+        f" {process.limits.kill_seconds:g} s of SIGKILL: it is stuck on disk I/O (see"
+        " dmesg); fix the disk or reboot the machine"
     )
     process.log.error("{reason}", reason=process.stop_problem)
     process.timer = None

@@ -259,7 +259,8 @@ class LogFollower:
             await self._run_in_pool(lambda: self._file.open(alternative_path))
         except OSError as error:
             self._log.warn(
-                "What etcd says will not be seen here: {path} can't be read: {reason}",
+                "etcd's messages will be missing from this log, because {path} can't"
+                " be read: {reason}",
                 path=self._file.path,
                 reason=str(error),
             )
@@ -319,8 +320,8 @@ class LogFollower:
             self._read_lock.release()
         if batch.skipped_bytes:
             self._log.warn(
-                "{bytes} bytes of etcd's log were passed over: it is written faster "
-                "than it can be read; lower EtcdLogLevel",
+                "{bytes} bytes of etcd's log were skipped, because etcd writes it"
+                " faster than e2d can read it; set a less verbose EtcdLogLevel",
                 bytes=batch.skipped_bytes,
             )
         for each in batch.lines:

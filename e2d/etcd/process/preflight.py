@@ -43,7 +43,7 @@ def data_in_use_problem(data_dir: str, user: RunningProcess) -> ChildProblem:
     return ChildProblem(
         kind=ProblemKind.DATA_LOCKED,
         message=f"{data_dir} is in use by {user}, which this e2d did not start",
-        remedy=f"{way}; or name another dataDir",
+        remedy=f"{way}; or configure another dataDir",
     )
 
 
@@ -70,21 +70,21 @@ def _listen_problem(
         return ChildProblem(
             kind=ProblemKind.PORT_IN_USE,
             message=f"etcd can't listen on {address}: the port is in use{by}",
-            remedy=f"end what listens there (ss -ltnp sport = :{address.port}; if it is"
-            " Debian's etcd: systemctl disable --now etcd), or "
-            "choose another clientAddr, peerAddr or metrics.addr",
+            remedy="stop the process that listens there (ss -ltnp sport ="
+            f" :{address.port}; if it is Debian's etcd: systemctl disable --now etcd),"
+            " or choose another clientAddr, peerAddr or metrics.addr",
         )
     if error.errno == errno.EADDRNOTAVAIL:
         return ChildProblem(
             kind=ProblemKind.ADDRESS_UNAVAILABLE,
             message=f"etcd can't listen on {address}: this host has no such address",
-            remedy="correct clientAddr, peerAddr or metrics.addr, or configure the "
-            "address",
+            remedy="correct clientAddr, peerAddr or metrics.addr, or add the address"
+            " to this host",
         )
     if error.errno == errno.EACCES:
         return ChildProblem(
             kind=ProblemKind.PERMISSION_DENIED,
-            message=f"etcd may not listen on {address}",
+            message=f"etcd is not permitted to listen on {address}",
             remedy="choose a port above 1023, or give e2d CAP_NET_BIND_SERVICE",
         )
     return None  # another error: etcd reports it itself

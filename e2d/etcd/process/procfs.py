@@ -382,7 +382,7 @@ def stat_in_root(root: str, directory: str, path: str) -> os.stat_result:
             continue
         links += 1
         if links > LINK_LIMIT:
-            raise OSError(f"{path[:64]!a}: too many links")
+            raise OSError(f"{path[:64]!a}: too many symbolic links")
         if os.path.isabs(link):
             found = []
         ahead.extend(_parts(link))

@@ -209,13 +209,13 @@ class EtcdSupervisor:
             return None
         who = f"member {format_id(self._process.foreign_member)}"
         where = self.quarantine_address() or self._settings.client.listen
-        why = "end what listens there (ss -ltnp shows it)"
+        why = "stop the process that listens there (ss -ltnp shows it)"
         if self._process.adopted:
             why = (
-                "etcd runs with other addresses than configured: e2d restart applies "
-                "them"
+                "etcd is not running with the configured addresses: run e2d restart to"
+                " apply them"
             )
-        return f"{who} answers on {where}, which is not ours; {why}"
+        return f"etcd {who} answers on {where}, but is not this node's member; {why}"
 
     async def restart_problem(self) -> str | None:
         """See `Launcher.restart_problem`."""
@@ -259,7 +259,7 @@ class EtcdSupervisor:
         launch = adopted.launch
         self._process.quarantined = launch is not None and launch.start.quarantined
         attempt.adopted(adopted)
-        self._log.info("Adopted the etcd that runs already (pid {pid})", pid=pid)
+        self._log.info("Adopted the etcd that was already running (pid {pid})", pid=pid)
         if not self._process.stop_requested:
             self._start_comparison(launch)
         await self._log_follower.start(f"/proc/{pid}/fd/2")
@@ -334,7 +334,11 @@ class EtcdSupervisor:
 
     def _on_comparison_failed(self, failure: Failure) -> None:
         if not failure.check(CancelledError):
-            self._log.failure("etcd's settings could not be compared", failure=failure)
+            self._log.failure(
+                "The running etcd's settings could not be compared with the"
+                " configuration",
+                failure=failure,
+            )
 
     def _cancel_comparison(self) -> None:
         if self._comparison is not None:
@@ -350,7 +354,10 @@ class EtcdSupervisor:
         try:
             await over.addTimeout(_COMPARISON_END_SECONDS, self._clock)
         except defer.TimeoutError:
-            self._log.warn("The process that prints etcd's version can't be ended")
+            self._log.warn(
+                "The process etcd --version hangs and can't be stopped; e2d continues"
+                " without it"
+            )
 
     def _start_cleanup(self) -> None:
         self._cancel_comparison()
@@ -363,7 +370,7 @@ class EtcdSupervisor:
         await self._launcher.remove_record()
 
     def _on_cleanup_failed(self, failure: Failure) -> None:
-        self._log.failure("The cleanup after etcd's end failed", failure=failure)
+        self._log.failure("The cleanup after etcd exited failed", failure=failure)
 
     def _on_cleaned_up(self, _: object) -> None:
         self._lifecycle.cleaned_up()
@@ -440,7 +447,8 @@ class _StartAttempt:
         if self.succeeded:
             if isinstance(error, OSError):
                 self._log.warn(
-                    "etcd runs, but an error followed its start: {reason}",
+                    "etcd is running, but an error occurred right after its start:"
+                    " {reason}",
                     reason=str(error),
                 )
             return isinstance(error, OSError)

@@ -144,24 +144,26 @@ def _data_format_problem(
         mistaken or data.learner_count > max_learners
     ):
         return _problem(
-            f"etcd {version} would take voters for learners: up to 3.5.19 etcd does not"
-            " write down in its database that a learner was promoted",
+            f"etcd {version} would mistake voters for learners: up to 3.5.19, etcd"
+            " does not record in its database that a learner was promoted",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " then say e2d restart on each",
+            " then run e2d restart on each",
         )
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
         return _problem(
             f"etcd {version} would use the peer URLs from before the switch to TLS: up"
-            " to 3.5.19 etcd does not write changed ones into its database",
+            " to 3.5.19, etcd does not write changed peer URLs to its database",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " repeat each voter's URL: etcdctl member update ID --peer-urls=URL",
+            " set each voter's peer URL again: etcdctl member update ID"
+            " --peer-urls=URL",
         )
     if must_read_log(version) and data.has_v2_requests:
         return _problem(
-            f"etcd's log has requests of 3.5 that etcd {version} cannot read",
-            "run etcd 3.6 here first, once with etcd.extraArgs {snapshot-count: 1}:"
-            " its log then begins after them",
+            f"etcd's write-ahead log contains requests from 3.5 that etcd {version}"
+            " cannot read",
+            "run etcd 3.6 here first, once with etcd.extraArgs {snapshot-count: 1}, so"
+            " that etcd no longer needs to read those requests",
         )
     return None
 
@@ -194,8 +196,8 @@ def _skipped_version_problem(
 ) -> ChildProblem:
     major, minor = line
     return _problem(
-        f"{who}, and etcd {version} would break it: etcd is upgraded one minor version"
-        " at a time",
+        f"{who}, so etcd {version} cannot be started here: etcd must be upgraded one"
+        " minor version at a time",
         f"run etcd {major}.{minor + 1} on every member first",
     )
 
@@ -207,9 +209,10 @@ def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, from 3.4.32 on"
     return _problem(
-        f"the data is of etcd {_text(line)}, and etcd {version} is older",
-        f"run etcd {_text(line)} here; the way back is one minor version at a time, to"
-        f" {back} with {how}",
+        f"the data was written by etcd {_text(line)}, and the installed etcd {version}"
+        " is older",
+        f"run etcd {_text(line)} here; a downgrade goes one minor version at a time,"
+        f" first to {back} with {how}",
     )
 
 

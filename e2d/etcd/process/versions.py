@@ -48,7 +48,7 @@ def parse_version(output: bytes) -> EtcdVersion:
     """
     found = _VERSION.search(output[:_LIMIT_BYTES])
     if found is None:
-        raise NotEtcd("no line 'etcd Version: X.Y.Z'")
+        raise NotEtcd("the output has no line 'etcd Version: X.Y.Z'")
     major, minor, patch = found.groups()
     return EtcdVersion(int(major), int(minor), int(patch))
 
@@ -224,7 +224,7 @@ _DEFECTS = (
         EtcdVersion(3, 5, 14),
     ),
     *_tolerable_defects(
-        "half of a transaction can stay when it fails",
+        "a failed transaction can be partly applied",
         "etcd#18679",
         EtcdVersion(3, 5, 17),
     ),
@@ -277,18 +277,19 @@ def version_refusal(
         first, last = LINES[0].number, LINES[-1].number
         return ChildProblem(
             kind=ProblemKind.VERSION_REFUSED,
-            message=f"etcd {version} is not a version that e2d runs "
-            f"({first[0]}.{first[1]} to {last[0]}.{last[1]})",
-            remedy="install an etcd of a supported line, or name one in etcd.binary",
+            message=f"etcd {version} is not supported (e2d supports"
+            f" {first[0]}.{first[1]} to {last[0]}.{last[1]})",
+            remedy="install a supported version of etcd, or set etcd.binary to one",
         )
     grave = [each for each in defects(version) if not each.is_tolerable]
     if not grave or cluster_size <= 1 or str(version) in allowed:
         return None
     return ChildProblem(
         kind=ProblemKind.VERSION_REFUSED,
-        message=f"etcd {version} is not fit for a cluster: {_described(grave)}",
-        remedy=f"install etcd {_first_fixed_release(grave)} or later; to run it all the"
-        f' same set etcd.allowVersion: ["{version}"]',
+        message=f"etcd {version} has known bugs that make it unsafe in a cluster:"
+        f" {_described(grave)}",
+        remedy=f"install etcd {_first_fixed_release(grave)} or later; to run this"
+        f' version anyway, set etcd.allowVersion: ["{version}"]',
     )
 
 
@@ -298,6 +299,6 @@ def version_warnings(version: EtcdVersion) -> tuple[str, ...]:
     if not found:
         return ()
     return (
-        f"etcd {version} has known defects: {_described(found)}; "
-        f"install etcd {_first_fixed_release(found)} or later",
+        f"etcd {version} has known bugs: {_described(found)}; install etcd"
+        f" {_first_fixed_release(found)} or later",
     )

@@ -80,9 +80,9 @@ class Program(ProcessProtocol):
     def problem(self) -> str:
         """Why it ended, in a line."""
         if self.exit_code == _KILLED:
-            return "it was killed, perhaps for lack of memory"
+            return "the process was killed, perhaps for lack of memory"
         line = (self._fatal_line or self._last_line).removeprefix("Error: ")
-        return line[:_REASON_LIMIT] or f"it ended with {self.exit_code}"
+        return line[:_REASON_LIMIT] or f"the process exited with code {self.exit_code}"
 
     def ended(self) -> Deferred[None]:
         """Wait for its end."""
@@ -137,8 +137,8 @@ class ProgramRunner:
             )
         except OSError as error:
             raise JobFailed(
-                f"{command[0]}: no process could be made: {error.strerror}; raise the"
-                " limits of processes and memory"
+                f"could not start a process for {command[0]}: {error.strerror}; raise"
+                " the limits on processes and memory"
             ) from None
         try:
             yield program

@@ -82,9 +82,9 @@ async def find_restore_tool(
             problems.append(f" ({problem})")
     name = "etcdctl" if etcd.version.line < (3, 5) else "etcdutl"
     raise JobFailed(
-        f"there is no {name} {etcd.version.major}.{etcd.version.minor}, which restores"
-        f" snapshots, beside {etcd.path} or on PATH{''.join(problems[:1])}: install it"
-        " (Debian: apt install etcd-client)"
+        f"{name} {etcd.version.major}.{etcd.version.minor} is needed to restore"
+        f" snapshots, but was not found beside {etcd.path} or on"
+        f" PATH{''.join(problems[:1])}: install it (Debian: apt install etcd-client)"
     )
 
 
@@ -92,13 +92,13 @@ async def _examine(
     runner: ProgramRunner, tool: str, line: tuple[int, int]
 ) -> RestoreTool:
     found = _VERSION.search(
-        await runner.output([tool, "version"], "tell its version", _ANSWER_SECONDS)
+        await runner.output([tool, "version"], "report its version", _ANSWER_SECONDS)
     )
     if found is None or (int(found[1]), int(found[2])) != line:
-        raise JobFailed(f"{tool} is of another version")
+        raise JobFailed(f"{tool} is not the same version as etcd")
     usage = await runner.output(
         [tool, "snapshot", "restore", "--help"], "list its flags", _ANSWER_SECONDS
     )
     if "--initial-cluster-token" not in usage:
-        raise JobFailed(f"{tool} restores none")
+        raise JobFailed(f"{tool} cannot restore snapshots")
     return RestoreTool(runner, tool, "--bump-revision" in usage)

@@ -118,7 +118,7 @@ def _reserved_address() -> Iterator[Address]:
             holder.bind(("127.0.0.1", 0))
         except OSError as error:
             raise JobFailed(
-                f"127.0.0.1 has no port for a scratch etcd: {error.strerror}"
+                f"cannot get a port on 127.0.0.1 for a temporary etcd: {error.strerror}"
             ) from None
         yield Address(*holder.getsockname())
 
@@ -159,7 +159,10 @@ class ScratchServer:
                     yield client
                 except EtcdError as error:
                     why = _explain(error, program)
-                    raise JobFailed(f"etcd, started on trial, {why}") from None
+                    raise JobFailed(
+                        "the temporary etcd that e2d started on a copy of the data"
+                        f" {why}"
+                    ) from None
                 finally:
                     await client.close()
 
@@ -186,7 +189,7 @@ class ScratchServer:
 
 def _explain(error: EtcdError, program: Program) -> str:
     if program.exit_code is not None:
-        return f"ended: {program.problem}"
+        return f"exited: {program.problem}"
     if isinstance(error, EtcdDenied):
         return (
             f"denied access: {error.message}; set etcd.auth to a user that has the role"

@@ -35,7 +35,10 @@ def copy_survivor(
             # This also makes an etcd wait that is started meanwhile.
             fcntl.flock(database, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise JobFailed(f"{member}: etcd still runs on it: stop it first") from None
+            raise JobFailed(
+                f"cannot copy {member} while etcd is still running on it: stop that"
+                " etcd first"
+            ) from None
         _check(member, source)
         for path in (directory, copy, f"{copy}/snap", f"{copy}/wal"):
             os.mkdir(path, 0o700)
@@ -53,17 +56,18 @@ def _check(member: str, source: SurvivorSource) -> None:
     cluster_id = read_newest_head(wal).cluster_id
     if cluster_id != source.cluster_id:
         raise JobFailed(
-            f"{member} is of cluster {format_id(cluster_id)}, not of"
-            f" {format_id(source.cluster_id)}: see e2d status, and recover again"
+            f"{member} belongs to cluster {format_id(cluster_id)}, not to"
+            f" {format_id(source.cluster_id)}: check e2d status, then run e2d recover"
+            " again"
         )
     last, expected = read_tail(wal), source.last_entry
     if last is None:
-        raise WalError("the end of the log can't be read")
+        raise WalError("the end of the write-ahead log can't be read")
     if last != expected:
         raise JobFailed(
-            f"{member}: its log ends at entry {last.index} of term {last.term}, not at"
-            f" {expected.index} of term {expected.term}: see e2d status, and recover"
-            " again"
+            f"{member}: the write-ahead log ends at entry {last.index} of term"
+            f" {last.term}, but the recovery expected entry {expected.index} of term"
+            f" {expected.term}: check e2d status, then run e2d recover again"
         )
 
 

@@ -143,7 +143,7 @@ class EtcdTools:
 
         def report(copied: JobProgress) -> None:
             if abandoned:
-                raise JobFailed("copying was given up")
+                raise JobFailed("copying the data was cancelled")
             progress(copied)
 
         try:

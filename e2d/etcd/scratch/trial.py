@@ -50,8 +50,8 @@ async def try_out(client: IEtcdClient, quota_bytes: int) -> str | None:
         raise
     except EtcdRefused as error:
         raise JobFailed(
-            f"etcd refuses the transaction that ends a restore ({error.message}): raise"
-            " max-txn-ops or max-request-bytes in etcd.extraArgs"
+            f"etcd refuses the transaction that completes a restore ({error.message}):"
+            " raise max-txn-ops or max-request-bytes in etcd.extraArgs"
         ) from None
     status = await client.status()
     if quota_bytes - _NEAR_BYTES < status.db_size_bytes < quota_bytes:

@@ -81,7 +81,7 @@ def unpack_direct_message(payload: bytes) -> tuple[NodeName, bytes]:
         payload, _MESSAGE_VALUE_COUNT, MAX_MESSAGE_BYTES + _ENVELOPE_BYTES
     )
     if not isinstance(content, bytes):
-        raise PayloadError("a direct message without content")
+        raise PayloadError("the direct message has no content")
     return NodeName(read_text(sender, "the sender")), content
 
 
@@ -157,7 +157,7 @@ def unpack_report_message(payload: bytes) -> ReportMessage:
         payload, _REPORT_VALUE_COUNT, MAX_REPORT_BYTES + _REPORT_ENVELOPE_BYTES
     )
     if not isinstance(report, bytes):
-        raise PayloadError("a report message without a report")
+        raise PayloadError("the report message contains no report")
     acknowledged = None
     if incarnation is not None or sequence is not None:
         acknowledged = (

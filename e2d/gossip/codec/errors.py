@@ -26,7 +26,7 @@ class UnknownPayloadVersion(PayloadError):
 
     def __init__(self, version: int) -> None:
         super().__init__(
-            f"in format {version}, which this version of e2d does not read"
+            f"the data is in format {version}, which this version of e2d cannot read"
         )
         self.version = version
 
@@ -52,9 +52,9 @@ class MetadataTooLong(Exception):
         remedy: str,
     ) -> None:
         super().__init__(
-            f"this node's description would take {size_bytes} bytes, and gossip "
-            f"carries {limit_bytes}: {part} has {part_bytes} of them; {remedy}, by "
-            f"{size_bytes - limit_bytes} bytes or more"
+            f"this node's gossip metadata would take {size_bytes} bytes, but the limit"
+            f" is {limit_bytes}, and {part} takes {part_bytes} of them; {remedy}, to"
+            f" save at least {size_bytes - limit_bytes} bytes"
         )
         self.size_bytes = size_bytes
         self.limit_bytes = limit_bytes

@@ -159,7 +159,7 @@ def _read_meta(values: Sequence[object]) -> NodeMeta:
         e2d_version=read_text(e2d_version, "the version of e2d"),
         etcd_version=_read_etcd_version(etcd_version),
         cluster=ClusterMark(
-            name=read_bytes(cluster_name, "the cluster's mark", _ID_BYTES),
+            name=read_bytes(cluster_name, "the hash of the cluster's name", _ID_BYTES),
             lineage=_read_lineage(lineage),
         ),
         data=_read_data_summary(cluster_id, member_id),
@@ -167,7 +167,11 @@ def _read_meta(values: Sequence[object]) -> NodeMeta:
 
 
 def _read_lineage(value: object) -> bytes | None:
-    return None if value is None else read_bytes(value, "the lineage's mark", _ID_BYTES)
+    return (
+        None
+        if value is None
+        else read_bytes(value, "the hash of the lineage", _ID_BYTES)
+    )
 
 
 def _read_etcd_version(value: object) -> EtcdVersion | None:

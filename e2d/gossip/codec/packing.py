@@ -89,7 +89,7 @@ def unpack(
     :raises PayloadError: they are not valid.
     """
     if len(data) > maximum_bytes:
-        raise PayloadError(f"more than {maximum_bytes} bytes")
+        raise PayloadError(f"the data has more than {maximum_bytes} bytes")
     try:
         values = msgpack.unpackb(
             data,
@@ -100,13 +100,13 @@ def unpack(
             max_ext_len=0,
         )
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException):
-        raise PayloadError("not MessagePack") from None
+        raise PayloadError("the data is not MessagePack") from None
     if not isinstance(values, list) or not values or type(values[0]) is not int:
-        raise PayloadError("not a payload of e2d")
+        raise PayloadError("the data is not in e2d's format")
     if values[0] != FORMAT:
         raise UnknownPayloadVersion(values[0])
     if len(values) <= count:
-        raise PayloadError("values are missing")
+        raise PayloadError("the data has too few values")
     known = values[1 : count + optional_count + 1]
     return [*known, *[None] * (count + optional_count - len(known))]
 
@@ -121,7 +121,7 @@ def read_record(value: object, what: str, count: int) -> Sequence[object]:
     :raises PayloadError: it is not.
     """
     if not isinstance(value, list) or len(value) < count:
-        raise PayloadError(f"{what} is not {count} values")
+        raise PayloadError(f"{what} is not a list of at least {count} values")
     return value[:count]
 
 
@@ -132,7 +132,7 @@ def read_list(value: object, what: str, maximum: int) -> Sequence[object]:
     :raises PayloadError: it is not.
     """
     if not isinstance(value, list) or len(value) > maximum:
-        raise PayloadError(f"{what} are not a list of {maximum} at the most")
+        raise PayloadError(f"{what} are not a list of at most {maximum} items")
     return value
 
 
@@ -145,7 +145,7 @@ def read_text(value: object, what: str, maximum_bytes: int | None = None) -> str
     :raises PayloadError: it is not.
     """
     if not isinstance(value, str) or not value or not value.isprintable():
-        raise PayloadError(f"{what} is not text in one line")
+        raise PayloadError(f"{what} is not one line of text")
     if maximum_bytes is not None and len(value.encode()) > maximum_bytes:
         raise PayloadError(f"{what} has more than {maximum_bytes} bytes")
     return value
@@ -170,7 +170,7 @@ def read_number(value: object, what: str) -> int:
     :raises PayloadError: it is not.
     """
     if type(value) is not int or not 0 <= value <= _MAXIMUM_NUMBER:
-        raise PayloadError(f"{what} is not a number in its range")
+        raise PayloadError(f"{what} is not an unsigned 64-bit number")
     return value
 
 
@@ -181,5 +181,5 @@ def read_bytes(value: object, what: str, length: int) -> bytes:
     :raises PayloadError: it does not.
     """
     if not isinstance(value, bytes) or len(value) != length:
-        raise PayloadError(f"{what} is not {length} bytes")
+        raise PayloadError(f"{what} is not {length} bytes long")
     return value

@@ -174,7 +174,7 @@ def read_peer_state(value: object) -> PeerState:
         : len(_DEFAULTS_OF_OLDER_VERSIONS)
     ]
     if not isinstance(paused, bool) or not isinstance(cannot_act, bool):
-        raise PayloadError("whether it is paused, or cannot act, is not yes or no")
+        raise PayloadError("the flag 'paused' or 'cannot act' is not a boolean")
     return PeerState(
         # None for a kind that only a newer version knows.
         data=_DATA_KINDS.get(read_number(data, "the kind of data")),
@@ -184,7 +184,7 @@ def read_peer_state(value: object) -> PeerState:
         store=None if store is None else read_text(store, "the store", MAX_STORE_BYTES),
         paused=paused,
         unanswered=tuple(
-            MemberID(_read_nonzero(each, "a member that does not answer"))
+            MemberID(_read_nonzero(each, "the id of an unreachable member"))
             for each in read_list(
                 unanswered, "the members that do not answer", _MAX_UNANSWERED
             )
@@ -192,15 +192,15 @@ def read_peer_state(value: object) -> PeerState:
         invitation=None if invitation is None else _read_invitation(invitation),
         seen_positions=tuple(
             _read_log_position(each)
-            for each in read_list(seen, "what was seen of logs", _MAX_LOG_POSITIONS)
+            for each in read_list(seen, "the log positions", _MAX_LOG_POSITIONS)
         ),
         data_holders=tuple(
-            NodeName(read_text(each, "who holds data", _MAX_HOLDER_BYTES))
-            for each in read_list(holders, "those who hold data", _MAX_HOLDERS)
+            NodeName(read_text(each, "the name of a node with data", _MAX_HOLDER_BYTES))
+            for each in read_list(holders, "the nodes with data", _MAX_HOLDERS)
         ),
         voter_list=None if voter_list is None else _read_voter_list(voter_list),
         cannot_act=cannot_act,
-        max_learners=read_number(learners, "how many learners its etcd takes"),
+        max_learners=read_number(learners, "the maximum number of learners"),
         recovery=_read_recovery(recovery),
         follows_restarts=follows is True,
         trust=TrustReport.from_values(next(iter(value[15:]), None)),
@@ -295,7 +295,7 @@ def _voter_list_values(voter_list: VoterList) -> list[object]:
 
 
 def _read_data_summary(value: object) -> MemberRef:
-    cluster_id, member_id = read_record(value, "whose data it holds", 2)
+    cluster_id, member_id = read_record(value, "the identity of the node's data", 2)
     return MemberRef(
         cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
         member_id=MemberID(_read_nonzero(member_id, "the member id")),
@@ -311,7 +311,9 @@ def _read_bootstrap_record(value: object) -> BootstrapRecord | None:
     )
     phase_number = read_number(phase, "the phase of a proposal")
     if (proposal is None) != (phase_number == _NO_VALUE):
-        raise PayloadError("a proposal without a phase, or the reverse")
+        raise PayloadError(
+            "the bootstrap record has a proposal without a phase, or the reverse"
+        )
     if proposal is None:
         return BootstrapRecord(withdrawn=ids)
     decoded_proposal = _read_bootstrap_proposal(proposal)
@@ -390,26 +392,27 @@ def _read_recovery(value: object) -> RecoveryState | None:
 
 
 def _read_log_position(value: object) -> SeenPosition:
-    cluster_id, member_id, term, index = read_record(value, "what was seen of a log", 4)
+    cluster_id, member_id, term, index = read_record(value, "a log position", 4)
     return SeenPosition(
         cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
         member_id=MemberID(_read_nonzero(member_id, "the member id")),
-        term=read_number(term, "a term"),
-        index=read_number(index, "an index"),
+        term=read_number(term, "a Raft term"),
+        index=read_number(index, "a Raft index"),
     )
 
 
 def _read_voter_list(value: object) -> VoterList:
-    cluster_id, term, index, voter_values = read_record(value, "who votes", 4)
+    cluster_id, term, index, voter_values = read_record(value, "the voter list", 4)
     voters = tuple(
         _read_voter(each) for each in read_list(voter_values, "the voters", _MAX_VOTERS)
     )
     if len({each.member_id for each in voters}) < max(1, len(voters)):
-        raise PayloadError("there is no voter, or one twice")
+        raise PayloadError("the voter list is empty or contains a voter twice")
     return VoterList(
         cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
         last=LogPosition(
-            term=read_number(term, "a term"), index=read_number(index, "an index")
+            term=read_number(term, "a Raft term"),
+            index=read_number(index, "a Raft index"),
         ),
         voters=voters,
     )

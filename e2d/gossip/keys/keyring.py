@@ -112,12 +112,16 @@ class KeyringState:
         change = KeyChange(new=name_key(key), old=old_name)
         if self.change is not None and self.change != change:
             raise KeyOperationRefused(
-                f"a change to the key {self.change.new} is under way: finish it"
-                f" (use {self.change.new}) or abort it"
+                f"a change to the gossip key {self.change.new} is under way: finish it"
+                f" with e2d gossip keys use {self.change.new}, or run e2d gossip keys"
+                " abort"
             )
         keys = self.keys if key in self.keys else (*self.keys, key)
         if len(keys) > MAX_KEYS:
-            raise KeyOperationRefused(f"there are {MAX_KEYS} keys already: remove one")
+            raise KeyOperationRefused(
+                f"there are {MAX_KEYS} gossip keys already: remove one with e2d gossip"
+                " keys remove"
+            )
         retiring = {n: at for n, at in self.retires_at.items() if n != change.new}
         return evolve(self, keys=keys, retires_at=retiring, change=change)
 
@@ -130,7 +134,10 @@ class KeyringState:
         """
         key = self._key_named(name)
         if key is None:
-            raise KeyOperationRefused(f"the key {name} is not known here: add it first")
+            raise KeyOperationRefused(
+                f"the gossip key {name} is not known on this node: run e2d gossip keys"
+                " add first"
+            )
         if key == self.keys[0]:
             return self
         retiring = {n: at for n, at in self.retires_at.items() if n != name}
@@ -146,7 +153,8 @@ class KeyringState:
         """
         if name == name_key(self.keys[0]):
             raise KeyOperationRefused(
-                f"the key {name} is in use: use another one first"
+                f"the gossip key {name} is in use: first switch to another one with"
+                " e2d gossip keys use"
             )
         keys = tuple(each for each in self.keys if name_key(each) != name)
         retiring = {n: at for n, at in self.retires_at.items() if n != name}
@@ -223,10 +231,10 @@ def _digest(configured: Sequence[bytes]) -> str:
 
 def _from_document(document: object) -> KeyringState:
     if not isinstance(document, dict):
-        raise InvalidKeyringFile("it is not what keys are kept in")
+        raise InvalidKeyringFile("it is not a valid keyring file")
     try:
         if document["version"] != _VERSION:
-            raise InvalidKeyringFile("it is of another version of e2d")
+            raise InvalidKeyringFile("it was written by another version of e2d")
         keys = tuple(bytes.fromhex(each) for each in document["keys"])
         change = document["change"]
         state = KeyringState(
@@ -243,11 +251,13 @@ def _from_document(document: object) -> KeyringState:
             ),
         )
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise InvalidKeyringFile("it is not what keys are kept in") from None
+        raise InvalidKeyringFile("it is not a valid keyring file") from None
     if not keys or len(set(keys)) != len(keys) or len(keys) > MAX_KEYS:
-        raise InvalidKeyringFile("its keys are none, too many, or one twice")
+        raise InvalidKeyringFile(
+            "it contains no key, too many keys, or the same key twice"
+        )
     if any(len(key) not in KEY_BYTES for key in keys):
-        raise InvalidKeyringFile("a key has a length that keys do not have")
+        raise InvalidKeyringFile("a key in it is not 16, 24 or 32 bytes long")
     return state
 
 
@@ -340,9 +350,11 @@ class KeyringStore:
         async with self._operation_lock:
             state = self._state
             if state is None:
-                raise KeyOperationRefused("this node seals nothing")
+                raise KeyOperationRefused("this node does not encrypt gossip")
             if self._read_only and request.operation is not KeyOperation.LIST:
-                raise KeyOperationRefused("finish the switch to TLS first")
+                raise KeyOperationRefused(
+                    "gossip keys cannot be changed yet: finish the switch to TLS first"
+                )
             self._check_lock(request)
             changed = self._apply(state, request)
             if changed != state:
@@ -360,7 +372,8 @@ class KeyringStore:
             if remaining != state:
                 dropped = {*state.node_keys.names} - {*remaining.node_keys.names}
                 self._log.info(
-                    "Gossip is no longer accepted with the keys {keys}",
+                    "The grace period of the old gossip keys {keys} is over; they are"
+                    " no longer accepted",
                     keys=", ".join(sorted(dropped)),
                 )
                 await self._write(remaining)
@@ -380,7 +393,8 @@ class KeyringStore:
             self._lock_expires = now + LOCK_TIMEOUT_SECONDS
         if request.lock_owner != self._lock_owner:
             raise KeyOperationRefused(
-                "another change of keys is under way, or this one is over"
+                "another change of gossip keys is under way, or this one has timed"
+                " out: try again later"
             )
         if request.operation is KeyOperation.UNLOCK:
             self._lock_owner = None
@@ -391,9 +405,7 @@ class KeyringStore:
                 return state
             case KeyOperation.ADD:
                 if name_key(request.key) != request.name:
-                    raise KeyOperationRefused(
-                        "the key and its name do not fit together"
-                    )
+                    raise KeyOperationRefused("the gossip key does not match its name")
                 return state.add(request.key, request.old_name)
             case KeyOperation.USE:
                 return state.use(request.name, self._wall_clock() + self._grace)
@@ -406,7 +418,8 @@ class KeyringStore:
         before, self._state = self._state, state
         if before is None or before.keys != state.keys:
             self._log.info(
-                "Gossip is sealed with the key {primary}, and accepted with {accepted}",
+                "Gossip is encrypted with the key {primary}; the accepted keys are"
+                " {accepted}",
                 primary=state.node_keys.primary,
                 accepted=", ".join(state.node_keys.names),
             )
@@ -423,20 +436,20 @@ class KeyringStore:
                 document, configured, now_at=self._wall_clock(), grace=self._grace
             )
         except OSError as error:
-            reason = explain_error(error, self._path, "read the changed keys")
+            reason = explain_error(error, self._path, "read the saved gossip keys")
         except InvalidKeyringFile as error:
             reason = f"{self._path}: {error}"
         except (ValueError, RecursionError):
-            reason = f"{self._path}: it is not JSON, or too much of it"
+            reason = f"{self._path}: it is not JSON, or is too large"
         await self._set_aside_unreadable(reason)
         return initial_keyring(configured)
 
     async def _set_aside_unreadable(self, reason: str) -> None:
         why = await self._run_in_pool(lambda: set_aside(self._path))
         self._log.error(
-            "Keys that were changed across the ring are not known any more: {reason};"
-            " {why}. The configured keys are used: if the ring uses another, give it"
-            " in gossip.keys",
+            "The saved gossip keys could not be loaded: {reason}; {why}. This node"
+            " uses the configured keys: if the other nodes use a different key, put it"
+            " in gossip.keys and restart e2d",
             reason=reason,
             why=why,
         )
@@ -456,5 +469,5 @@ class KeyringStore:
             await self._run_in_pool(write)
         except OSError as error:
             raise KeyOperationRefused(
-                explain_error(error, self._path, "remember the keys")
+                explain_error(error, self._path, "save the gossip keys")
             ) from None

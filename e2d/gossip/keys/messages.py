@@ -143,7 +143,9 @@ def unpack_key_message(data: bytes) -> KeyRequest | KeyAnswer | None:
         return _read_request(checked_id, *rest)
     if kind == _ANSWER:
         return _read_answer(checked_id, *rest)
-    raise PayloadError("a message about keys that is neither request nor answer")
+    raise PayloadError(
+        "the message about gossip keys is neither a request nor an answer"
+    )
 
 
 def _read_request(
@@ -155,9 +157,11 @@ def _read_request(
     lock_owner: object,
 ) -> KeyRequest:
     if type(operation) is not int or operation not in set(KeyOperation):
-        raise PayloadError("a request about keys that this version does not know")
+        raise PayloadError(
+            "this version of e2d does not know the requested operation on gossip keys"
+        )
     if not isinstance(key, bytes) or len(key) not in {0, *KEY_BYTES}:
-        raise PayloadError("a key of another length than keys have")
+        raise PayloadError("the gossip key is not 16, 24 or 32 bytes long")
     return KeyRequest(
         request_id=request_id,
         operation=KeyOperation(operation),
@@ -177,7 +181,7 @@ def _read_answer(
     _: object,
 ) -> KeyAnswer:
     if not isinstance(names, list) or not names:
-        raise PayloadError("an answer without keys")
+        raise PayloadError("the answer lists no gossip keys")
     change = None
     if new is not None or old is not None:
         change = KeyChange(new=_read_key_name(new), old=_read_key_name(old))
@@ -195,5 +199,5 @@ def _read_optional_key_name(value: object) -> KeyName | None:
 def _read_key_name(value: object) -> KeyName:
     name = read_text(value, "the name of a key")
     if _KEY_NAME.fullmatch(name) is None:
-        raise PayloadError("not the name of a key")
+        raise PayloadError("the name of a gossip key is not 8 hexadecimal digits")
     return KeyName(name)

@@ -109,24 +109,24 @@ class RingKeysService(Service):
     async def add(self, key: bytes, by: str) -> KeyName:
         """See `IRingKeys.add`."""
         name = name_key(key)
-        self._log_request("accept the key {key}", name, by)
+        self._log_request("accept the gossip key {key}", name, by)
         await self._with_lock(lambda owner: self._add(owner, key))
         return name
 
     async def use(self, name: KeyName, by: str) -> None:
         """See `IRingKeys.use`."""
-        self._log_request("use the key {key}", name, by)
+        self._log_request("use the gossip key {key}", name, by)
         await self._with_lock(lambda owner: self._use(owner, name))
 
     async def remove(self, name: KeyName, by: str) -> None:
         """See `IRingKeys.remove`."""
-        self._log_request("accept the key {key} no longer", name, by)
+        self._log_request("stop accepting the gossip key {key}", name, by)
         await self._with_lock(lambda owner: self._remove(owner, name))
 
     async def rotate(self, key: bytes, by: str) -> KeyName:
         """See `IRingKeys.rotate`."""
         name = name_key(key)
-        self._log_request("change to the key {key}", name, by)
+        self._log_request("change to the gossip key {key}", name, by)
 
         async def add_and_use(owner: bytes) -> None:
             await self._add(owner, key)
@@ -137,7 +137,9 @@ class RingKeysService(Service):
 
     async def abort(self, by: str) -> KeyName:
         """See `IRingKeys.abort`."""
-        self._log.info("{by} asks the ring to go back to the key of before", by=by)
+        self._log.info(
+            "{by} asked all nodes to go back to the previous gossip key", by=by
+        )
         return await self._with_lock(self._abort)
 
     # -- steps, see Note [No packet is lost] ----------------------------------------
@@ -145,7 +147,7 @@ class RingKeysService(Service):
     async def _add(self, lock_owner: bytes, key: bytes) -> None:
         own = self._own_keys()
         if name_key(key) == own.primary:
-            raise KeyChangeRefused(f"the key {own.primary} is in use already")
+            raise KeyChangeRefused(f"the gossip key {own.primary} is already in use")
         old = own.primary if own.change is None else own.change.old
         await self._require_all(
             KeyRequest(
@@ -164,7 +166,8 @@ class RingKeysService(Service):
         lacking = survey.lacking(name)
         if lacking:
             raise KeyChangeRefused(
-                f"the key {name} is not accepted by {', '.join(lacking)}: add it first"
+                f"the gossip key {name} is not accepted by {', '.join(lacking)}: run"
+                " e2d gossip keys add first"
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, name)
         await self._apply_on_all(lock_owner, KeyOperation.FINISH, name)
@@ -176,7 +179,8 @@ class RingKeysService(Service):
         using = survey.using(name)
         if using:
             raise KeyChangeRefused(
-                f"the key {name} is in use by {', '.join(using)}: use another one first"
+                f"the gossip key {name} is in use by {', '.join(using)}: first switch"
+                " to another one with e2d gossip keys use"
             )
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, name)
 
@@ -189,16 +193,18 @@ class RingKeysService(Service):
         }
         if len(changes) != 1:
             raise KeyChangeRefused(
-                "no change of keys is under way"
+                "no change of gossip keys is under way"
                 if not changes
-                else "several changes are under way: use one of their keys first"
+                else "several changes of gossip keys are under way: first choose one"
+                " of their keys with e2d gossip keys use"
             )
         (change,) = changes
         lacking = survey.lacking(change.old)
         if lacking:
             raise KeyChangeRefused(
-                f"the key {change.old} of before is not accepted by"
-                f" {', '.join(lacking)}: use {change.new}, or another one"
+                f"the previous gossip key {change.old} is not accepted by"
+                f" {', '.join(lacking)}: run e2d gossip keys use with {change.new} or"
+                " another key instead"
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, change.old)
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, change.new)
@@ -216,7 +222,10 @@ class RingKeysService(Service):
     ) -> _T:
         """Run a change while all nodes are locked, and unlock them in any case."""
         if self._busy:
-            raise KeyChangeRefused("another command is under way here: wait for it")
+            raise KeyChangeRefused(
+                "another e2d gossip keys command is running on this node: wait for it"
+                " to finish"
+            )
         self._busy = True
         owner = self._nonce(ID_BYTES)
         try:
@@ -247,8 +256,8 @@ class RingKeysService(Service):
         survey = await self._ask_all(request)
         if survey.silent:
             raise KeyChangeRefused(
-                f"no answer from {', '.join(survey.silent)}: say it again when they are"
-                " there, or dead to the ring (e2d gossip members)"
+                f"no answer from {', '.join(survey.silent)}: repeat the command when"
+                " they are reachable, or when e2d gossip members shows them as dead"
             )
         return survey
 
@@ -315,10 +324,10 @@ class RingKeysService(Service):
     def _own_keys(self) -> NodeKeys:
         own = self._keyring_store.node_keys
         if self._membership.view().members is None:
-            raise KeyChangeRefused("this node takes part in no gossip ring")
+            raise KeyChangeRefused("this node is not in a gossip ring")
         if own is None:
             raise KeyChangeRefused(
-                "gossip is not sealed in this ring: give gossip.keys, or a caKey, on"
+                "gossip is not encrypted in this cluster: set gossip.keys or caKey on"
                 " all nodes first"
             )
         return own
@@ -337,13 +346,14 @@ class RingKeysService(Service):
         foreign = [each.name for each in members if not _can_answer(each)]
         if foreign:
             raise KeyChangeRefused(
-                f"not nodes of this e2d: {', '.join(foreign)}; their keys are changed"
-                " by other means, so those of the ring cannot be"
+                "the gossip keys cannot be changed by command, because these nodes run"
+                " Go e2d or another program that does not support it:"
+                f" {', '.join(foreign)}"
             )
         return [each.name for each in members]
 
     def _log_request(self, what: str, name: KeyName, by: str) -> None:
-        self._log.info("{by} asks the ring to " + what, by=by, key=name)
+        self._log.info("{by} asked all nodes to " + what, by=by, key=name)
 
     # -- direct messages ---------------------------------------------------------------
 
@@ -352,7 +362,7 @@ class RingKeysService(Service):
             message = unpack_key_message(content)
         except PayloadError as error:
             self._log.warn(
-                "A message from {sender} is {reason}",
+                "Ignored an invalid gossip message from {sender}: {reason}",
                 sender=sender or "an unknown node",
                 reason=error.reason,
             )
@@ -391,7 +401,9 @@ class RingKeysService(Service):
         return EXPIRY_SECONDS
 
     def _answer_failed(self, failure: Failure) -> None:
-        self._log.failure("A question about keys was not answered", failure=failure)
+        self._log.failure(
+            "A request about gossip keys could not be answered", failure=failure
+        )
 
 
 def _can_answer(member: GossipMember) -> bool:

@@ -212,20 +212,20 @@ def _text(fields: _Fields, name: str) -> str:
 def _texts(fields: _Fields, name: str) -> tuple[str, ...]:
     texts = fields.get(name, [])
     if not isinstance(texts, list):
-        raise PayloadError(f"{name} is not a list")
+        raise PayloadError(f"the field {name} is not a list")
     return tuple(_check_text(each, name) for each in texts)
 
 
 def _check_text(text: object, name: str) -> str:
     if not isinstance(text, str) or not text.isprintable():
-        raise PayloadError(f"{name} is not text in one line")
+        raise PayloadError(f"the field {name} is not one line of text")
     return text
 
 
 def _number(fields: _Fields, name: str) -> int:
     number = fields.get(name, 0)
     if type(number) is not int:
-        raise PayloadError(f"{name} is not a number")
+        raise PayloadError(f"the field {name} is not a number")
     return number
 
 
@@ -238,7 +238,7 @@ def _status(fields: _Fields) -> OriginalStatus:
 def _extra(fields: _Fields) -> bytes:
     extra = fields.get(_EXTRA_FIELD[0], b"")
     if not isinstance(extra, bytes):
-        raise PayloadError(f"{_EXTRA_FIELD[0]} is not bytes")
+        raise PayloadError(f"the field {_EXTRA_FIELD[0]} is not a byte string")
     return extra
 
 

@@ -146,25 +146,34 @@ class NameResolver:
         await self._lookup_slots.acquire()
         try:
             if self._clock.seconds() >= deadline:
-                return "has to wait: names before it took too long"
+                return (
+                    "the DNS lookup is postponed, because earlier lookups took too long"
+                )
             return await self._hosts_of(name)
         finally:
             self._lookup_slots.release()
 
     async def _hosts_of(self, name: str) -> _Hosts | str:
         if not _is_name(name):
-            return "is no name that can be looked up"
+            return "this is not a valid DNS name"
         if name in self._active_lookups:
-            return "is being looked up still"
+            return "the DNS lookup is still in progress"
         if len(self._active_lookups) >= MAX_LOOKUPS:
-            return "has to wait: too many lookups hang"
+            return "the DNS lookup is postponed, because too many lookups hang"
         try:
             hosts = await self._look_up(name)
         except TimedOut:
-            return f"was not looked up in {LOOKUP_TIMEOUT_SECONDS:g} seconds"
+            return f"the DNS lookup timed out after {LOOKUP_TIMEOUT_SECONDS:g} seconds"
         if len(hosts) > MAX_ADDRESSES:
-            return f"has more than {MAX_ADDRESSES} addresses: let it name fewer"
-        return _Hosts(hosts) if hosts else "has no address: look at the name and at DNS"
+            return (
+                f"the name resolves to more than {MAX_ADDRESSES} addresses: use a name"
+                " with fewer"
+            )
+        return (
+            _Hosts(hosts)
+            if hosts
+            else "the name resolves to no address: check its spelling and DNS"
+        )
 
     def _look_up(self, name: str) -> Deferred[Sequence[str]]:
         answer: Deferred[Sequence[str]] = Deferred()

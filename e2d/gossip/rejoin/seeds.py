@@ -308,4 +308,4 @@ def _display_address(resolved: ResolvedName, at: Address) -> Address:
 def _describe_problem(resolved: ResolvedName, at: Address, problem: str) -> str:
     """The problem, together with the IP address if it is not shown already."""
     is_name = resolved.configured.host != at.host
-    return f"{at} {problem}" if is_name and len(resolved.addresses) == 1 else problem
+    return f"{at}: {problem}" if is_name and len(resolved.addresses) == 1 else problem

@@ -204,7 +204,9 @@ class RejoinService(Service):
         )
 
     def _load_failed(self, failure: Failure) -> None:
-        self._log.failure("Who is remembered could not be read", failure=failure)
+        self._log.failure(
+            "The saved list of gossip peers could not be read", failure=failure
+        )
         self._loading = False
 
     def _update_peer_cache(
@@ -228,15 +230,17 @@ class RejoinService(Service):
         saving.addErrback(self._save_failed)  # type: ignore[unused-awaitable]
 
     def _save_failed(self, failure: Failure) -> None:
-        self._log.failure("Peers could not be remembered", failure=failure)
+        self._log.failure(
+            "The list of gossip peers could not be saved", failure=failure
+        )
 
     def _log_seed_changes(self) -> None:
         for change in self._scheduler.seed_changes():
             if change.problem is None:
-                self._log.info("{seed} is met", seed=str(change.seed))
+                self._log.info("Reached the gossip peer {seed}", seed=str(change.seed))
             else:
                 self._log.warn(
-                    "{seed} is not met: {problem}",
+                    "Cannot gossip with {seed} (e2d retries): {problem}",
                     seed=str(change.seed),
                     problem=change.problem,
                 )
@@ -250,7 +254,7 @@ class RejoinService(Service):
         try:
             await saved
         except defer.TimeoutError:
-            self._log.warn("The disk did not take the remembered peers in time")
+            self._log.warn("Saving the list of gossip peers timed out; check the disk")
 
 
 def _addresses_and_states(

@@ -211,7 +211,10 @@ class RefusalTests(SynchronousTestCase):
 
     def test_values(self) -> None:
         """Values without a counterpart are refused, not dropped."""
-        self.refused("/Kinds/interface", "a gob with a value of an interface")
+        self.refused(
+            "/Kinds/interface",
+            "the gob data has an interface value, which is not supported",
+        )
         self.refused("/Event/far", "a time whose year or zone a datetime cannot hold")
         self.refused("/Event/close", "a map with keys that are equal in Python")
 

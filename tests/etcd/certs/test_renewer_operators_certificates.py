@@ -278,7 +278,7 @@ class IntermediateTests(NodeTestCase):
     def test_for_servers_only(self) -> None:
         """``config check`` fails before anything is issued, and afterwards."""
         self.subordinate(x509.ExtendedKeyUsage([SERVER_AUTH]))
-        problem = "has the CA CN=test authority in its chain, which is not for use as"
+        problem = "has the CA CN=test authority in its chain, which does not permit"
         self.assertIn(problem, self.e2d("config", "check", code=2))
         self.replaced()
         self.assertIn(problem, self.e2d("config", "check", code=2))

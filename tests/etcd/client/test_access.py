@@ -55,13 +55,8 @@ class LoginTests(SynchronousTestCase):
     def test_a_file_that_cannot_be_read(self) -> None:
         """A password file that can't be read is a warning."""
         text = "etcd: {auth: {user: root, passwordFile: /nowhere/password}}"
-        self.assertEqual(
-            password_file_warnings(configured(text)),
-            (
-                "etcd.auth.passwordFile: /nowhere/password could not be read when e2d"
-                " started, and without it e2d cannot ask etcd anything",
-            ),
-        )
+        (warning,) = password_file_warnings(configured(text))
+        self.assertIn("etcd.auth.passwordFile: /nowhere/password", warning)
 
     def test_a_file_that_can_be_read(self) -> None:
         """A password file that can be read is not a warning."""

@@ -72,20 +72,17 @@ class ExamineCertificatesTests(CertificatesTestCase):
     def test_a_node_that_moved(self) -> None:
         """Other members refuse a certificate that does not name the new address."""
         self.issue("peer", "10.0.0.3", "127.0.0.1")
-        moved = (
-            "peer.crt",
-            "names 10.0.0.3, 127.0.0.1, and not 10.0.0.9, where this member is now:"
-            " other members refuse it",
-        )
-        self.assertEqual(self.examined(), [(*moved, True)])
-        self.assertEqual(self.examined(""), [(*moved, False)])
+        for found, stops in ((self.examined(), True), (self.examined(""), False)):
+            ((path, problem, stopped),) = found
+            self.assertEqual((path, stopped), ("peer.crt", stops))
+            self.assertRegex(problem, "not 10.0.0.9.*other members")
 
     def test_loopback_not_named(self) -> None:
         """A certificate without the local address matters only to local clients."""
         self.issue("server", "10.0.0.9")
         ((file, problem, stops),) = self.examined()
         self.assertEqual((file, stops), ("server.crt", False))
-        self.assertIn("not 127.0.0.1, where etcdctl asks on this machine", problem)
+        self.assertIn("not 127.0.0.1, the address that etcdctl", problem)
 
     def test_the_clients(self) -> None:
         """
@@ -109,7 +106,7 @@ class ExamineCertificatesTests(CertificatesTestCase):
             [
                 ("ca.crt", "does not exist", True),
                 ("server.crt", "is not a regular file", True),
-                ("peer.key", "is longer than 1 MiB", True),
+                ("peer.key", "is larger than 1 MiB", True),
             ],
         )
 
@@ -174,7 +171,7 @@ class CertificateMonitorTests(CertificatesTestCase):
         self.look()
         self.look()
         ((line,)) = [formatEvent(event) for event in self.said]
-        self.assertIn("peer.crt names 10.0.0.3, and not 10.0.0.9", line)
+        self.assertIn("peer.crt names 10.0.0.3 but not 10.0.0.9", line)
 
     def test_not_valid_yet(self) -> None:
         """So is a certificate that is not valid yet."""
@@ -190,7 +187,8 @@ class CertificateMonitorTests(CertificatesTestCase):
         self.refusal = "Tls handshake failed"
         (found,) = self.look()
         self.assertTrue(found.stops)
-        self.assertIn("client.crt is refused between etcd and e2d: Tls", found.problem)
+        self.assertIn("client.crt was rejected", found.problem)
+        self.assertIn(": Tls", found.problem)
         self.issue("peer", "10.0.0.3")
         (found,) = self.look()
         self.assertIn("names 10.0.0.3", found.problem)

@@ -68,8 +68,8 @@ class ReceivedBytesTests(SynchronousTestCase):
 
     def test_not_of_etcd(self) -> None:
         """The metrics of another server are an error, not an empty result."""
-        self.assertIn("not those of an etcd", self.unreadable(b"<html>\n"))
-        self.assertIn("not those of an etcd", self.unreadable())
+        self.assertIn("from an etcd", self.unreadable(b"<html>\n"))
+        self.assertIn("from an etcd", self.unreadable())
 
     def test_cut_short(self) -> None:
         """An incomplete last line is an error, because its count may be, too."""
@@ -79,9 +79,9 @@ class ReceivedBytesTests(SynchronousTestCase):
         """An invalid count is an error."""
         self.assertEqual(self.read(count(b"12")), {MemberID(1): 12})
         for value in (b"NaN", b"+Inf", b"-1", b"", b"1e99", b"1 1700000000", b"0x1"):
-            self.assertIn("not a count", self.unreadable(count(value)))
+            self.assertIn("valid count", self.unreadable(count(value)))
         line = b'etcd_network_peer_received_bytes_total{From="1",To="2"} 1\n'
-        self.assertIn("not a count", self.unreadable(line))
+        self.assertIn("valid count", self.unreadable(line))
 
     def test_line_without_end(self) -> None:
         """A line without an end is an error before it uses much memory."""

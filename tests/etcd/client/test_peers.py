@@ -127,7 +127,7 @@ class ReceivedTests(PeersCase):
         asked = self.ask()
         protocol, transport = self.connect()
         protocol.dataReceived(response(METRICS, status="302 Found"))
-        self.assertEqual(self.reason(asked), "HTTP status 302")
+        self.assertIn("HTTP status 302", self.reason(asked))
         self.assertTrue(transport.disconnected)
 
     def test_not_http(self) -> None:
@@ -171,7 +171,7 @@ class ReceivedTests(PeersCase):
             protocol.dataReceived((b"x" * 63 + b"\n") * 1024)
         self.assertTrue(transport.disconnected)
         protocol.connectionLost(Failure(ConnectionDone()))
-        self.assertEqual(self.reason(asked), f"more than {LIMIT_BYTES} bytes")
+        self.assertIn(f"more than {LIMIT_BYTES} bytes", self.reason(asked))
 
     def test_headers_without_end(self) -> None:
         """So is the size of the headers."""
@@ -183,7 +183,7 @@ class ReceivedTests(PeersCase):
             protocol.dataReceived((b"X: " + b"x" * 1019 + b"\r\n") * 64)
         self.assertTrue(transport.disconnected)
         protocol.connectionLost(Failure(ConnectionDone()))
-        self.assertEqual(self.reason(asked), f"more than {LIMIT_BYTES} bytes")
+        self.assertIn(f"more than {LIMIT_BYTES} bytes", self.reason(asked))
 
 
 class LimitTests(PeersCase):
@@ -195,7 +195,7 @@ class LimitTests(PeersCase):
         self.reactor.advance(2.9)
         self.assertNoResult(asked)
         self.reactor.advance(0.1)
-        self.assertEqual(self.reason(asked), "no metrics within 3 s")
+        self.assertIn("within 3 s", self.reason(asked))
         (connector,) = self.reactor.connectors
         self.assertTrue(connector.stoppedConnecting)
 
@@ -204,7 +204,7 @@ class LimitTests(PeersCase):
         asked = self.ask()
         _, transport = self.connect()
         self.reactor.advance(3.0)
-        self.assertEqual(self.reason(asked), "no metrics within 3 s")
+        self.assertIn("within 3 s", self.reason(asked))
         self.assertTrue(transport.disconnected)
 
     def test_half_an_answer(self) -> None:
@@ -215,7 +215,7 @@ class LimitTests(PeersCase):
         self.reactor.advance(2.9)
         protocol.dataReceived(METRICS)
         self.reactor.advance(0.1)
-        self.assertEqual(self.reason(asked), "no metrics within 3 s")
+        self.assertIn("within 3 s", self.reason(asked))
         self.assertTrue(transport.disconnected)
 
     def test_no_thread(self) -> None:
@@ -223,7 +223,7 @@ class LimitTests(PeersCase):
         self.peers = self.made(Busy())
         asked = self.ask()
         self.reactor.advance(3.0)
-        self.assertEqual(self.reason(asked), "no metrics within 3 s")
+        self.assertIn("within 3 s", self.reason(asked))
 
     def test_cancelled(self) -> None:
         """A cancelled call leaves nothing."""
@@ -261,7 +261,7 @@ class ClientTests(PeersCase):
         assert idle is not None
         asked = Deferred.fromCoroutine(idle.status())
         error = self.failureResultOf(asked, EtcdUnavailable).value
-        self.assertIn("this client was closed", error.reason)
+        self.assertIn("has closed", error.reason)
 
     def test_least_recently_used_is_closed(self) -> None:
         """There are at most 32 clients; the one that was not used longest is closed."""

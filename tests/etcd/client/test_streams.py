@@ -131,7 +131,7 @@ class PullStreamTests(StreamCase):
         self.assertNoResult(waiting)
         self.clock.advance(1)
         failure = self.failureResultOf(waiting, EtcdUnavailable)
-        self.assertEqual(failure.value.reason, "silent for 60 s")
+        self.assertIn("silent for 60 s", failure.value.reason)
         self.assertTrue(source.cancelled)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 

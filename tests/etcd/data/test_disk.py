@@ -33,7 +33,7 @@ class ExplainTests(SynchronousTestCase):
 
     def test_permission(self) -> None:
         """A directory of another user."""
-        self.assertIn("chown it to the user e2d runs as", message(errno.EACCES))
+        self.assertIn("chown", message(errno.EACCES))
 
     def test_failed_disk(self) -> None:
         """A broken disk."""

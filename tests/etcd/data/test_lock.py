@@ -69,10 +69,10 @@ class DataDirectoryLockTests(SynchronousTestCase):
         """If a file is at the path, the error says what to do."""
         self.path.parent.mkdir(parents=True)
         self.path.write_text("")
-        self.assertIn("name another dataDir", self.refusal())
+        self.assertIn("another dataDir", self.refusal())
 
     def test_a_link_in_the_way(self) -> None:
         """A symbolic link at the place of the lock is not followed."""
         (self.path / "e2d").mkdir(parents=True)
         (self.path / "e2d/lock").symlink_to("/tmp/elsewhere")  # noqa: S108 - never made
-        self.assertIn("a symbolic link is where none may be", self.refusal())
+        self.assertIn("not allowed", self.refusal())

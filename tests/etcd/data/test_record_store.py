@@ -110,7 +110,7 @@ class RecordsTests(SynchronousTestCase):
         """A symbolic link is not followed."""
         self.directory.mkdir()
         (self.directory / "node.json").symlink_to("/etc/passwd")
-        self.assertIn("a symbolic link is where none may be", self.refusal("node"))
+        self.assertIn("not allowed", self.refusal("node"))
 
     def test_fifo(self) -> None:
         """A named pipe does not block."""

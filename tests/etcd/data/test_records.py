@@ -188,7 +188,7 @@ class BootstrapRecordTests(SynchronousTestCase):
 
     def test_size(self) -> None:
         """The number of members must be the required size."""
-        self.assertIn("more or fewer", self.refused(self.inner(size=3)))
+        self.assertIn("cluster size", self.refused(self.inner(size=3)))
         self.assertIn("'size'", self.refused(self.inner(size=True)))
 
     def test_generation(self) -> None:
@@ -197,14 +197,14 @@ class BootstrapRecordTests(SynchronousTestCase):
 
     def test_proposer(self) -> None:
         """The proposer must be one of the members."""
-        self.assertIn("in order", self.refused(self.inner(proposer="0" * 16)))
+        self.assertIn("not sorted", self.refused(self.inner(proposer="0" * 16)))
 
     def test_order_of_founders(self) -> None:
         """Members must be sorted by node id, without duplicates."""
         founders = self.record["founding"]["founders"]  # type: ignore[index]
-        self.assertIn("in order", self.refused(self.inner(founders=founders[::-1])))
+        self.assertIn("not sorted", self.refused(self.inner(founders=founders[::-1])))
         twice = [founders[0], founders[0]]
-        self.assertIn("in order", self.refused(self.inner(founders=twice)))
+        self.assertIn("not sorted", self.refused(self.inner(founders=twice)))
 
     def test_number_of_founders(self) -> None:
         """A proposal has at least one member, and a limited number."""
@@ -216,9 +216,7 @@ class BootstrapRecordTests(SynchronousTestCase):
         founders = self.record["founding"]["founders"]  # type: ignore[index]
         for change in ({"name": "n1=x"}, {"name": "n1,"}, {"url": "http://a,n3=b"}):
             changed = [{**founders[0], **change}, founders[1]]
-            self.assertIn(
-                "not what it should", self.refused(self.inner(founders=changed))
-            )
+            self.assertIn("not valid", self.refused(self.inner(founders=changed)))
 
     def test_hostile_token(self) -> None:
         """The id, which becomes the cluster's token, has only hexadecimal digits."""

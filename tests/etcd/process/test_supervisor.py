@@ -31,8 +31,8 @@ from e2d.model import (
 )
 from e2d.services import Backoff
 from simulation.network.reactor import MemoryDaemonReactor, MemoryProcess
-from tests.etcd.samples import START, endpoint, settings, status
 from tests.etcd.process.test_upgrades import ALONE, three
+from tests.etcd.samples import START, endpoint, settings, status
 
 T = TypeVar("T")
 
@@ -334,7 +334,7 @@ class StartTests(SupervisorTests):
         """A cluster of one member runs it, with a warning."""
         self.successResultOf(self._start(b"etcd Version: 3.5.1\n"))
         self.assertIsInstance(self.supervisor.state(), Starting)
-        self.assertIn("has known defects", self.supervisor.warnings()[0])
+        self.assertIn("known bugs", self.supervisor.warnings()[0])
 
     def test_nothing_is_left_behind(self) -> None:
         """A failed start leaves no process, no timer and no open file."""
@@ -343,7 +343,7 @@ class StartTests(SupervisorTests):
         self.reactor.spawn_error = OSError(11, "Resource temporarily unavailable")
         self.reactor.processes[-1].prints(_VERSION)
         self.successResultOf(starting)
-        self.assertIn("no process could be made", self._failed().problem.message)
+        self.assertIn("start a process", self._failed().problem.message)
         self.assertEqual(self.reactor.getDelayedCalls(), [])
         self.assertEqual(sorted(os.listdir("/proc/self/fd")), before)
 
@@ -352,7 +352,7 @@ class StartTests(SupervisorTests):
         with open(os.path.join(self.directory, "e2d"), "w"):
             pass
         self.successResultOf(self._start())
-        self.assertIn("the start can't be recorded", self._failed().problem.message)
+        self.assertIn("can't be recorded", self._failed().problem.message)
         self.assertEqual(len(self.reactor.processes), 1)
 
     def test_data_in_use(self) -> None:

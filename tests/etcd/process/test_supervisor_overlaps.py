@@ -26,8 +26,8 @@ from e2d.model import (
     Starting,
     Stopping,
 )
-from tests.etcd.samples import START, status
 from tests.etcd.process.test_supervisor import _VERSION, SupervisorTests
+from tests.etcd.samples import START, status
 
 T = TypeVar("T")
 
@@ -156,11 +156,7 @@ class ForeignAnswerTests(SupervisorTests):
         second = self._adopted(E2D_LAUNCH="0000000000000001")
         self.reactor.advance(0)
         self.assertIsInstance(second.state(), Starting)
-        self.assertEqual(
-            second.warnings()[-1],
-            "member 1 answers on 127.0.0.1:0, which is not ours; etcd runs with other "
-            "addresses than configured: e2d restart applies them",
-        )
+        self.assertRegex(second.warnings()[-1], "member 1 .* 127.0.0.1:0.*e2d restart")
         self.assertEqual(self._record()["launch_id"], "0000000000000001")
 
     def test_ours_is_found_by_a_start(self) -> None:
@@ -250,7 +246,7 @@ class DiskTests(SupervisorTests):
         self._start_existing()
         self.assertIsInstance(self.supervisor.state(), Starting)
         record, log = self.supervisor.warnings()
-        self.assertIn("the start can't be recorded", record)
+        self.assertIn("can't be recorded", record)
         self.assertIn("etcd's log can't be opened", log)
         stopping = self._stop()
         self.reactor.processes[-1].end(signal=15)

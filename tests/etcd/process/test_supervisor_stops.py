@@ -18,8 +18,8 @@ from e2d.model import (
     Starting,
     Stopping,
 )
-from tests.etcd.samples import START, options
 from tests.etcd.process.test_supervisor import _VERSION, SupervisorTests
+from tests.etcd.samples import START, options
 
 
 class StopTests(SupervisorTests):
@@ -56,7 +56,7 @@ class StopTests(SupervisorTests):
         self.reactor.advance(17.0)
         self.reactor.advance(30.0)
         self.assertNoResult(stopping)
-        self.assertIn("its disk hangs", self.supervisor.warnings()[-1])
+        self.assertIn("dmesg", self.supervisor.warnings()[-1])
         etcd.end(signal=9)
         self.successResultOf(stopping)
         self.assertEqual(self.supervisor.warnings(), ())
@@ -162,7 +162,7 @@ class AdoptionTests(SupervisorTests):
         self.assertEqual(second.state(), Serving(pid=pid, since=0.0, adopted=True))
         (reader,) = self.reactor.getReaders()
         reader.doRead()
-        self.assertIn("how can't be known", second.state().problem.message)
+        self.assertIn("unknown", second.state().problem.message)
         self.assertEqual(self.reactor.getReaders(), [])
 
     def test_by_its_launch(self) -> None:

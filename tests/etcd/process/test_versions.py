@@ -128,7 +128,7 @@ class RefusalTests(SynchronousTestCase):
         """A cluster of one member runs it, with a warning."""
         version = EtcdVersion(3, 5, 1)
         self.assertIsNone(_refused(version, size=1))
-        self.assertIn("etcd 3.5.1 has known defects", version_warnings(version)[0])
+        self.assertIn("etcd 3.5.1 has known bugs", version_warnings(version)[0])
 
     def test_allowed_by_name(self) -> None:
         """The operator can allow exactly this release."""

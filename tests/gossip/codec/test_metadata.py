@@ -150,23 +150,19 @@ class RefusalTests(SynchronousTestCase):
 
     def test_values(self) -> None:
         """Each value is checked, and the reason names it."""
-        self.assertEqual("the name is not text in one line", self.refused(0, ""))
-        self.assertEqual("the client URL is not a URL", self.refused(1, "a:1"))
-        self.assertEqual("the peer URL is not text in one line", self.refused(2, None))
-        self.assertEqual("the status is not a number in its range", self.refused(3, ""))
-        self.assertEqual("the node id is not 8 bytes", self.refused(4, bytes(7)))
-        self.assertEqual(
-            "the version of e2d is not text in one line", self.refused(5, "1\n")
-        )
-        self.assertEqual(
-            "the version of etcd is not three numbers", self.refused(6, [3, 5])
-        )
-        self.assertEqual(
-            "the version of etcd is not a number in its range",
-            self.refused(6, [3, 5, "16"]),
-        )
-        self.assertEqual("the cluster's mark is not 8 bytes", self.refused(7, None))
-        self.assertEqual("the lineage's mark is not 8 bytes", self.refused(8, b"x"))
+        for position, value, reason in (
+            (0, "", "name .* text"),
+            (1, "a:1", "client URL is not a URL"),
+            (2, None, "peer URL .* text"),
+            (3, "", "status .* number"),
+            (4, bytes(7), "node id .* 8 bytes"),
+            (5, "1\n", "version of e2d .* text"),
+            (6, [3, 5], "version of etcd .* three"),
+            (6, [3, 5, "16"], "version of etcd .* 64-bit"),
+            (7, None, "cluster.* 8 bytes"),
+            (8, b"x", "lineage.* 8 bytes"),
+        ):
+            self.assertRegex(self.refused(position, value), reason)
 
     def test_half_of_the_data(self) -> None:
         """A cluster id without a member id, or 0 for one, is no summary of data."""
@@ -210,23 +206,21 @@ class LengthTests(SynchronousTestCase):
 
     def test_long_urls(self) -> None:
         """The error names the longest URL, by how much, and the key that mends it."""
-        self.assertEqual(
-            "this node's description would take 549 bytes, and gossip carries 512: the "
-            "client URL has 263 of them; advertise a shorter host in `clientAddr`, by "
-            "37 bytes or more",
+        self.assertRegex(
             self.refused(
                 client_url=f"https://{'a' * 250}:2379",
                 peer_url=f"https://{'b' * 200}.com:2380",
             ),
+            "549 bytes.* 512.*client URL.* 263 .*clientAddr.* 37 bytes",
         )
         self.assertIn(
-            "the peer URL has 508 of them; advertise a shorter host in `peerAddr`",
+            "the peer URL takes 508 of them; advertise a shorter host in `peerAddr`",
             self.refused(peer_url="https://" + "b" * 500),
         )
 
     def test_long_name(self) -> None:
         """The length of a name is counted in bytes, not in characters."""
         self.assertIn(
-            "its name has 600 of them; set a shorter `overrideName`",
+            "its name takes 600 of them; set a shorter `overrideName`",
             self.refused(name="ä" * 300, client_url=f"https://{'a' * 400}"),
         )

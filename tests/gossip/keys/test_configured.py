@@ -76,9 +76,7 @@ class OwnRingTests(SynchronousTestCase):
         error = self.assertRaises(
             RingKeyError, configured_keys, RING, ca_key=b"planted", keys_file=None
         )
-        self.assertEqual(
-            "caKey: there is no private key in PEM in the CA's key file", str(error)
-        )
+        self.assertRegex(str(error), "^caKey: .*no PEM private key")
 
 
 class MixedRingTests(SynchronousTestCase):
@@ -107,4 +105,4 @@ class MixedRingTests(SynchronousTestCase):
         error = self.assertRaises(
             RingKeyError, configured_keys, ORIGINAL, ca_key=curve_key(), keys_file=None
         )
-        self.assertIn("caKey: the CA's key is not RSA", str(error))
+        self.assertIn("PKCS #1", str(error))

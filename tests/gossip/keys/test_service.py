@@ -152,12 +152,12 @@ class KeyChangesTests(SynchronousTestCase):
     def test_no_ring(self) -> None:
         """A node that does not gossip refuses."""
         self.nodes[0].ring.hinder("the port is taken")
-        self.assertIn("no gossip ring", self.refused(self.first.survey()))
+        self.assertIn("not in a gossip ring", self.refused(self.first.survey()))
 
     def test_no_keys(self) -> None:
         """A ring without encryption refuses: a new key would be sent in the clear."""
         self.done(self.nodes[0].holder.load(()))
-        self.assertIn("not sealed", self.refused(self.first.add(B, "uid 0")))
+        self.assertIn("not encrypted", self.refused(self.first.add(B, "uid 0")))
 
     def test_no_key_in_the_log(self) -> None:
         """Names are logged; keys never."""

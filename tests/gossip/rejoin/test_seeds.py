@@ -106,7 +106,7 @@ class AllOfANameTests(NamedTestCase):
         self.refuse(N2)
         self.assertEqual((NAMED,), self.unheard)
         self.assertEqual((NAMED,), self.scheduler.unreached_addresses())
-        expected = SeedChange(NAMED, "10.0.0.2:7980 refused the connection")
+        expected = SeedChange(NAMED, "10.0.0.2:7980: refused the connection")
         self.assertEqual((expected,), self.scheduler.seed_changes())
 
     def test_one_more_address(self) -> None:

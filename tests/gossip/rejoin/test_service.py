@@ -149,11 +149,11 @@ class RejoinServiceTests(RejoinTestCase):
         self.network.advance(20.0)
         self.assertEqual(two.joiner.unreached_addresses(), (seed(1),))
         self.assertEqual(two.joiner.unreached_seeds(), (seed(1),))
-        self.assertEqual(two.said("10.0.0.1:7980 is not met: cannot be"), ["warn"])
+        self.assertEqual(two.said("10.0.0.1:7980 (e2d retries): the peer"), ["warn"])
         one = self.start(1)
         self.eventually(lambda: one.alive() == ["n1", "n2"], 31.0)
         self.eventually(lambda: two.joiner.unreached_addresses() == (), 31.0)
-        self.assertEqual(two.said("10.0.0.1:7980 is met"), ["info"])
+        self.assertEqual(two.said("Reached the gossip peer 10.0.0.1:7980"), ["info"])
 
     def test_falls_silent(self) -> None:
         """
@@ -289,7 +289,7 @@ class RejoinServiceTests(RejoinTestCase):
         self.network.advance(2.0)
         two.disk.busy = True
         self.stop_joining(two)
-        self.assertEqual(two.said("The disk did not take"), ["warn"])
+        self.assertEqual(two.said("timed out"), ["warn"])
 
     def test_meets_with_a_hung_disk(self) -> None:
         """With a hanging disk seeds are reached, and peers are saved when it works."""

@@ -39,7 +39,7 @@ class CertificateTests(DaemonTestCase):
             f"it says {problem}", lambda status: problem in status["plan"]["reason"]
         )
         self.assertEqual(status["plan"]["code"], "E2D-W30")
-        self.assertIn("put a certificate into", status["plan"]["remedy"])
+        self.assertIn("e2d certs generate", status["plan"]["remedy"])
         self.assertIn(problem, node.get("/readyz")[1])
         self.assertIn(problem, node.log())
 
@@ -51,7 +51,7 @@ class CertificateTests(DaemonTestCase):
             newest(), caCert=ca, gossip=insecure, certs={"jsonGateway": True}
         )
         node.start()
-        self.told(node, "server.crt holds a certificate that expired on")
+        self.told(node, "server.crt contains a certificate that expired on")
         # e2d, which asks on loopback, takes it all the same.
         self.authority.issue(
             "server",
@@ -64,7 +64,7 @@ class CertificateTests(DaemonTestCase):
         )
         said = _of_server(status)
         self.assertIn("may not be used as client: etcd's JSON gateway", said[0])
-        self.assertIn("names etcd.example, and not 127.0.0.1", said[1])
+        self.assertIn("names etcd.example but not 127.0.0.1", said[1])
         checked = node.e2d("config", "check")
         self.assertEqual((checked.code, checked.out), (0, "ok\n"), checked)
         for each in said:
@@ -86,7 +86,7 @@ class CertificateTests(DaemonTestCase):
             ),
         )
         if status["plan"]["code"] is not None:  # what gRPC was built with decides
-            self.assertIn("is refused between etcd and e2d", status["plan"]["reason"])
+            self.assertIn("between e2d and etcd", status["plan"]["reason"])
             self.assertIn("RSA, or EC on the curve", status["plan"]["remedy"])
             self.authority.issue("server")
             node.wait_ready()

@@ -202,7 +202,7 @@ class EtcdTests(BrokenTestCase):
         missing = node.root / "bin" / "etcd"
         node.configure(etcd={"binary": str(missing)})
         node.start()
-        self.assert_told(node, "there is no etcd", str(missing))
+        self.assert_told(node, "not found", str(missing))
         missing.parent.mkdir()
         missing.symlink_to(etcd.binary("etcd"))
         node.wait_ready()
@@ -212,7 +212,7 @@ class EtcdTests(BrokenTestCase):
         node = self.daemon(etcd)
         node.configure(etcd={"binary": "/bin/true"})
         node.start()
-        self.assert_told(node, "/bin/true", "does not say which etcd it is")
+        self.assert_told(node, "/bin/true", "--version")
         self.assertFalse((node.data / "member" / "wal").exists())
 
 

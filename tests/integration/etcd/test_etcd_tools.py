@@ -80,7 +80,7 @@ class BootTests(ScratchTestCase):
             "cert": str(leaf.cert),
             "key": str(leaf.key),
         }
-        with self.assertRaisesRegex(JobFailed, "on trial, failed: "):
+        with self.assertRaisesRegex(JobFailed, "temporary etcd .* failed: "):
             async with self.tools().boot(place):
                 pass
 
@@ -125,7 +125,7 @@ class BootTests(ScratchTestCase):
     async def test_no_data(self, etcd: EtcdLine) -> None:
         """An empty directory does not become an empty cluster."""
         self.configure(etcd)
-        with self.assertRaisesRegex(JobFailed, "on trial, ended: "):
+        with self.assertRaisesRegex(JobFailed, "temporary etcd .* exited: "):
             async with self.tools().boot(str(self.root)):
                 pass
 

@@ -230,7 +230,7 @@ class NewestTests(Supervision, TestCase):
             await self.node.rest(0.05)
         os.kill(pid, signal.SIGKILL)
         state = await self.node.until(second, ChildFailed)
-        self.assertIn("how can't be known", state.problem.message)
+        self.assertIn("unknown", state.problem.message)
 
     async def _left_behind(self) -> int:
         """An etcd that serves and whose e2d is gone; its process id."""
@@ -283,7 +283,7 @@ class NewestTests(Supervision, TestCase):
         self.node.port = stranger.port
         second = self.node.supervisor(expected_member=lambda: ours)
         self.assertTrue(await second.adopt())
-        while "which is not ours" not in second.warnings()[-1]:
+        while "not this node's member" not in second.warnings()[-1]:
             await self.node.rest(0.05)
         self.assertEqual(second.state().pid, pid)
         self.assertIsInstance(second.state(), Starting)

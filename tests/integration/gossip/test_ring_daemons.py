@@ -176,7 +176,7 @@ class RingTests(RingTestCase):
             gossip={"profile": "local", "keys": [OTHER]},
         )
         stranger.start()
-        until("it is told", lambda: "no key of ours" in first.log())
+        until("it is told", lambda: "cannot be decrypted" in first.log())
         stranger.wait_status(
             "it is told there, too",
             lambda status: (
@@ -211,7 +211,7 @@ class RingTests(RingTestCase):
         )
         node.start()
         self.assertEqual(node.wait(), 2, node.log())
-        self.assertIn("gossip carries 512", node.log())
+        self.assertIn("limit is 512", node.log())
 
 
 class OriginalTests(RingTestCase):
@@ -263,7 +263,7 @@ class OriginalTests(RingTestCase):
 
 def _deaths(log: str, but: str = "nobody") -> str:
     """Whom a node held for dead; but not one who may have been."""
-    told = [line for line in log.splitlines() if "is dead to the ring" in line]
+    told = [line for line in log.splitlines() if "declared dead" in line]
     return " ".join(line for line in told if f"{but} at " not in line)
 
 

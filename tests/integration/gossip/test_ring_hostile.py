@@ -123,7 +123,7 @@ class SilentTests(_AttackedTestCase):
         x = await self.ours("x", **STEADY)
         silent = SilentListener()
         self.addCleanup(silent.close)
-        with self.assertRaisesRegex(PeerRefused, "no answer in time"):
+        with self.assertRaisesRegex(PeerRefused, "timed out"):
             await x.join(silent.address)
         self.assertEqual(await x.join(silent.address, a.address), 1)
         await see_each_other(a, x)

@@ -200,12 +200,12 @@ class SurvivorTests(ScratchTestCase):
         source = self.source()
         with self.assertRaisesRegex(JobFailed, "this member's data corrupt"):
             await self.prepare(source)
-        with self.assertRaisesRegex(JobFailed, "is of cluster"):
+        with self.assertRaisesRegex(JobFailed, "belongs to cluster"):
             await self.prepare(evolve(source, cluster_id=ClusterID(1)))
-        with self.assertRaisesRegex(JobFailed, "not at 1 of term 1"):
+        with self.assertRaisesRegex(JobFailed, "entry 1 of term 1: "):
             await self.prepare(evolve(source, last_entry=LogPosition(term=1, index=1)))
         self.etcds.nodes[0].start()
         await eventually(self.client(self.etcds.nodes[0]).status)
-        with self.assertRaisesRegex(JobFailed, "etcd still runs"):
+        with self.assertRaisesRegex(JobFailed, "still running"):
             await self.prepare(source)
         self.assertFalse(self.work.exists())

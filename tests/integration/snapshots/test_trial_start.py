@@ -176,7 +176,7 @@ class VersionTests(TrialTestCase):
         await self.found()
         self.give()
         await self.refused(
-            "the data is of etcd 3.5, and etcd 3.4.* is older",
+            "etcd 3.5, .*etcd 3.4.* is older",
             binary=line_at_hand("3.4").binary("etcd"),
         )
 
