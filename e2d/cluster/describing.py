@@ -105,14 +105,17 @@ def _describe_other(
         case SetAside():
             line = _describe_set_aside(step)
         case EndDaemon():
-            line = f"end: {step.reason}"
+            line = f"stop e2d: {step.reason}"
         case RestartMember():
             line = f"start {step.name} on its data (member {format_id(step.member_id)})"
             line += ", closed to clients" if step.quarantined else ""
         case FinishSwap():
-            line = "finish a swap of directories that was cut short"
+            line = "finish an interrupted swap of data directories"
         case RecordMember():
-            line = f"record that member {format_id(step.member_id)} lives on this disk"
+            line = (
+                "record in the data directory that it belongs to member"
+                f" {format_id(step.member_id)}"
+            )
         case _:
             assert_never(step)
     return line
@@ -121,11 +124,12 @@ def _describe_other(
 def _describe_set_aside(step: SetAside) -> str:
     member = f"member {format_id(step.member_id)}"
     if step.replaced:
-        return f"set the data of {member} aside: {step.because}"
+        return f"set aside the data of {member}: {step.because}"
     if step.rollback is None:
-        return f"set the data of removed {member} aside"
+        return f"set aside the data of removed {member}"
     return (
-        f"set the data of {member} aside, which is older than it was: {step.rollback}"
+        f"set aside the data of {member}, which was rolled back to an older state:"
+        f" {step.rollback}"
     )
 
 
@@ -134,16 +138,22 @@ def _describe_record_keeping(
 ) -> str:
     match step:
         case RecordCluster():
-            line = f"record in etcd that the size of the cluster is {step.size}"
+            line = f"record in etcd that the cluster's target size is {step.size}"
         case RecordLineage():
-            line = f"record in etcd that the lineage of the cluster is {step.lineage}"
+            line = (
+                "record in etcd that the cluster's lineage (the id it keeps across"
+                f" restores) is {step.lineage}"
+            )
         case ClearLeaving():
-            line = f"note that member {format_id(step.member_id)} is back"
+            line = (
+                f"record in etcd that member {format_id(step.member_id)} is back after"
+                " a clean stop"
+            )
         case ForgetMembers():
             gone = ", ".join(format_id(each) for each in sorted(step.member_ids))
-            line = f"clear what is on record of what is no member any more: {gone}"
+            line = f"delete the records of removed members: {gone}"
         case MoveLeader():
-            line = f"let member {format_id(step.target)} lead"
+            line = f"transfer leadership to member {format_id(step.target)}"
         case _:
             assert_never(step)
     return line
@@ -158,21 +168,25 @@ def _describe_bootstrap(
             ignored = (*map(str, step.unreached_seeds), *step.silent_peers)
             if ignored:
                 line += (
-                    f", without what {list_names(ignored)} may know: not heard in"
-                    " discovery.bootstrapTimeout"
+                    f", without waiting any longer for {list_names(ignored)}"
+                    " (unreachable for discovery.bootstrapTimeout; an existing cluster"
+                    " there would be missed)"
                 )
         case StartCluster():
             proposal = step.record.proposal
             assert proposal is not None
             names = ", ".join(each.name for each in proposal.members)
-            line = f"found a cluster of {names}"
+            line = f"bootstrap a new cluster of {names}"
         case JoinCluster():
             line = (
                 f"join cluster {format_id(step.joining.cluster_id)} as"
                 f" {step.name} (member {format_id(step.joining.member_id)})"
             )
         case AbandonBootstrap():
-            line = f"abandon founding {step.proposal_id}, which a majority withdrew"
+            line = (
+                f"abandon bootstrap attempt {step.proposal_id}, because a majority of"
+                " its nodes withdrew"
+            )
         case _:
             assert_never(step)
     return line
@@ -181,13 +195,16 @@ def _describe_bootstrap(
 def _describe_record(record: BootstrapRecord) -> str:
     proposal = record.proposal
     if proposal is None:
-        return "withdraw from a founding: free for another"
+        return (
+            "withdraw from an unfinished bootstrap, so that this node can take part in"
+            " another"
+        )
     names = ", ".join(each.name for each in proposal.members)
     if record.phase is BootstrapPhase.COMMITTED:
-        return f"commit that {names} found a cluster: all of them agree"
+        return f"confirm the bootstrap of a cluster of {names}: all of them have agreed"
     if proposal.proposal_id in record.withdrawn:
-        return f"withdraw from the founding of {names}"
+        return f"withdraw from the unfinished bootstrap of a cluster of {names}"
     proposer = next(
         each.name for each in proposal.members if each.node_id == proposal.proposer
     )
-    return f"agree that {names} found a cluster, as {proposer} proposes"
+    return f"agree to bootstrap a cluster of {names}, as proposed by {proposer}"

@@ -104,10 +104,10 @@ def data_vanished(situation: Situation) -> Halt | None:
         return None
     return Halt(
         code=Code.VANISHED,
-        reason="etcd runs and its data directory is gone: what it is told now"
-        " is lost when it ends",
-        remedy="save what it holds first (etcdctl snapshot save FILE), then"
-        " restore the directory or mount it again",
+        reason="etcd is running but its data directory is gone: new writes will be"
+        " lost when etcd stops",
+        remedy="first save its data (etcdctl snapshot save FILE), then put the"
+        " directory back or mount it again",
     )
 
 
@@ -119,8 +119,8 @@ def not_answering(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.NOT_ANSWERING,
-        reason="etcd runs and does not answer its health checks",
-        remedy="look at the disk and at etcd's log",
+        reason="etcd is running but does not answer its health checks",
+        remedy="check the disk and etcd's log",
     )
 
 
@@ -135,7 +135,7 @@ def record_member(situation: Situation) -> Plan | None:
         return None
     return Plan(
         steps=(RecordMember(member_id=status.member_id),),
-        reason="etcd serves for the first time since it was started here",
+        reason="etcd is serving for the first time since it was started on this node",
         look_again=situation.policy.turn_interval,
     )
 
@@ -149,8 +149,8 @@ def learner_waits(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.LEARNER,
-        reason="this member is a learner: etcd answers hardly any request here"
-        " before it is promoted",
+        reason="this member is a learner: etcd refuses most requests on this node"
+        " until the member is promoted to a voter",
         remedy=_how_to_get_a_vote(situation, status),
     )
 
@@ -165,12 +165,12 @@ def _how_to_get_a_vote(situation: Situation, status: EtcdStatus) -> str | None:
         return None
     if voters:
         return (
-            "e2d promotes it once it has caught up; if that takes long, e2d status on"
-            " the coordinator says why"
+            "e2d promotes it once it has caught up; if that takes long, run e2d status"
+            " on the coordinator (usually the leader's node) to see why"
         )
     return (
-        "start e2d on a voter, which promotes it; if the voters run without e2d:"
-        f" etcdctl member promote {format_id(status.member_id)}"
+        "start e2d on a voter, and it will promote this member; if the voters run"
+        f" without e2d, run etcdctl member promote {format_id(status.member_id)}"
     )
 
 
@@ -189,15 +189,18 @@ def wait_for_majority(situation: Situation) -> Wait | Halt | None:
 def _name_missing_voters(situation: Situation) -> Wait:
     """Name the missing voters once this has lasted."""
     if situation.recovery.has_work:
-        reason = "there is no quorum, and a restore is under way that stops all members"
+        reason = (
+            "etcd has no quorum; waiting for a restore that is in progress and stops"
+            " all members"
+        )
         return Wait(code=Code.NO_QUORUM, reason=reason)
     waited = None
     if seconds_without_quorum(situation.observation) >= REPORTED_AFTER:
         waited = missing_voters(situation)
     return Wait(
         code=Code.NO_QUORUM,
-        reason="this member answers, a majority of the voters does not"
-        + ("" if waited is None else f"; {waited}"),
+        reason="etcd has no quorum: this member answers, but a majority of the voters"
+        " does not" + ("" if waited is None else f"; {waited}"),
         remedy="start the other members",
     )
 
@@ -208,20 +211,20 @@ def alarm_raised(situation: Situation) -> Step | None:
     if corrupt:
         return Halt(
             code=Code.CORRUPT,
-            reason="etcd takes no writes, the data of its members differs"
-            f" (alarm CORRUPT of {corrupt})",
-            remedy="find out whose data is right (etcdctl endpoint hashkv) before"
-            " anything is disarmed or removed",
+            reason="etcd refuses writes because its members' data differs (alarm"
+            f" CORRUPT on member {corrupt})",
+            remedy="find out which members have the correct data (etcdctl endpoint"
+            " hashkv) before you disarm the alarm or remove a member",
         )
     full = _raised(situation.observation, Alarm.NO_SPACE)
     if full:
         return Wait(
             code=Code.NO_SPACE,
-            reason="etcd takes no writes, its database has reached its quota"
-            f" (alarm NOSPACE of {full})",
-            remedy="make room (etcdctl compact REVISION, then etcdctl defrag for each"
-            " member), or raise etcd.quotaBackendBytes and e2d restart on each node;"
-            " then etcdctl alarm disarm",
+            reason="etcd refuses writes because its database has reached its quota"
+            f" (alarm NOSPACE on member {full})",
+            remedy="free space (etcdctl compact REVISION, then etcdctl defrag for each"
+            " member), or raise etcd.quotaBackendBytes and run e2d restart on each"
+            " node; then run etcdctl alarm disarm",
         )
     return None
 
@@ -240,8 +243,8 @@ def requests_denied(situation: Situation) -> Wait | None:
         return None
     return Wait(
         code=Code.DENIED,
-        reason=f"etcd serves and refuses what e2d asks: {denied}",
-        remedy="set etcd.auth to a user with the role root, then e2d restart",
+        reason=f"etcd is serving but refuses e2d's requests: {denied}",
+        remedy="set etcd.auth to a user with the role root, then run e2d restart",
     )
 
 
@@ -323,4 +326,4 @@ def _all_is_well(situation: Situation) -> str:
     )
     if coordinator is None:
         return "etcd serves with quorum"
-    return f"etcd serves with quorum; {title(coordinator.member)} acts for the cluster"
+    return f"etcd serves with quorum; {title(coordinator.member)} is the coordinator"

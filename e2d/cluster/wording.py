@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from e2d.cluster.peers import Peer
-from e2d.model import GossipMember
+from e2d.model import DataKind, GossipMember
 
-__all__ = ["MAX_NAMES", "duration_text", "list_names", "list_with_states"]
+__all__ = ["MAX_NAMES", "data_text", "duration_text", "list_names", "list_with_states"]
 
 MAX_NAMES = 8
 """Names in one message: a line that a person can read."""
@@ -28,6 +28,21 @@ def list_names(names: Iterable[str], most: int = MAX_NAMES) -> str:
 def list_with_states(members: Iterable[GossipMember | Peer]) -> str:
     """Names of nodes, each with its state in the ring."""
     return list_names(f"{each.name} ({each.gossip_state.value})" for each in members)
+
+
+_DATA_TEXTS = {
+    DataKind.EMPTY: "disk empty",
+    DataKind.NEVER_WRITTEN: "no data yet",
+    DataKind.HOLDS: "has data",
+    DataKind.LONG_MISSING: "data long missing",
+}
+
+
+def data_text(kind: DataKind | None) -> str:
+    """What is on a node's disk: ``has data``, ``data lost``."""
+    return (
+        "data unknown" if kind is None else _DATA_TEXTS.get(kind, f"data {kind.value}")
+    )
 
 
 _UNITS = (("d", 86400), ("h", 3600), ("m", 60), ("s", 1))

@@ -102,7 +102,7 @@ class HearingTests(SynchronousTestCase):
         behind = with_learner(cluster(3, voters=2), 3, behind=5000)
         step = decided(without_node(behind, 2))
         assert isinstance(step, Wait)
-        self.assertIn("is catching up", step.reason)
+        self.assertIn("catch up", step.reason)
 
     def test_claim(self) -> None:
         """The time starts again once all were heard."""

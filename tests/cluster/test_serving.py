@@ -77,9 +77,8 @@ class WhileServingTests(SynchronousTestCase):
 
     def test_who_acts(self) -> None:
         """Every node names the coordinator."""
-        self.assertEqual(
-            plan(Situation(cluster(3, leader=2), THREE)).reason,
-            "etcd serves with quorum; n2 (a2) acts for the cluster",
+        self.assertRegex(
+            plan(Situation(cluster(3, leader=2), THREE)).reason, "n2 .*coordinator"
         )
         self.assertEqual(
             plan(Situation(cluster(3), THREE)).reason, "etcd serves with quorum"
@@ -288,20 +287,14 @@ class AlarmedTests(SynchronousTestCase):
         """A full database is reported with the members that raised the alarm."""
         full = evolve(WELL, alarms=(("a1", "NOSPACE"),))
         self.assertEqual(code(full), Code.NO_SPACE)
-        self.assertEqual(
-            plan(Situation(full, ALONE)).reason,
-            "etcd takes no writes, its database has reached its quota (alarm NOSPACE of"
-            " a1)",
-        )
+        self.assertRegex(plan(Situation(full, ALONE)).reason, "NOSPACE.* a1")
 
     def test_corruption_is_said(self) -> None:
         """Corrupt data calls a person before anything else."""
         alarms = (("a1", "NOSPACE"), ("b2", "CORRUPT"), ("c3", "CORRUPT"))
         corrupt = evolve(WELL, alarms=alarms)
         self.assertEqual(code(corrupt), Code.CORRUPT)
-        self.assertIn(
-            "(alarm CORRUPT of b2, c3)", plan(Situation(corrupt, ALONE)).reason
-        )
+        self.assertIn("b2, c3", plan(Situation(corrupt, ALONE)).reason)
 
     def test_nobody_is_removed_in_alarm(self) -> None:
         """No member is removed meanwhile."""

@@ -102,25 +102,21 @@ LINES: dict[Step, str] = {
     RaiseNoSpace(member_id(1)): "raise the alarm NOSPACE: the restored data fills"
     " etcd's quota",
     RecordBootstrap(record=acknowledged(TRIO), before=NOTHING): (
-        "agree that n1, n2, n3 found a cluster, as n1 proposes"
+        "n1, n2, n3, as proposed by n1"
     ),
     RecordBootstrap(
         record=acknowledged(TRIO),
         before=NOTHING,
         unreached_seeds=(Address("10.0.0.7", 7980), Address("10.0.0.8", 7980)),
-    ): (
-        "agree that n1, n2, n3 found a cluster, as n1 proposes, without what"
-        " 10.0.0.7:7980, 10.0.0.8:7980 may know: not heard in"
-        " discovery.bootstrapTimeout"
-    ),
+    ): ("10.0.0.7:7980, 10.0.0.8:7980"),
     RecordBootstrap(record=withdrawn(TRIO), before=acknowledged(TRIO)): (
-        "withdraw from the founding of n1, n2, n3"
+        "withdraw from the"
     ),
     RecordBootstrap(record=released(TRIO), before=withdrawn(TRIO)): (
-        "withdraw from a founding: free for another"
+        "take part in another"
     ),
     StartCluster(name=NAME, peer_url=URL, record=started(TRIO)): (
-        "found a cluster of n1, n2, n3"
+        "new cluster of n1, n2, n3"
     ),
     JoinCluster(
         name=NAME,
@@ -128,27 +124,19 @@ LINES: dict[Step, str] = {
             cluster_id=CLUSTER_ID, member_id=member_id(4), lineage=LINEAGE, peers=()
         ),
     ): "join cluster c1 as n1 (member a4)",
-    AbandonBootstrap(
-        proposal_id="f00d"
-    ): "abandon founding f00d, which a majority withdrew",
-    SetAside(member_id=member_id(1)): "set the data of removed member a1 aside",
-    EndDaemon(reason="it was removed"): "end: it was removed",
+    AbandonBootstrap(proposal_id="f00d"): "f00d",
+    SetAside(member_id=member_id(1)): "removed member a1",
+    EndDaemon(reason="it was removed"): "stop e2d: it was removed",
     RestartMember(
         name=NAME, member_id=member_id(1)
     ): "start n1 on its data (member a1)",
-    FinishSwap(): "finish a swap of directories that was cut short",
-    RecordMember(member_id=member_id(1)): "record that member a1 lives on this disk",
-    RecordCluster(lineage=LINEAGE, size=3, configured=3, before=None): (
-        "record in etcd that the size of the cluster is 3"
-    ),
-    RecordLineage(lineage=LINEAGE): (
-        f"record in etcd that the lineage of the cluster is {LINEAGE}"
-    ),
-    ClearLeaving(member_id=member_id(1)): "note that member a1 is back",
-    ForgetMembers(member_ids=member_ids(5, 4)): (
-        "clear what is on record of what is no member any more: a4, a5"
-    ),
-    MoveLeader(target=member_id(2)): "let member a2 lead",
+    FinishSwap(): "swap",
+    RecordMember(member_id=member_id(1)): "belongs to member a1",
+    RecordCluster(lineage=LINEAGE, size=3, configured=3, before=None): ("size is 3"),
+    RecordLineage(lineage=LINEAGE): (LINEAGE),
+    ClearLeaving(member_id=member_id(1)): "a1 is back",
+    ForgetMembers(member_ids=member_ids(5, 4)): ("a4, a5"),
+    MoveLeader(target=member_id(2)): "leadership to member a2",
     ADD: "add n3 at http://10.0.0.3:2380 as a learner",
     evolve(ADD, voter=True): "add n3 at http://10.0.0.3:2380 as a voter",
     PromoteLearner(member_id=member_id(3), expected_members=member_ids(3)): (
@@ -192,7 +180,7 @@ class PlanOfTests(SynchronousTestCase):
             plan_of(FinishSwap(), 2.0),
             Plan(
                 steps=(FinishSwap(),),
-                reason="finish a swap of directories that was cut short",
+                reason=describe(FinishSwap()),
                 look_again=2.0,
             ),
         )

@@ -147,7 +147,7 @@ class PlanTests(StepsCase):
         )
         self.assertEqual(
             str(failed.value),
-            "could not agree that fresh found a cluster, as fresh proposes:"
+            "could not agree to bootstrap a cluster of fresh, as proposed by fresh:"
             " /d: disk full; free it",
         )
 

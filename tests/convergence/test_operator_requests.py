@@ -78,7 +78,7 @@ class RemoveTests(RequestsCase):
         other = next(host for host in self.hosts if host != leader)
         self.told(self.nodes[leader].requests.remove_member(f"n-{other}", "uid 0"))
         self.run_for(0)
-        self.assertIn("asked for by uid 0", self.reason(leader))
+        self.assertIn("by uid 0", self.reason(leader))
 
     def reason(self, host: str) -> str:
         """What the node says that it does."""
@@ -131,7 +131,7 @@ class RemoveTests(RequestsCase):
         self.die(self.third)
         self.run_for(20)
         why = self.refused(self.requests.remove_member(f"n-{self.first}", "uid 0"))
-        self.assertIn("no quorum proved who the members are", why)
+        self.assertIn("without quorum", why)
 
     def test_etcd_does_not_take_it(self) -> None:
         """What could not be put on record was not asked for, and it is said so."""
@@ -148,7 +148,7 @@ class ReplaceTests(RequestsCase):
     def test_waits(self) -> None:
         """As long as no other node is there nobody is removed."""
         said = self.told(self.requests.replace_member(f"n-{self.second}", "uid 0"))
-        self.assertIn("once a new node has caught up", said)
+        self.assertIn("a new node", said)
         self.run_for(120)
         self.assertEqual(self.voters(), self.hosts)
         self.assertEqual(

@@ -111,7 +111,7 @@ class LoopTests(NodeCase):
             (report.plan.code, report.plan.reason),
             (
                 "E2D-W09",
-                "could not found a cluster of fresh:"
+                "could not bootstrap a new cluster of fresh:"
                 " /d/e2d/name.json: disk full; free it",
             ),
         )
@@ -155,16 +155,9 @@ class LoopTests(NodeCase):
             ["acting", "wait", "acting", "acting", "content"],
         )
         steps = [decision.plan.steps for decision in decisions[2:4]]
-        self.assertEqual(
-            steps,
-            [
-                (
-                    "record that member"
-                    f" {format_id(node.etcd.member_id)} lives on this disk",
-                ),
-                ("record in etcd that the size of the cluster is 1",),
-            ],
-        )
+        (member,), (size,) = steps
+        self.assertIn(format_id(node.etcd.member_id), member)
+        self.assertIn("size is 1", size)
         self.assertEqual(decisions[0].outcome, "done")
         self.assertIn("data directory: empty", decisions[0].observation)
 

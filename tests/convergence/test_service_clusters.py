@@ -148,7 +148,7 @@ class LossTests(NodesCase):
     def assert_missed(self, host: str, *missing: str) -> None:
         """Whom a machine says it does not hear."""
         reason = self.nodes[host].view.report().plan.reason
-        told = reason.partition("not heard: ")[2]
+        told = reason.partition("unreachable: ")[2]
         hosts = [part.partition(":")[0] for part in told.split("(http://")[1:]]
         self.assertEqual(sorted(hosts), sorted(missing), reason)
 

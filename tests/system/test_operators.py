@@ -22,7 +22,7 @@ STOPS = 3
 """How many leaders are stopped, at the most, until one has time to hand over."""
 
 UNTAKEN = re.compile(
-    f"no quorum proved|was not read|no answer within|{UNSETTLED.pattern}",
+    f"without quorum|has not read|no answer within|{UNSETTLED.pattern}",
     re.IGNORECASE,
 )
 """What e2d says of a wish that meets an election: to try again."""
@@ -75,7 +75,7 @@ class AddressTests(ClusterTestCase):
             node.configure(peerAddr=f"127.0.0.1:{port}")
             node.start()
         first = nodes[0]
-        moved = f"n1 ({before[0]}) is at http://127.0.0.1:{ports[0]}"
+        moved = f"n1 ({before[0]}) is now at http://127.0.0.1:{ports[0]}"
         until(
             "it is said that all have moved",
             lambda: moved in str((first.view() or {}).get("plan")),

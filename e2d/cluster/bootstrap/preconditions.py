@@ -43,7 +43,7 @@ from e2d.cluster.peers import (
 from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
-from e2d.cluster.wording import list_names, list_with_states
+from e2d.cluster.wording import data_text, list_names, list_with_states
 from e2d.model import DataKind, NodeID, NodeStatus
 
 __all__ = [
@@ -98,10 +98,10 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
         keys = ", ".join(policy.unsupported_discovery)
         return Halt(
             code=Code.MUST_LISTEN_FIRST,
-            reason=f"{keys} may name others who hold this cluster and lacks the key"
-            " that says what to ask for, so nothing new is founded",
-            remedy="add the key that e2d config check names, or take discovery.type"
-            " out",
+            reason=f"{keys} lacks a required key, so e2d cannot check whether other"
+            " nodes already run this cluster and creates no new cluster",
+            remedy="add the key that e2d config check names, or remove discovery.type"
+            " from the configuration",
         )
     return None
 
@@ -110,15 +110,16 @@ def _paused(situation: Situation) -> Wait | None:
     if situation.pause is not None:
         return Wait(
             code=Code.PAUSED,
-            reason="paused: nothing is founded",
+            reason="e2d is paused, so no new cluster is created",
             remedy="e2d resume",
         )
     paused = [each.name for each in situation.peers if each.paused]
     if paused:
         return Wait(
             code=Code.PAUSED,
-            reason=f"paused at {list_names(paused)}: nothing is founded",
-            remedy="e2d resume there",
+            reason=f"e2d is paused on {list_names(paused)}, so no new cluster is"
+            " created",
+            remedy="run e2d resume there",
         )
     return None
 
@@ -130,9 +131,10 @@ def _name_taken(observation: Observation) -> Wait | None:
             other = clash.claimed if ours else clash.held
             return Wait(
                 code=Code.NAME_TAKEN,
-                reason=f"the node at {other} has the name {clash.name} in the ring too",
-                remedy="set overrideName on one of them; if a disk was copied, each"
-                " copy needs a data directory of its own",
+                reason=f"the node at {other} uses this node's name {clash.name} in the"
+                " gossip ring too, so no new cluster is created",
+                remedy="set a different overrideName on one of them; if a disk was"
+                " copied, each copy needs a data directory of its own",
             )
     return None
 
@@ -144,8 +146,8 @@ def _disk_copied(observation: Observation) -> Halt | None:
         return None
     return Halt(
         code=Code.CLONE,
-        reason="this node's disk and another have the same node id, so nothing is"
-        f" founded: {list_with_states(others)}",
+        reason=f"this node has the same node id as {list_with_states(others)}: a data"
+        " directory was copied, so no new cluster is created",
         remedy=END_THE_COPY,
     )
 
@@ -158,9 +160,10 @@ def _undecodable_peers(situation: Situation) -> Wait | None:
     if undecodable and not situation.policy.allows_originals:
         return Wait(
             code=Code.OTHERS,
-            reason="others in the ring may be of this cluster and say nothing that can"
-            f" be read, so nothing new is founded: {list_with_states(undecodable)}",
-            remedy="update e2d there, or give them another cluster.name and key",
+            reason="no new cluster is created, because e2d cannot decode the gossip of"
+            f" nodes that may belong to this cluster: {list_with_states(undecodable)}",
+            remedy="update e2d on those nodes; if they belong to another cluster, give"
+            " them another cluster.name and gossip key",
         )
     return None
 
@@ -170,10 +173,11 @@ def _unclear_disks(situation: Situation) -> Halt | Wait | None:
     if unclear:
         return Halt(
             code=Code.DATA_UNCLEAR,
-            reason="a node's data is missing or cannot be read, so nothing new is"
-            f" founded: {_list_peers(unclear)}",
-            remedy="mount or repair it there; to found a new, empty cluster instead,"
-            " move the data directories of these nodes away",
+            reason="no new cluster is created, because a node's data is missing or"
+            " unreadable and may belong to an existing cluster:"
+            f" {_list_peers(unclear)}",
+            remedy="mount or repair the disk on those nodes; to create a new, empty"
+            " cluster instead, move their data directories away",
         )
     return (
         unknown_disks(situation)
@@ -193,36 +197,36 @@ def _cluster_exists(situation: Situation) -> Wait | None:
     if holders:
         return no_free_seat(situation.policy, holders) or Wait(
             code=Code.NOT_INVITED,
-            reason="this cluster is there already, with data at"
-            f" {_list_peers(holders)}: this node waits for a seat in it",
+            reason="waiting to be invited to join: the cluster already exists, with"
+            f" data on {list_with_states(holders)}",
             remedy=WHY_NOT_INVITED,
         )
     if founding_peers:
         return Wait(
             code=Code.NOT_INVITED,
-            reason="this cluster has been founded, and etcd is yet to start for it at"
-            f" {_list_peers(founding_peers)}: this node waits for a seat in it",
-            remedy="start these nodes; if their disks are gone for good, take them out"
-            " of the configuration and restart e2d here",
+            reason="waiting to be invited to join: the cluster has already been"
+            f" created, but etcd has not started yet on {_list_peers(founding_peers)}",
+            remedy="start those nodes; if their disks are permanently lost, remove"
+            " them from the configuration and restart e2d here",
         )
     if observation.data_holders:
         return Wait(
             code=Code.NOT_INVITED,
-            reason="this cluster is there already, with data at"
-            f" {list_names(observation.data_holders)}, not heard any more: silence"
-            " does not say that it is gone",
-            remedy="start these nodes; if their disks are gone for good, restart e2d"
-            " here to found a new, empty cluster",
+            reason="the cluster already exists, with data on"
+            f" {list_names(observation.data_holders)} (now unreachable); that data may"
+            " still exist, so no new cluster is created",
+            remedy="start those nodes; if their disks are permanently lost, restart"
+            " e2d here to create a new, empty cluster",
         )
     if not observation.reported_holders:
         return None
     source, named = next(iter(observation.reported_holders.items()))
     return Wait(
         code=Code.NOT_INVITED,
-        reason=f"this cluster is there already, says {source}, with data at"
-        f" {list_names(named)}: this node waits for a seat in it",
-        remedy="start these nodes; if their disks are gone for good, restart e2d at"
-        f" {source}, and here, to found a new, empty cluster",
+        reason=f"waiting to be invited to join: {source} reports that the cluster"
+        f" already exists, with data on {list_names(named)}",
+        remedy="start the nodes with data; if their disks are permanently lost,"
+        f" restart e2d on {source} and then here to create a new, empty cluster",
     )
 
 
@@ -233,34 +237,33 @@ def _not_beside_peers(situation: Situation) -> Wait | None:
     if situation.policy.required_size > 1:
         return None
     remedy = (
-        "set requiredClusterSize to what the cluster is to have, the same on all"
-        " of them; for a cluster of this node alone give it a cluster.name of its own"
-        " and no seeds"
+        "set requiredClusterSize to the intended number of members on all these nodes;"
+        " to run this node alone, give it its own cluster.name and no"
+        " discovery.initialPeers"
     )
     others = [each for each in situation.peers if each.alive]
     if others:
         return Wait(
             code=Code.OTHERS,
-            reason="others of this cluster are in the ring, so no cluster of one is"
-            f" founded: {list_with_states(others)}",
+            reason="no single-node cluster is created, because other nodes with this"
+            f" cluster.name are in the gossip ring: {list_with_states(others)}",
             remedy=remedy,
         )
     gone = situation.observation.peers_ever_heard
     if gone:
         return Wait(
             code=Code.OTHERS,
-            reason="others of this cluster were in the ring and are not heard any more,"
-            " which does not say that they are gone, so no cluster of one is founded:"
-            f" {list_names(gone)}",
-            remedy=f"{remedy}; if they are gone for good, restart e2d here",
+            reason="no single-node cluster is created, because other nodes with this"
+            " cluster.name were in the gossip ring and may still exist, although they"
+            f" are unreachable now: {list_names(gone)}",
+            remedy=f"{remedy}; if those nodes are permanently gone, restart e2d here",
         )
     return None
 
 
 def _list_peers(nodes: Iterable[Peer]) -> str:
     return list_names(
-        f"{each.name} ({'' if each.data is None else each.data.value},"
-        f" {each.gossip_state.value})"
+        f"{each.name} ({data_text(each.data)}, {each.gossip_state.value})"
         for each in nodes
     )
 
@@ -270,21 +273,21 @@ def _not_heard(situation: Situation) -> Wait | None:
     if not policy.discovery_keys:
         return None
     keys = ", ".join(policy.discovery_keys)
+    waiting = f"waiting to check whether the nodes in {keys} already run this cluster"
     since = observation.listening_since
     if observation.gossip is None or since is None:
-        why = observation.ring_problem or "this node does not gossip yet"
+        why = observation.ring_problem or "this node is not in the gossip ring yet"
         return Wait(
             code=Code.LISTENING,
-            reason=f"{keys} may name others who hold this cluster, and {why}",
+            reason=f"{waiting}: {why}",
         )
     if observation.failed_discovery and not has_waited_enough(
         situation, DiscoveryFails()
     ):
         return Wait(
             code=Code.LISTENING,
-            reason=f"{keys} may name others who hold this cluster, and cannot be asked:"
-            f" {observation.failed_discovery[0]}",
-            remedy="do what the message says; it is asked again",
+            reason=f"{waiting}; discovery failed: {observation.failed_discovery[0]}",
+            remedy="fix the cause of the discovery error; e2d retries",
         )
     silent = [
         each
@@ -295,17 +298,17 @@ def _not_heard(situation: Situation) -> Wait | None:
         named = list_names(map(str, silent))
         return Wait(
             code=Code.LISTENING,
-            reason=f"{keys} may name others who hold this cluster, and not all of them"
-            f" answer: {named}",
-            remedy="start them, or take them out of the configuration or of DNS if they"
-            " are gone for good; the log says why each is not met",
+            reason=f"{waiting}; no answer from: {named}",
+            remedy="start those nodes, or remove them from the configuration or from"
+            " DNS if they are permanently gone; e2d's log gives the reason for each"
+            " address",
         )
     listened = observation.now - since
     if policy.required_size == 1 and listened < policy.listen_patience:
         return Wait(
             code=Code.LISTENING,
-            reason=f"listening in the ring for {policy.listen_patience:.0f} s before a"
-            " new cluster is founded",
+            reason=f"waiting {policy.listen_patience:.0f} s for other nodes to appear"
+            " in the gossip ring before creating a new cluster",
         )
     return None
 
@@ -331,22 +334,23 @@ def _configurations_differ(situation: Situation) -> Halt | Wait | None:
         if state.required_size != policy.required_size:
             return Halt(
                 code=Code.DISAGREE,
-                reason=f"{peer.name} says requiredClusterSize {state.required_size},"
-                f" and this node {policy.required_size}: nothing is founded",
+                reason=f"{peer.name} has requiredClusterSize {state.required_size} but"
+                f" this node has {policy.required_size}, so no cluster is created",
                 remedy="set the same requiredClusterSize on all nodes of the cluster",
             )
         if state.store != policy.store:
             return Halt(
                 code=Code.DISAGREE,
-                reason=f"{peer.name} has another snapshot store than this node: nothing"
-                " is founded",
+                reason=f"{peer.name} uses a different snapshot store than this node,"
+                " so no cluster is created",
                 remedy="set the same snapshot.file on all nodes of the cluster",
             )
     return duplicate_nodes(situation)
 
 
 END_THE_COPY = (
-    "end the copy; a copied disk must lose its data directory before it may run"
+    "stop e2d and etcd on the node that is the copy, and move its data directory away"
+    " before you start it again"
 )
 """What a person does if two nodes have one disk id."""
 
@@ -371,10 +375,10 @@ def _same_address(situation: Situation, pending: Sequence[Peer]) -> Halt | None:
         if other_id != peer.node_id:
             return Halt(
                 code=Code.ADDRESS_TAKEN,
-                reason=f"{peer.name} and {name} both have the peer address {url}:"
-                " nothing is founded",
-                remedy="set peerAddr (its advertise host, if they are behind a bridge"
-                " or a NAT) to an address of its own on each node",
+                reason=f"{peer.name} and {name} both have the peer address {url}, so"
+                " no cluster is created",
+                remedy="give each node a unique peerAddr (set peerAddr.advertise if"
+                " the nodes are behind a bridge or NAT)",
             )
     return None
 
@@ -388,15 +392,16 @@ def _same_disk(pending: Sequence[Peer]) -> Halt | Wait | None:
         if other.address != peer.address:
             return Halt(
                 code=Code.CLONE,
-                reason=f"{other.name} and {peer.name} have the same node id, so nothing"
-                " is founded",
+                reason=f"{other.name} and {peer.name} have the same node id: a data"
+                " directory was copied, so no cluster is created",
                 remedy=END_THE_COPY,
             )
         if other is not peer:
             waits = Wait(
                 code=Code.LISTENING,
-                reason=f"{other.name} and {peer.name} are one disk at one address: one"
-                " is an earlier name, until the ring has forgotten it",
+                reason=f"{other.name} and {peer.name} are the same node (same disk and"
+                " address); waiting for its earlier name to expire from the gossip"
+                " ring",
             )
     return waits
 
@@ -426,6 +431,6 @@ def no_free_seat(policy: Policy, holders: Sequence[Peer]) -> Wait | None:
     names = list_names(each.name for each in serving)
     return Wait(
         code=Code.NO_SEAT,
-        reason=f"this cluster is there already, with as many members as it is to have"
-        f" (requiredClusterSize is {size}): {names}; this node is a spare",
+        reason="the cluster already has all its members (requiredClusterSize is"
+        f" {size}): {names}; this node waits as a spare",
     )

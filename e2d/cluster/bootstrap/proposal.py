@@ -133,7 +133,8 @@ def bootstrap(situation: Situation) -> Step:
     if record is None or observation.node_id is None:
         return Wait(
             code=Code.DATA_NOT_READ,
-            reason="this node's own records cannot be read yet",
+            reason="waiting until e2d's records in this node's data directory can be"
+            " read",
         )
     forbidden = bootstrap_forbidden(situation)
     rival = rival_proposal(situation, record.proposal)
@@ -258,10 +259,11 @@ def _address_changed(founder: InitialMember, policy: Policy) -> Wait:
     """
     return Wait(
         code=Code.NOT_INVITED,
-        reason=f"this node agreed to found a cluster at {founder.peer_url}, and is at"
-        f" {policy.peer_url} now: it waits for a new seat",
-        remedy="the others give it one within some minutes if they serve; if they do"
-        f" not, set peerAddr back to {founder.peer_url}",
+        reason="this node agreed to bootstrap the cluster with the peer URL"
+        f" {founder.peer_url}, but now has {policy.peer_url}; waiting to be invited to"
+        " join as a new member",
+        remedy="if the other members are serving, they invite it within some minutes;"
+        f" if they are not, set peerAddr back to {founder.peer_url}",
     )
 
 
@@ -392,14 +394,13 @@ def _wait_for_nodes(candidates: _Candidates) -> Wait:
     others = candidates.others
     size = candidates.policy.required_size
     missing = size - 1 - len(others)
-    names = list_names(each.name for each in others) or "nobody else"
+    names = list_names(each.name for each in others) or "none"
     if missing > 0:
         return Wait(
             code=Code.AGREEING,
-            reason=f"a cluster of {size} is founded once {missing} more"
-            f" {'node is' if missing == 1 else 'nodes are'} heard; heard so far:"
-            f" {names}",
-            remedy="start the others; each needs a way to find this one"
+            reason=f"waiting for {missing} more {'node' if missing == 1 else 'nodes'}"
+            f" to bootstrap a cluster of {size}; other nodes seen so far: {names}",
+            remedy="start the other nodes; each needs a way to find this one"
             " (discovery.initialPeers) and the same requiredClusterSize",
         )
     proposer = min(
@@ -408,8 +409,8 @@ def _wait_for_nodes(candidates: _Candidates) -> Wait:
     )[1]
     return Wait(
         code=Code.AGREEING,
-        reason=f"{size} nodes are to found a cluster, and {proposer} is to propose it;"
-        f" heard: {names}",
+        reason=f"waiting for {proposer} to propose a new cluster of {size}; other"
+        f" nodes seen: {names}",
     )
 
 
@@ -427,11 +428,14 @@ def _wait_for_commit(situation: Situation, proposal: BootstrapProposal) -> Step:
         if not silent and not has_claim(situation, proposal):
             return claim_store(situation, proposal)
         named = ", ".join(names[each] for each in silent)
-        reason = f"this node proposed a cluster, and these have not agreed yet: {named}"
+        reason = (
+            "this node proposed a new cluster and is waiting for these nodes to agree:"
+            f" {named}"
+        )
     else:
         reason = (
-            f"this node agreed to a cluster that {names[proposal.proposer]} proposed,"
-            " and waits for its word that all have"
+            f"this node agreed to the new cluster that {names[proposal.proposer]}"
+            " proposed, and is waiting for confirmation that all nodes have agreed"
         )
     return Wait(code=Code.AGREEING, reason=reason)
 
@@ -449,8 +453,9 @@ def _wait_for_a_majority(situation: Situation, proposal: BootstrapProposal) -> W
     ]
     return Wait(
         code=Code.AGREEING,
-        reason="this node withdrew from a cluster that was to be founded, and is free"
-        f" for another once a majority has; not so far: {', '.join(asked)}",
-        remedy="start these nodes; if their disks are gone for good and nothing was"
-        " founded, move the data directory away here",
+        reason="this node withdrew from an unfinished bootstrap, and cannot take part"
+        " in another until a majority has withdrawn too; waiting for:"
+        f" {', '.join(asked)}",
+        remedy="start those nodes; if their disks are permanently lost and the cluster"
+        " was never created, move this node's data directory away",
     )

@@ -152,21 +152,22 @@ def _wait(situation: Situation, rival: _Rival) -> Wait:
     ]
     names = list_names(each.name for each in rival.proposal.members)
     reason = (
-        f"{rival.name} has agreed that {names} found a cluster, which may be there or"
-        " come to be, so no other is founded"
+        f"{rival.name} has already agreed to bootstrap a cluster of {names}; that"
+        " cluster may exist or still start, so this node waits and creates no other"
     )
     if not silent:
         return Wait(code=Code.AGREEING, reason=reason)
     named = list_names(silent)
     way = (
-        f"no cluster was founded, move the data directory away at {rival.name}"
+        f"move the data directory away on {rival.name}"
         if rival.alive
-        else "no cluster was founded, restart e2d here"
+        else "restart e2d here"
     )
     return Wait(
         code=Code.AGREEING,
-        reason=f"{reason}; not heard: {named}",
-        remedy=f"start these nodes; if their disks are gone for good and {way}",
+        reason=f"{reason}; unreachable: {named}",
+        remedy="start the unreachable nodes; if their disks are permanently lost and"
+        f" that cluster was never created, {way}",
     )
 
 

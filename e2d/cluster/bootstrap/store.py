@@ -27,14 +27,16 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
     """
     view = situation.recovery
     if any(each.state.record.phase for each in view.others):
-        reason = "this cluster has just been restored: this node waits for a seat in it"
+        reason = "waiting to be invited to join: the cluster has just been restored"
         return Wait(code=Code.NOT_INVITED, reason=reason)
     if situation.policy.require_snapshot:
         return Halt(
             code=Code.SNAPSHOT_REQUIRED,
-            reason="recovery.requireSnapshot is set: no empty cluster is founded",
-            remedy="restore a snapshot, or take recovery.requireSnapshot out of the"
-            " configuration until it serves",
+            reason="this node has no data and recovery.requireSnapshot is set, so no"
+            " empty cluster is created",
+            remedy="restore a snapshot (e2d snapshot restore FILE), or remove"
+            " recovery.requireSnapshot from the configuration until the new cluster is"
+            " serving",
         )
     forbids = None if situation.policy.store is None else _store_forbids(situation)
     return forbids or _backups_remembered(situation)
@@ -53,10 +55,10 @@ def _backups_remembered(situation: Situation) -> Halt | None:
         return None
     return Halt(
         code=Code.STORE_HOLDS,
-        reason="snapshots or a restore of this cluster are known at"
-        f" {list_names(names)}, so no empty cluster is founded",
-        remedy="see that snapshot.file is right and mounted; for a new, empty cluster"
-        " move the data directories of these nodes away",
+        reason="no empty cluster is created, because this cluster had snapshots or a"
+        f" restore, according to {list_names(names)}",
+        remedy="check that snapshot.file is correct and mounted; to create a new,"
+        " empty cluster instead, move the data directories of those nodes away",
     )
 
 
@@ -68,20 +70,22 @@ def _store_forbids(situation: Situation) -> Halt | Wait | None:
         answered = "it has not answered yet" if answer is None else answer.words
         return Wait(
             code=Code.LISTENING,
-            reason=f"snapshot.file may hold snapshots of this cluster: {answered}",
+            reason="waiting to check the snapshot store (snapshot.file) for backups"
+            f" before creating a new cluster: {answered}",
         )
     if answer.state is StoreState.HOLDS:
         return Halt(
             code=Code.STORE_HOLDS,
-            reason=f"{answer.words}, so no empty cluster is founded",
-            remedy="to have them back: e2d explain E2D-H23; for a new, empty"
-            " cluster name an empty place in snapshot.file and restart e2d",
+            reason=f"{answer.words}, so no empty cluster is created",
+            remedy="to restore the backup, see e2d explain E2D-H23; to create a new,"
+            " empty cluster instead, point snapshot.file to an empty location and"
+            " restart e2d",
         )
     return Halt(
         code=Code.STORE_UNCLEAR,
-        reason="snapshot.file may hold snapshots of this cluster and does not"
-        f" tell, so nothing new is founded: {answer.words}",
-        remedy="do what the message says; it is asked again",
+        reason="cannot check the snapshot store (snapshot.file) for backups, so no new"
+        f" cluster is created: {answer.words}",
+        remedy="fix the cause of the snapshot store's error; e2d retries",
     )
 
 
@@ -108,10 +112,12 @@ def _claimed_by_another(situation: Situation) -> Halt | None:
 def _taken(claim: FoundingClaim) -> Halt:
     return Halt(
         code=Code.STORE_HOLDS,
-        reason="other nodes have founded a cluster with this snapshot.file, so no"
-        " second one is founded; the store shows no snapshot of it",
-        remedy="start these nodes, or let this one find them; if their disks are gone"
-        f" for good, delete {claim.name} in the store and restart e2d",
+        reason="other nodes have already created a cluster with this snapshot.file, so"
+        " no second one is created; the snapshot store has no snapshot of their"
+        " cluster",
+        remedy="start those nodes, or add them to this node's discovery; if their"
+        f" disks are permanently lost, delete {claim.name} in the snapshot store and"
+        " restart e2d",
     )
 
 
@@ -140,12 +146,13 @@ def claim_store(situation: Situation, proposal: BootstrapProposal) -> Step:
     job = job_for(situation.observation, claim)
     start = start_when_due(situation.observation, claim)
     if start is not None or job is None or job.running:
-        reason = "this node claims the store for the new cluster"
+        reason = "waiting for this node to claim the snapshot store for the new cluster"
         return start or Wait(code=Code.AGREEING, reason=reason)
     if job.problem is None:
         return _taken(claim)
     return Halt(
         code=Code.STORE_UNCLEAR,
-        reason=f"snapshot.file cannot be written, so nothing is founded: {job.problem}",
-        remedy="do what the message says; it is tried again",
+        reason="cannot write to the snapshot store (snapshot.file), so no cluster is"
+        f" created: {job.problem}",
+        remedy="fix the cause of the write error; e2d retries",
     )

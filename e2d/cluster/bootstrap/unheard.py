@@ -32,7 +32,7 @@ from e2d.cluster.observation import LastHeard, Observation
 from e2d.cluster.peers import undecodable_members
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
-from e2d.cluster.wording import list_names
+from e2d.cluster.wording import data_text, list_names
 from e2d.model import BootstrapProposal, DataKind, NodeName
 
 __all__ = [
@@ -50,18 +50,18 @@ def silent_peers(situation: Situation) -> Halt | Wait | None:
     bound ones.
     """
     unclear = [
-        f"{each.name} ({each.state.value})"
+        f"{each.name} ({data_text(each.state)})"
         for each in situation.observation.last_heard
         if isinstance(each.state, DataKind)
     ]
     if unclear:
         return Halt(
             code=Code.DATA_UNCLEAR,
-            reason="a node's data was missing or could not be read, and the node is not"
-            " heard any more, which does not say that the data is gone, so nothing new"
-            f" is founded: {list_names(unclear)}",
-            remedy="mount or repair it there, and start the node; if it is gone for"
-            " good, restart e2d here to found a new, empty cluster",
+            reason="no new cluster is created, because a node that is now unreachable"
+            " had missing or unreadable data, which may still exist:"
+            f" {list_names(unclear)}",
+            remedy="mount or repair that node's disk and start the node; if it is"
+            " permanently gone, restart e2d here to create a new, empty cluster",
         )
     unknown = [
         each.name
@@ -72,9 +72,10 @@ def silent_peers(situation: Situation) -> Halt | Wait | None:
     if unknown and situation.policy.required_size > 1:  # a cluster of one waits for all
         return Wait(
             code=Code.LISTENING,
-            reason="others of this cluster fell silent before they said what is on"
-            f" their disks: {list_names(unknown)}",
-            remedy="start them; if they are gone for good, restart e2d here",
+            reason="waiting before creating a new cluster: these nodes became"
+            " unreachable before they reported whether they have data:"
+            f" {list_names(unknown)}",
+            remedy="start those nodes; if they are permanently gone, restart e2d here",
         )
     return _not_understood(situation)
 
@@ -88,19 +89,19 @@ def _not_understood(situation: Situation) -> Wait | None:
     if situation.policy.allows_originals:
         return Wait(
             code=Code.ORIGINALS,
-            reason="nodes of the original e2d were in the ring and are not heard any"
-            " more, which does not say that their cluster is gone, so nothing is"
-            f" founded: {named}",
-            remedy="start them; if their disks are gone for good, restart e2d here to"
-            " found a new, empty cluster",
+            reason="no new cluster is created, because Go e2d nodes were in the gossip"
+            " ring and their cluster may still exist, although they are unreachable"
+            f" now: {named}",
+            remedy="start those nodes; if their disks are permanently lost, restart"
+            " e2d here to create a new, empty cluster",
         )
     return Wait(
         code=Code.OTHERS,
-        reason="others in the ring that may be of this cluster said nothing that could"
-        " be read, and are not heard any more, which does not say that they are gone,"
-        f" so nothing new is founded: {named}",
-        remedy="start them, and update e2d there; if they are gone for good, restart"
-        " e2d here",
+        reason="no new cluster is created, because nodes whose gossip e2d could not"
+        " decode may belong to this cluster and may still exist, although they are"
+        f" unreachable now: {named}",
+        remedy="start those nodes and update e2d on them; if they are permanently"
+        " gone, restart e2d here",
     )
 
 

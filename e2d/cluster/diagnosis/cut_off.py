@@ -28,7 +28,8 @@ __all__ = ["RECONNECT", "cut_off_conditions", "explain_cut_off", "serves_elsewhe
 
 RECONNECT = (
     "repair the network between this node and those members (routes, firewalls,"
-    " addresses), and e2d goes on by itself. A restore here would make a second cluster"
+    " addresses), and e2d continues automatically. Do not restore here: that would"
+    " create a second cluster"
 )
 
 _ANSWER_SECONDS = 30.0
@@ -68,8 +69,9 @@ def serves_elsewhere(situation: Situation) -> str | None:
         names = _unreachable_voters(situation, each)
         if 2 * len(names) > len(each.voters) and _beats(situation, each, since):
             return (
-                "the cluster still serves, and this node is cut off from"
-                f" {list_names(names)}: they keep writing their heartbeat to the store"
+                "the cluster still serves, but this node is cut off from"
+                f" {list_names(names)}: they are still writing their heartbeat to the"
+                " snapshot store"
             )
     return None
 
@@ -103,7 +105,7 @@ def _serves_in_ring(situation: Situation) -> str | None:
     if 2 * len(names) <= len(known.voters):
         return None
     return (
-        f"the cluster still serves at {list_names(names)}, and this member is cut off"
+        f"the cluster still serves on {list_names(names)}, but this member is cut off"
         " from it"
     )
 

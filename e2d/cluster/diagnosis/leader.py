@@ -62,10 +62,10 @@ def leader_unreached(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.LEADER_UNREACHED,
         reason=f"leader {title(view.member)} {_how(membership)} at its client URL"
-        f" ({urls}), for {lasted:.0f} s: without what it hears from the others nobody"
-        " is held for dead, and nobody is replaced",
-        remedy=f"see that {urls} leads to {title(view.member)} from every other member:"
-        " clientAddr.advertise there, certificates, firewalls",
+        f" ({urls}) for {lasted:.0f} s: dead members cannot be detected or replaced"
+        " until the leader answers",
+        remedy=f"check that every other member can reach {title(view.member)} at"
+        f" {urls} (clientAddr.advertise on the leader, certificates, firewalls)",
     )
 
 
@@ -92,7 +92,7 @@ def _answers_nobody_else(membership: Membership) -> bool:
 
 def _how(membership: Membership) -> str:
     if _answers_nobody_else(membership):
-        return "does not answer the other members"
+        return "has not answered the other members"
     if membership.leader_answers:
-        return "does not tell this node what it receives (/metrics)"
-    return "does not answer this node"
+        return "has not served /metrics to this node"
+    return "has not answered this node"

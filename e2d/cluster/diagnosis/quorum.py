@@ -34,7 +34,7 @@ from e2d.cluster.peers import Peer
 from e2d.cluster.recovery.fencing import fences, unaccounted
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt
-from e2d.cluster.wording import list_names
+from e2d.cluster.wording import data_text, list_names
 from e2d.model import (
     ClusterID,
     DataKind,
@@ -223,7 +223,7 @@ def _voter_presence(situation: Situation) -> _VoterPresence | None:
         ),
         here=len(here),
         moved=tuple(
-            f"{_placed(each)} is at {peer_urls[each.member_id]}"
+            f"{_placed(each)} is now at {peer_urls[each.member_id]}"
             for each in here
             if peer_urls[each.member_id] not in each.peer_urls
         ),
@@ -269,7 +269,7 @@ def missing_voters(situation: Situation) -> str | None:
         return None
     if presence.all_moved:
         return _none_in_place(presence)
-    return f"not heard: {list_names(presence.missing)}" if presence.missing else None
+    return f"unreachable: {list_names(presence.missing)}" if presence.missing else None
 
 
 def no_quorum(situation: Situation) -> Halt | None:
@@ -281,16 +281,17 @@ def no_quorum(situation: Situation) -> Halt | None:
         return _too_few(situation, presence)
     if presence.all_moved:
         return _all_moved(presence)
-    first = "start who is not heard; " if presence.missing else ""
+    first = "start the unreachable members; " if presence.missing else ""
     if presence.moved:
-        first += "restart e2d where a member leads that has moved; "
+        first += "if the leader has a new address, restart e2d on its node; "
     return Halt(
         code=Code.APART,
-        reason="etcd has run on its data for ten minutes without a quorum, although"
-        f" {presence.here} of the {presence.voters} voters are there with their data,"
-        f" as gossip tells{_moved_and_missing(presence)}",
-        remedy=f"{first}see in etcd's log why members do not reach each other at their"
-        " peer URLs (firewalls, names, certificates), or why one does not start",
+        reason="etcd has had no quorum for ten minutes, although gossip shows that"
+        f" {presence.here} of the {presence.voters} voters are up and have their"
+        f" data{_moved_and_missing(presence)}",
+        remedy=f"{first}check etcd's log to see why the members cannot reach each"
+        " other at their peer URLs (firewalls, DNS names, certificates), or why one"
+        " does not start",
     )
 
 
@@ -299,12 +300,13 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
     missing = "" if presence is None else list_names(presence.missing)
     return Halt(
         code=Code.NOT_ENOUGH,
-        reason="etcd has run on its data for ten minutes, and too few members of its"
-        f" cluster are there for a quorum; heard: {heard or 'nobody'}; not heard:"
-        f" {missing or 'nobody that its data names'}",
-        remedy="bring the missing members' disks back: whoever holds data starts by"
-        " itself. If a majority is gone for good, restore the cluster from what is"
-        f" left: e2d recover{_gone_option(situation)}; nothing is deleted",
+        reason="etcd has had no quorum for ten minutes, because too few members are"
+        f" up; other nodes seen: {heard or 'none'}; unreachable:"
+        f" {missing or 'no known member'}",
+        remedy="bring the missing members back with their disks; a node that has data"
+        " starts etcd automatically. If a majority is permanently lost, restore the"
+        f" cluster from the remaining data with e2d recover{_gone_option(situation)};"
+        " nothing is deleted",
     )
 
 
@@ -314,23 +316,24 @@ def _gone_option(situation: Situation) -> str:
 
 
 def _all_moved(presence: _VoterPresence) -> Halt:
-    back = f", or start who is not heard: {list_names(presence.missing)}"
+    back = (
+        ". You can also start an unreachable member that still has its old address:"
+        f" {list_names(presence.missing)}"
+    )
     return Halt(
         code=Code.APART,
-        reason="etcd has run on its data for ten minutes without a quorum, although"
-        f" {presence.here} of the {presence.voters} voters are there with their data:"
+        reason=f"etcd has had no quorum for ten minutes, although {presence.here} of"
+        f" the {presence.voters} voters are up and have their data:"
         f" {_none_in_place(presence)}",
-        remedy="let the old peer address of one of them lead to it again, with peerAddr"
-        f" set to it if etcd is to listen there{back if presence.missing else ''}: who"
-        " is of the quorum then tells etcd's list by itself where it is. Restart e2d"
-        " where a member leads that has moved, if others are not of it. If no old"
-        " address can come back: e2d recover",
+        remedy="run e2d recover. To keep the cluster ID instead, give one node its old"
+        " peer address back: see e2d explain"
+        f" E2D-H21{back if presence.missing else ''}",
     )
 
 
 def _none_in_place(presence: _VoterPresence) -> str:
     return (
-        "none is where etcd's list has it, so none reaches another:"
+        "all running members have new peer addresses and cannot reach each other:"
         f" {list_names(presence.moved)}"
     )
 
@@ -338,13 +341,15 @@ def _none_in_place(presence: _VoterPresence) -> str:
 def _moved_and_missing(presence: _VoterPresence) -> str:
     text = ""
     if presence.moved:
-        text += f"; elsewhere than etcd's list has it: {list_names(presence.moved)}"
+        text += (
+            "; new peer addresses that etcd's member list does not have:"
+            f" {list_names(presence.moved)}"
+        )
     if presence.missing:
-        text += f"; not heard: {list_names(presence.missing)}"
+        text += f"; unreachable: {list_names(presence.missing)}"
     return text
 
 
 def _peer_in_words(peer: Peer) -> str:
-    data = "unknown" if peer.data is None else peer.data.value
     gave_up = ", failed" if peer.status is NodeStatus.FAILED else ""
-    return f"{peer.name} ({peer.gossip_state.value}, {data}{gave_up})"
+    return f"{peer.name} ({peer.gossip_state.value}, {data_text(peer.data)}{gave_up})"

@@ -43,8 +43,8 @@ _NOT_SAID = frozenset({None, DataKind.SWAPPING})
 """The disk is not known yet, but will be in a moment."""
 
 _REMEDY = (
-    "see that the gossip port (7980 unless set) is open between all nodes for TCP, not"
-    " for UDP alone"
+    "check that the gossip port (7980 by default) is open between all nodes for TCP as"
+    " well as UDP"
 )
 
 
@@ -74,8 +74,8 @@ def unknown_disks(situation: Situation) -> Wait | None:
     ]
     return Wait(
         code=Code.LISTENING,
-        reason="others of this cluster have not said yet what is on their disks:"
-        f" {named}",
+        reason="waiting for these nodes to report whether they have data before"
+        f" creating a new cluster: {named}",
         remedy=_REMEDY if max(lasted) >= REPORTED_SECONDS else None,
     )
 
@@ -96,12 +96,11 @@ def _not_confirmed(view: MemberView, membership: Membership) -> Wait | None:
         return None
     peers = unconfirmed_by(view, membership)
     named = list_names(each.name for each in peers)
-    does = "does" if len(peers) == 1 else "do"
     return Wait(
         code=Code.CHANGING,
-        reason=f"neither gossip nor etcd hear member {title(view.member)} for"
-        f" {patience:.0f} s, and {named} {does} not tell that it gives no answer there"
-        " either, so it is not removed, and nobody takes its place",
-        remedy=f"see in e2d status of {named} whether it answers there; if it does not,"
-        f" {_REMEDY}",
+        reason=f"member {title(view.member)} has been unreachable through both gossip"
+        f" and etcd for {patience:.0f} s, but it is not removed or replaced, because"
+        f" that is not confirmed by {named}",
+        remedy=f"run e2d status on {named} to see whether the member answers there; if"
+        f" it does not, {_REMEDY}",
     )

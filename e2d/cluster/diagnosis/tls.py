@@ -64,12 +64,12 @@ def remedy_of(peer_url: str) -> str:
     """
     if is_secure((peer_url,)):
         return (
-            "take caCert, caKey and certs out of the configuration of every node that"
-            " has them, and restart e2d there: the cluster serves as before, with all"
-            " its data. Then e2d certs migration leads to TLS"
+            "remove caCert, caKey and certs from the configuration of every node that"
+            " has them, and restart e2d there: the cluster then serves as before, with"
+            " all its data. To switch to TLS afterwards, follow e2d certs migration"
         )
     return (
-        "give this node caCert, caKey and certs as the other nodes have them, and"
+        "configure caCert, caKey and certs on this node as on the other nodes, and"
         " restart e2d here"
     )
 
@@ -86,13 +86,17 @@ def mixed_tls(situation: Situation) -> Wait | None:
     others = [each for each in voter_list.voters if each.member_id != local_id]
     if not differs_in_tls(peer_url, (each.peer_urls for each in others)):
         return None
-    has = "has TLS (caCert)" if is_secure((peer_url,)) else "has no TLS (caCert)"
+    has = (
+        "has TLS (caCert) but the other members do not"
+        if is_secure((peer_url,))
+        else "has no TLS (caCert) but the other members do"
+    )
     peer_urls = list_names(", ".join(each.peer_urls) for each in others)
     return Wait(
         code=Code.MIXED_TLS,
-        reason=f"this node {has}, and the other members are of the other kind: etcd's"
-        f" list has them at {peer_urls}; they do not reach each other, and when no"
-        " majority is left of either kind nobody is served",
+        reason=f"this node {has}, so they cannot reach each other (etcd's member list"
+        f" has them at {peer_urls}); the cluster serves only while a majority uses the"
+        " same setting",
         remedy=remedy_of(peer_url),
     )
 
@@ -101,10 +105,11 @@ def _not_listed(peer_url: str) -> Wait:
     before = "accept" if is_secure((peer_url,)) else "prefer"
     return Wait(
         code=Code.MIXED_TLS,
-        reason=f"etcd's list does not have this member at {peer_url} yet, which takes a"
-        " quorum: change no other node meanwhile",
-        remedy=f"if this lasts, set certs.migration: {before} here again, and restart"
-        " e2d",
+        reason="etcd's member list does not have this member's new peer URL"
+        f" {peer_url} yet, and updating it needs quorum: do not change any other node"
+        " meanwhile",
+        remedy=f"if this lasts, go back to certs.migration: {before} on this node, and"
+        " restart e2d",
     )
 
 

@@ -129,12 +129,13 @@ def _change_in_progress(membership: Membership) -> Wait | None:
         if view.member_id == membership.keys.restart.holder:
             return Wait(
                 code=Code.RESTART_DUE,
-                reason=f"{title(view.member)} is not back from its restart: the"
-                " membership is not changed for now",
+                reason=f"waiting for {title(view.member)} to come back from its"
+                " restart before changing the membership",
             )
     return Wait(
         code=Code.CHANGING,
-        reason=f"a change of the membership is under way ({membership.keys.change})",
+        reason="waiting for a membership change that is in progress"
+        f" ({membership.keys.change})",
     )
 
 
@@ -162,12 +163,12 @@ def _duplicate_members(membership: Membership) -> Halt | None:
 def _duplicate_member(view: MemberView) -> Halt:
     where = "this node and another" if view.local else "several nodes"
     if view.peer is not None:
-        where = "this node" if view.local else "several nodes"
-        where += f" and {view.peer.name}"
+        where = "this node and" if view.local else "several nodes including"
+        where += f" {view.peer.name}"
     return Halt(
         code=Code.CLONE,
-        reason=f"{where} claim member {title(view.member)}: the membership is not"
-        " changed",
+        reason=f"{where} claim to be member {title(view.member)}: a data directory was"
+        " copied, so e2d makes no membership changes",
         remedy=END_THE_COPY,
     )
 
@@ -187,8 +188,9 @@ def _promotion(membership: Membership) -> Step | None:
         if _becomes_even(membership) and ready < membership.policy.even_patience:
             return Wait(
                 code=Code.CHANGING,
-                reason=f"learner {title(view.member)} has caught up; an even number of"
-                " voters is no safer, so it waits a while for one more node",
+                reason=f"learner {title(view.member)} has caught up; waiting a short"
+                " time for one more node before promoting it, because an even number"
+                " of voters is no safer",
             )
         return PromoteLearner(
             member_id=view.member_id,
@@ -201,29 +203,32 @@ def _promotion(membership: Membership) -> Step | None:
 def _catching_up(view: MemberView, membership: Membership) -> Wait:
     name = title(view.member)
     if view.answer is not None:
-        return Wait(code=Code.CHANGING, reason=f"learner {name} is catching up")
+        return Wait(
+            code=Code.CHANGING, reason=f"waiting for learner {name} to catch up"
+        )
     if view.peer is not None and view.peer.status is NodeStatus.PENDING:
-        return Wait(code=Code.CHANGING, reason=f"learner {name} is starting")
+        return Wait(code=Code.CHANGING, reason=f"waiting for learner {name} to start")
     urls = ", ".join(view.member.client_urls) or "none"
     patience = membership.policy.unreached_after
     does, remedy = _SILENT if view.asked else _REFUSES
     return Wait(
         code=Code.CHANGING,
-        reason=f"learner {name} {does} at its client URL ({urls}), so nobody"
-        " can tell whether it has caught up; nothing else is changed before it is"
-        f" promoted or removed: after {patience:.0f} s of that, unless it is starting",
-        remedy=f"{remedy}; or e2d member remove",
+        reason=f"learner {name} {does} at its client URL ({urls}), so e2d cannot check"
+        " whether it has caught up; other membership changes wait until it is promoted"
+        f" or removed; it is removed after {patience:.0f} s of this, unless it is"
+        " still starting",
+        remedy=f"{remedy}; or remove it with e2d member remove",
     )
 
 
 _SILENT = (
     "does not answer",
-    "see that it can be reached there from the other members (clientAddr,"
-    " certificates, firewalls)",
+    "check that the other members can reach it at that URL (clientAddr, certificates,"
+    " firewalls)",
 )
 _REFUSES = (
-    "may still be copying the users: it refuses what e2d asks",
-    "see whether it makes headway (its log), and that etcd.auth is right here",
+    "may still be copying etcd's users: it refuses e2d's requests",
+    "check the learner's log for progress, and check etcd.auth on this node",
 )
 
 
@@ -243,8 +248,8 @@ def _addition(membership: Membership) -> Step | None:
     if offer is not None:
         return Wait(
             code=Code.CHANGING,
-            reason=f"{offer.name} was offered a seat (member"
-            f" {format_id(offer.member_id)}) and does not serve there yet",
+            reason=f"{offer.name} was invited to join (as member"
+            f" {format_id(offer.member_id)}); waiting for its etcd to start",
         )
     wanted = _seats_to_fill(membership)
     if wanted <= 0:
@@ -264,8 +269,9 @@ def _addition(membership: Membership) -> Step | None:
     if weak is not None:
         return Wait(
             code=Code.CHANGING,
-            reason=f"{found[0].name} is to be added once all voters were seen to serve"
-            f" for {membership.policy.linked_for:.0f} s; not yet: {title(weak.member)}",
+            reason=f"{found[0].name} will be added once all voters have been healthy"
+            f" for {membership.policy.linked_for:.0f} s; waiting for"
+            f" {title(weak.member)}",
         )
     peer = found[0]
     return AddMember(
@@ -293,9 +299,9 @@ def _wait_before_next_seat(membership: Membership) -> Wait | None:
         return None
     return Wait(
         code=Code.CHANGING,
-        reason=f"{peer.name} did not take the seat that it was offered, and is offered"
-        " another in a while",
-        remedy=f"look at the status of {peer.name}: it says why its etcd does not run",
+        reason=f"{peer.name} was invited but did not join; e2d will invite it again"
+        " later",
+        remedy=f"run e2d status on {peer.name} to see why its etcd is not running",
     )
 
 
@@ -331,24 +337,26 @@ def _no_candidate(membership: Membership) -> Wait | None:
     if gone:
         return Wait(
             code=Code.CHANGING,
-            reason=f"{has}, and {list_names(gone)} is not invited: a person had"
-            " its member removed",
-            remedy="start a new node; or, to invite that one again, stop e2d there,"
-            " move the whole data directory away, start e2d, and remove the file that"
-            " it names then",
+            reason=f"{has}, and e2d does not invite {list_names(gone)} to join,"
+            " because an operator removed its member",
+            remedy="start a new node; or, to let the removed node join again, stop e2d"
+            " there, move the whole data directory away, start e2d, and delete the"
+            " file that e2d status then names",
         )
     if membership.observation.gossip is None:
         return Wait(
             code=Code.CHANGING,
-            reason=f"{has}, and this node takes part in no gossip ring, where"
-            " others would find it",
-            remedy="give gossipAddr in the configuration of this node, restart e2d, and"
+            reason=f"{has}, and new nodes cannot find it because this node is in no"
+            " gossip ring",
+            remedy="set gossipAddr in this node's configuration, restart e2d, and"
             " start new nodes with that address in discovery.initialPeers",
         )
     return Wait(
         code=Code.CHANGING,
-        reason=f"{has}, and no node with an empty disk is in the ring",
-        remedy="start a new node with this cluster's discovery; it is added by itself",
+        reason=f"{has}, and the gossip ring has no node with an empty disk that could"
+        " be added",
+        remedy="start a new node with this cluster's discovery settings; e2d adds it"
+        " automatically",
     )
 
 
@@ -400,9 +408,11 @@ def _address_taken(membership: Membership, view: MemberView) -> Halt | None:
         if not other.local and peer_url in other.member.peer_urls:
             return Halt(
                 code=Code.ADDRESS_TAKEN,
-                reason=f"peer URL {peer_url} is in use by {title(other.member)}, so"
-                f" this member keeps {', '.join(view.member.peer_urls)}",
-                remedy="set peerAddr to an address of this node's own, and restart e2d",
+                reason=f"this node's peer URL {peer_url} is in use by"
+                f" {title(other.member)}, so this member keeps its old URL"
+                f" {', '.join(view.member.peer_urls)}",
+                remedy="set peerAddr to an address that only this node has, and"
+                " restart e2d",
             )
     return None
 
@@ -422,8 +432,10 @@ def _disk_copied(observation: Observation, view: MemberView) -> Halt | Wait | No
         if clash.ours and now - clash.last < CLASH_SECONDS:
             return Wait(
                 code=Code.NAME_TAKEN,
-                reason=f"{clash.name} was heard at {clash.claimed} in the ring, too:"
-                " its member's address is not changed before that ends",
-                remedy="end the copy of this disk, if there is one",
+                reason=f"this node's name {clash.name} was also seen at"
+                f" {clash.claimed} in the gossip ring; the member's peer URL is not"
+                " updated until that stops",
+                remedy="if another machine runs on a copy of this node's disk, stop"
+                " it; if this node only moved, wait",
             )
     return None

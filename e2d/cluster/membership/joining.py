@@ -71,7 +71,7 @@ __all__ = [
 ]
 
 WHY_NOT_INVITED = (
-    "if it stays so, look at the status of a node that serves: it says why nobody is"
+    "if this lasts, run e2d status on a serving member to see why this node is not"
     " invited"
 )
 """What a person can do while a node waits for a seat."""
@@ -201,8 +201,8 @@ def refused_candidate(membership: Membership) -> Halt | None:
             if is_held and peer.meta.peer_url in view.member.peer_urls:
                 return Halt(
                     code=Code.ADDRESS_TAKEN,
-                    reason=f"{peer.name} is not added: peer URL {peer.meta.peer_url}"
-                    f" is in use by {title(view.member)}",
+                    reason=f"{peer.name} cannot be added: its peer URL"
+                    f" {peer.meta.peer_url} is in use by {title(view.member)}",
                     remedy=f"give {peer.name} a peerAddr of its own",
                 )
     return None
@@ -296,9 +296,9 @@ def spares_warning(membership: Membership) -> str | None:
         if most == kept
     ]
     return (
-        f"membership.spares is {membership.policy.spares}, and only {kept} can be"
-        f" kept: the etcd of {list_names(names)} takes no more; where it is 3.6 or"
-        " newer, set membership.spares there too, and restart e2d"
+        f"membership.spares is {membership.policy.spares}, but only {kept} can be"
+        f" kept, because etcd on {list_names(names)} accepts no more learners; if that"
+        " etcd is 3.6 or newer, set membership.spares there too and restart e2d"
     )
 
 

@@ -36,7 +36,8 @@ from e2d.cluster.membership.size import removal_order
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wait
-from e2d.model import MemberID, NodeID
+from e2d.cluster.wording import data_text
+from e2d.model import DataKind, MemberID, NodeID
 
 __all__ = ["next_removal"]
 
@@ -173,7 +174,7 @@ def _next_leader(membership: Membership, leader: MemberID) -> MemberID | None:
 
 def _wait(case: _Removal, forbidden: str | None) -> Wait:
     because = forbidden or case.waits_for
-    what = "is to be removed" if case.due else "is removed if this lasts"
+    what = "will be removed" if case.due else "will be removed if this lasts"
     return Wait(
         code=Code.CHANGING,
         reason=f"member {title(case.view.member)} {what} ({case.reason.value}:"
@@ -194,18 +195,19 @@ def _forbidden(case: _Removal, membership: Membership) -> str | None:
         return None
     serving, left = membership.voters_without(case.view.member_id)
     if left == 0:
-        return "it is the last voter"
+        return "the removal is blocked, because it is the last voter"
     if serving < left // 2 + 1:
         return (
-            "first a majority of the other voters must be seen to serve for"
-            f" {policy.linked_for:.0f} s; so far {serving} of {left}"
+            "waiting until a majority of the other voters has been healthy for"
+            f" {policy.linked_for:.0f} s (so far {serving} of {left})"
         )
     floor = membership.size // 2 + 1
     if case.reason not in _REQUESTED and left < floor:
         return (
-            f"{left} voters would be less than a majority of the {membership.size} that"
-            " were agreed on: if it is gone for good, a person may say so (e2d member"
-            " remove), or take the size back (e2d scale)"
+            f"the removal is blocked, because {left} voters would be less than a"
+            f" majority of the target size {membership.size}: if the member is"
+            " permanently gone, run e2d member remove, or lower the size with e2d"
+            " scale"
         )
     return None
 
@@ -223,15 +225,16 @@ def _change_in_flight(going: Container[MemberID], membership: Membership) -> str
     ]
     for view in membership.unstarted:
         if view.member_id not in going and not _will_never_start(view, membership):
-            return f"member {title(view.member)} has not started yet"
+            return f"waiting for member {title(view.member)}, which has not started yet"
     if len(learners) > spare_learners(membership):
-        return f"learner {title(learners[0].member)} is catching up"
+        return f"waiting for learner {title(learners[0].member)} to catch up"
     for view in membership.voters:
         linked = membership.linked_for(view.member_id)
         if linked is not None and linked < membership.policy.linked_for:
             seconds = membership.policy.linked_for
             return (
-                f"first {title(view.member)} must be seen to serve for {seconds:.0f} s"
+                f"waiting until {title(view.member)} has been healthy for"
+                f" {seconds:.0f} s"
             )
     return None
 
@@ -263,9 +266,11 @@ def _asked(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.ASKED,
-        evidence=f"asked for by {request.by}",
+        evidence=f"requested by {request.by}",
         due=due,
-        waits_for=None if due else "once a new node has caught up in its place",
+        waits_for=None
+        if due
+        else "waiting until a new node has caught up and can replace it",
         departed=_node_of(view, membership),
     )
 
@@ -308,8 +313,9 @@ def _gone(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.GONE,
-        evidence=f"discovery says that its instance {membership.gone_instance(view)} is"
-        " gone, and the leader does not hear it",
+        evidence="discovery reports that its instance"
+        f" {membership.gone_instance(view)} is gone, and the leader receives nothing"
+        " from it",
         due=True,
     )
 
@@ -320,12 +326,12 @@ def _replaced(view: MemberView, membership: Membership) -> _Removal | None:
         return None
     patience = membership.policy.replaced_after
     state = view.replacement.state
-    data = "empty" if state is None or state.data is None else state.data.value
+    data = data_text((state and state.data) or DataKind.EMPTY)
     return _Removal(
         view=view,
         reason=RemovalReason.REPLACED,
-        evidence=f"{view.replacement.name} has its place and says that its disk is"
-        f" {data}; silent for {patience:.0f} s",
+        evidence=f"node {view.replacement.name} ({data}) now has its name or address,"
+        f" and the leader receives nothing from the member for {patience:.0f} s",
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -348,14 +354,18 @@ def _dead(view: MemberView, membership: Membership) -> _Removal | None:
         return None
     leaving = view.member_id in membership.keys.leaving
     patience = membership.eviction_delay(view.member_id)
-    how = "stopped cleanly, and away" if leaving else "neither gossip nor etcd hear it"
+    how = (
+        "stopped cleanly and not back"
+        if leaving
+        else "unreachable through both gossip and etcd"
+    )
     postponed = others_are_stopping(membership)
     return _Removal(
         view=view,
         reason=RemovalReason.DEAD,
         evidence=f"{how} for {patience:.0f} s",
         due=lasted >= patience and not postponed,
-        waits_for="others are being stopped just now" if postponed else None,
+        waits_for="waiting while other nodes are being stopped" if postponed else None,
         remaining_seconds=patience - lasted,
     )
 
@@ -368,7 +378,7 @@ def _unfit(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.UNFIT,
-        evidence=f"its own e2d says that it failed, for {patience:.0f} s",
+        evidence=f"its own e2d reports etcd as failed for {patience:.0f} s",
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -382,7 +392,7 @@ def _idle(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.IDLE,
-        evidence=f"a learner that is silent for {patience:.0f} s",
+        evidence=f"a learner that sends the leader nothing for {patience:.0f} s",
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -402,9 +412,12 @@ def _stuck(view: MemberView, membership: Membership) -> _Removal | None:
     policy = membership.policy
     unreached = membership.observation.lasted(LearnerUnreached(view.member_id))
     if unreached is not None and unreached >= policy.unreached_after:
-        patience, how = policy.unreached_after, "tells nothing, nor starts any more,"
+        patience, how = (
+            policy.unreached_after,
+            "is not starting and has not answered e2d",
+        )
     elif lasted >= policy.sync_patience:
-        patience, how = policy.sync_patience, "nobody could ask whether it caught up,"
+        patience, how = policy.sync_patience, "could not be asked about its progress"
     else:
         return None
     return _Removal(
@@ -423,7 +436,8 @@ def _orphan(view: MemberView, membership: Membership) -> _Removal | None:
         return _Removal(
             view=view,
             reason=RemovalReason.ORPHAN,
-            evidence="added for a node that is gone, and its address is another's now",
+            evidence="it was added for a node that is gone, and another node now has"
+            " its address",
             due=True,
         )
     starts = lasted < _START_SECONDS and _is_being_started(view, membership)
@@ -433,7 +447,7 @@ def _orphan(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.ORPHAN,
-        evidence=f"never started, and claimed by nobody for"
+        evidence="it never started, and no node has claimed it for"
         f" {membership.policy.orphaned_after:.0f} s",
         due=lasted >= membership.policy.orphaned_after,
     )
@@ -473,12 +487,15 @@ def _surplus(view: MemberView, membership: Membership) -> _Removal | None:
         return None
     learners = _learners_too_many(membership)
     if view in learners:
-        evidence = "a learner that no seat is free for"
+        evidence = (
+            "a learner that is not needed, because the cluster has all its voters"
+        )
     elif (
         over > 0 and not learners and removal_order(membership)[:1] == (view.member_id,)
     ):
         evidence = (
-            f"{len(membership.voters)} voters, and {membership.size} were agreed on"
+            f"the cluster has {len(membership.voters)} voters, but its target size is"
+            f" {membership.size}"
         )
     else:
         return None

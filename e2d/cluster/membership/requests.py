@@ -60,8 +60,7 @@ def find_member(
     """
     if members is None:
         return Refusal(
-            "no quorum proved who the members are, so none is removed: bring enough"
-            " members back first"
+            "cannot remove a member without quorum: bring enough members back first"
         )
     holders = {report.member_id: report.node for report in reports}
     found = [
@@ -72,17 +71,19 @@ def find_member(
     ]
     if not found:
         return Refusal(
-            f"no member is called {word[:64]!a}: there are {_list_members(members)}"
+            f"no member is called {word[:64]!a}: the members are"
+            f" {_list_members(members)}"
         )
     if len(found) > 1:
         return Refusal(
-            f"{word[:64]!a} may be any of {_list_members(found)}: give the id of the"
-            " one that you mean"
+            f"{word[:64]!a} matches several members, {_list_members(found)}: give the"
+            " id of the one that you mean"
         )
     (member,) = found
     if not any(_votes(each) for each in members if each is not member):
         return Refusal(
-            f"{_name(member)} is the only voter: without it there is no cluster"
+            f"{_name(member)} is the only voter and cannot be removed: the cluster"
+            " would cease to exist"
         )
     return member
 
@@ -96,8 +97,8 @@ def size_problem(size: int) -> str | None:
     if size % 2 == 1 and 1 <= size <= MAX_SIZE:
         return None
     return (
-        f"size must be an odd number from 1 to {MAX_SIZE}: one member more than"
-        " an odd number survives no more failures"
+        f"size must be an odd number from 1 to {MAX_SIZE}: an even number of members"
+        " tolerates no more failures than the odd number below it"
     )
 
 
@@ -122,12 +123,12 @@ def size_refusal(
         return Refusal(problem)
     if members is None:
         return Refusal(
-            "no quorum proved who the members are, so the size in force cannot be"
-            " written: bring enough members back first"
+            "cannot change the target size without quorum: bring enough members back"
+            " first"
         )
     if in_force is None and not unclear:
         return Refusal(
-            "the size in force was not read from etcd yet: see e2d status, and try"
+            "e2d has not read the target size from etcd yet: check e2d status, and try"
             " again"
         )
     return None
@@ -157,9 +158,10 @@ def members_to_remove(
     over = max(0, len(voters) - size)
     if len({*first} & {*voters}) > over or {*first} - {*voters}:
         return Refusal(
-            f"of {len(voters)} voters {over} go for a size of {size}, not"
+            f"a size of {size} removes {over} of the {len(voters)} voters, so --remove"
+            " cannot name"
             f" {_list_members([each for each in members if each.member_id in first])}:"
-            " e2d member remove has a member removed whatever the size"
+            " use e2d member remove to remove a member regardless of the size"
         )
     return tuple(voters[each] for each in [*going][:over])
 

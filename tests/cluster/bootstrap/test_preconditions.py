@@ -15,6 +15,7 @@ from e2d.cluster.observation import LastHeard, Observation
 from e2d.cluster.policy import Policy
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Wait
+from e2d.cluster.wording import data_text
 from e2d.model import (
     Address,
     BootstrapProposal,
@@ -187,7 +188,7 @@ class ListeningTests(PreconditionTests):
     def test_listens_first(self) -> None:
         """A cluster of one waits a while for news from the seeds."""
         just = evolve(PENDING, listening_since=NOW - 14.9)
-        self.assertIn("for 15 s", self.refused(Code.LISTENING, just, SEEDED))
+        self.assertIn("15 s", self.refused(Code.LISTENING, just, SEEDED))
         self.allowed(evolve(PENDING, listening_since=NOW - 15.0), SEEDED)
 
     def test_several_need_not(self) -> None:
@@ -202,7 +203,7 @@ class ListeningTests(PreconditionTests):
         )
         self.assertIn("7980", self.refused(Code.LISTENING, deaf, SEEDED))
         silent = evolve(PENDING, listening_since=None)
-        self.assertIn("not gossip yet", self.refused(Code.LISTENING, silent, SEEDED))
+        self.assertIn("gossip ring yet", self.refused(Code.LISTENING, silent, SEEDED))
 
     def test_a_silent_seed(self) -> None:
         """A seed that does not answer is waited for and named."""
@@ -296,7 +297,7 @@ class OthersTests(PreconditionTests):
                 says(DataKind.HOLDS, member_ref(2)),
             )
             reason = self.refused(Code.NOT_INVITED, seen, THREE)
-            self.assertIn(f"n2 (holds, {gossip_state.value})", reason)
+            self.assertIn(f"n2 ({gossip_state.value})", reason)
 
     def test_all_seats_are_taken(self) -> None:
         """If the cluster is complete, this node is a spare."""
@@ -338,7 +339,7 @@ class OthersTests(PreconditionTests):
     def test_holders_that_were_heard_once(self) -> None:
         """A node with data still counts after it fell silent."""
         seen = evolve(pending(2, 3), data_holders=(NodeName("n9"),))
-        self.assertIn("data at n9", self.refused(Code.NOT_INVITED, seen, THREE))
+        self.assertIn("n9", self.refused(Code.NOT_INVITED, seen, THREE))
 
     def test_more_holders_than_a_line_has(self) -> None:
         """The message names the first nodes and counts the others."""
@@ -346,7 +347,7 @@ class OthersTests(PreconditionTests):
         for number in range(20, 30):
             seen = with_node(seen, holder(number))
         reason = self.refused(Code.NO_SEAT, seen, THREE)
-        self.assertIn("n27 and 2 more; this node is a spare", reason)
+        self.assertIn("n27 and 2 more", reason)
 
     def test_one_that_is_about_to_be(self) -> None:
         """A node that took a seat or knows of a commit counts, dead or alive."""
@@ -361,7 +362,7 @@ class OthersTests(PreconditionTests):
                     pending(2, 3), node(4, gossip_state=gossip_state), said
                 )
                 reason = self.refused(Code.NOT_INVITED, seen, THREE)
-                self.assertIn(f"n4 ({said.data and said.data.value}, ", reason)
+                self.assertRegex(reason, "not started.* n4 ")
 
     def test_one_that_will_never_be(self) -> None:
         """It does not count if a majority withdrew."""
@@ -378,7 +379,7 @@ class OthersTests(PreconditionTests):
         """The report of a node about data holders counts, also after it fell silent."""
         seen = evolve(pending(2, 3), reported_holders={name(2): (name(9),)})
         reason = self.refused(Code.NOT_INVITED, seen, THREE)
-        self.assertIn("says n2, with data at n9", reason)
+        self.assertRegex(reason, "n2 reports.* n9")
 
     def test_alone(self) -> None:
         """A cluster of one is not founded beside another node of its name."""
@@ -391,7 +392,7 @@ class OthersTests(PreconditionTests):
         """Nor is it if such a node was heard once."""
         seen = evolve(PENDING, peers_ever_heard=(name(2),))
         reason = self.refused(Code.OTHERS, seen)
-        self.assertIn("were in the ring", reason)
+        self.assertIn("unreachable", reason)
         self.assertIn("n2", reason)
         self.allowed(evolve(pending(2, 3), peers_ever_heard=(name(2), name(3))), THREE)
 
@@ -424,7 +425,7 @@ class OthersTests(PreconditionTests):
             refusal = self.asked(seen, THREE)
             assert isinstance(refusal, Halt)
             self.assertIs(refusal.code, Code.DATA_UNCLEAR)
-            self.assertIn(f"n2 ({kind.value}, alive)", refusal.reason)
+            self.assertIn(f"n2 ({data_text(kind)}, alive)", refusal.reason)
 
     def test_unclear_and_gone(self) -> None:
         """So it does after the node fell silent."""
@@ -528,7 +529,7 @@ class OthersTests(PreconditionTests):
             refusal = self.asked(lasting(seen, 9e9), THREE)
             assert isinstance(refusal, Halt), refusal
             self.assertIs(refusal.code, Code.DATA_UNCLEAR)
-            self.assertIn(f"n4 ({kind.value})", refusal.reason)
+            self.assertIn(f"n4 ({data_text(kind)})", refusal.reason)
             self.assertIn("restart e2d here", refusal.remedy or "")
 
     def test_who_fell_silent_before_it_said_anything(self) -> None:
@@ -554,7 +555,7 @@ class DisagreementTests(PreconditionTests):
         """The message names both sizes."""
         seen = with_node(PENDING, node(2), says(size=5))
         reason = self.refused(Code.DISAGREE, seen, THREE)
-        self.assertIn("n2 says requiredClusterSize 5, and this node 3", reason)
+        self.assertRegex(reason, "n2 .*requiredClusterSize 5.* 3")
 
     def test_another_store(self) -> None:
         """Their snapshot stores must be the same."""
@@ -590,7 +591,7 @@ class DisagreementTests(PreconditionTests):
         assert isinstance(refusal, Wait)
         self.assertIs(refusal.code, Code.LISTENING)
         self.assertIsNone(refusal.remedy)
-        self.assertIn("n2 and n7 are one disk at one address", refusal.reason)
+        self.assertIn("n2 and n7 are the same node", refusal.reason)
         gone = evolve(earlier, gossip_state=GossipState.DEAD)
         self.allowed(evolve(seen, gossip=(*other, gone)), THREE)
 

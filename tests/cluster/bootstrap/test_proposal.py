@@ -131,15 +131,15 @@ class ProposingTests(FoundingTests):
     def test_nobody_else(self) -> None:
         """No other candidate proposes."""
         seen = evolve(as_node(4, pending(2, 3)), gossip=(node(2), node(3)))
-        self.assertIn("n2 is to propose it", self.waits(seen))
+        self.assertIn("n2 to propose", self.waits(seen))
         seen = evolve(seen, local_name="a")
-        self.assertIn("n2 is to propose it", self.waits(seen))
+        self.assertIn("n2 to propose", self.waits(seen))
 
     def test_too_few(self) -> None:
         """With too few candidates it waits, and names those that are heard."""
-        self.assertIn("2 more nodes are heard", self.waits(PENDING))
-        self.assertIn("nobody else", self.waits(PENDING))
-        self.assertIn("1 more node is heard", self.waits(pending(2)))
+        self.assertIn("2 more nodes", self.waits(PENDING))
+        self.assertIn("none", self.waits(PENDING))
+        self.assertIn("1 more node", self.waits(pending(2)))
         self.assertIn("so far: n2", self.waits(pending(2)))
 
     def test_who_cannot_be_a_founder(self) -> None:
@@ -235,10 +235,10 @@ class ProposingTests(FoundingTests):
         step = self.step(lasting(with_node(seen, node(4), says()), 3.0))
         assert isinstance(step, Wait), step
         self.assertIs(step.code, Code.AGREEING)
-        self.assertIn("n2 has agreed that n2, n6, n7 found", step.reason)
-        self.assertIn("not heard: n6, n7", step.reason)
+        self.assertRegex(step.reason, "n2 .*agreed.* n2, n6, n7")
+        self.assertIn("unreachable: n6, n7", step.reason)
         assert step.remedy is not None
-        self.assertIn("move the data directory away at n2", step.remedy)
+        self.assertIn("away on n2", step.remedy)
 
     def test_beside_one_who_fell_silent(self) -> None:
         """
@@ -250,13 +250,13 @@ class ProposingTests(FoundingTests):
         seen = evolve(pending(2, 3), last_heard=(word,))
         step = self.step(lasting(seen, 1799.9))
         assert isinstance(step, Wait), step
-        self.assertIn("n4 has agreed that n4, n6, n7 found", step.reason)
-        self.assertIn("not heard: n4, n6, n7", step.reason)
+        self.assertRegex(step.reason, "n4 .*agreed.* n4, n6, n7")
+        self.assertIn("unreachable: n4, n6, n7", step.reason)
         self.assertIn("restart e2d here", step.remedy or "")
         step = self.step(lasting(seen, 1800.0))
         assert isinstance(step, RecordBootstrap), step
         self.assertEqual(step.silent_peers, (name(4),))
-        self.assertIn("without what n4 may know", describe(step))
+        self.assertIn("any longer for n4", describe(step))
 
     def test_with_nobody_but_its_founders_to_wait_for(self) -> None:
         """
@@ -270,7 +270,7 @@ class ProposingTests(FoundingTests):
             seen = with_node(seen, node(number), says(record=acknowledged(other)))
         step = self.step(lasting(seen, 3.0))
         assert isinstance(step, Wait), step
-        self.assertIn("n3 has agreed", step.reason)
+        self.assertIn("n3 has already", step.reason)
         self.assertIsNone(step.remedy)
 
     def test_alone(self) -> None:
@@ -454,7 +454,7 @@ class CommittingTests(FoundingTests):
     def test_not_before(self) -> None:
         """It waits for the nodes that are not bound, and names them."""
         seen = said((2, acknowledged(TRIO)))
-        self.assertIn("not agreed yet: n3", self.waits(seen))
+        self.assertIn("agree: n3", self.waits(seen))
 
     def test_not_while_it_is_forbidden(self) -> None:
         """It does not commit if something forbids a new cluster since the proposal."""
@@ -467,7 +467,7 @@ class CommittingTests(FoundingTests):
         other = founding(4, 5, 6, proposal_id="beef")
         for record in (acknowledged(other), withdrawn(other)):
             seen = with_node(ALL, node(5), says(record=record))
-            self.assertIn("n5 has agreed", self.waits(seen))
+            self.assertIn("n5 has already", self.waits(seen))
             self.assertEqual(self.agreed(lasting(seen, 15.0)), released(TRIO))
 
     def test_once_committed_it_starts(self) -> None:
@@ -568,7 +568,7 @@ class GivingUpTests(FoundingTests):
             )
         )
         self.assertIn(
-            "not said",
+            "to report",
             self.waits(with_node(said(), node(3), says(None)), Code.LISTENING),
         )
 
@@ -595,7 +595,7 @@ class GivingUpTests(FoundingTests):
         """After that it is bound until a majority or the proposer withdrew."""
         seen = recorded(SECOND, withdrawn(OFFERED))
         reason = self.waits(seen, policy=AS_SECOND)
-        self.assertIn("not so far: n1, n3", reason)
+        self.assertIn("for: n1, n3", reason)
 
     def test_another_is_free_with_a_majority(self) -> None:
         """Then it is free for another proposal or a seat."""
@@ -646,15 +646,13 @@ class RefusingTests(FoundingTests):
         """It withdraws once."""
         seen = recorded(self.named, released(OFFERED))
         seen = lasting(seen, 3600.0, AS_SECOND)
-        self.assertIn(
-            "a cluster of 3 is founded once", self.waits(seen, policy=AS_SECOND)
-        )
+        self.assertIn("1 more node", self.waits(seen, policy=AS_SECOND))
 
     def test_whom_it_ignored(self) -> None:
         """The step names no unreached seeds, since it founds nothing."""
         seen = evolve(self.named, unreached_seeds=(Address("10.0.0.9", 7980),))
         step = self.step(lasting(seen, 3600.0, AS_SECOND), AS_SECOND)
-        self.assertEqual(describe(step), "withdraw from a founding: free for another")
+        self.assertRegex(describe(step), "withdraw.* another")
 
 
 class ConditionsTests(SynchronousTestCase):

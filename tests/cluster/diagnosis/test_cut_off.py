@@ -23,7 +23,7 @@ from tests.cluster.restores import (
     with_holder,
 )
 
-SERVES = "the cluster still serves, and this node is cut off from n2, n3: "
+SERVES = "the cluster still serves, but this node is cut off from n2, n3"
 BEATING = store(1, 2, 3, moved=True, written_after=NOW - 10.0)
 
 
@@ -72,7 +72,7 @@ class StatusTests(SynchronousTestCase):
     def test_only_etcd(self):
         """The ring tells it too, once it would have told of a loss."""
         seen = with_holder(with_holder(cut_off(None), 2), 3)
-        self.assert_serves(seen, Code.NO_QUORUM, "the cluster still serves at n2, n3")
+        self.assert_serves(seen, Code.NO_QUORUM, "the cluster still serves on n2, n3")
         self.assert_lost(lasting(seen, 44.0, POLICY))
 
 

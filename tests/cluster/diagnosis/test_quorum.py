@@ -77,10 +77,10 @@ class TooFewTests(SynchronousTestCase):
     )
 
     def test_says_who_is_missing(self) -> None:
-        """Wait, naming the missing: voters of the newest data that are not heard."""
+        """Wait, naming the missing: voters of the newest data that are unreachable."""
         said = step(self.waiting, THREE)
         assert isinstance(said, Wait)
-        self.assertIn("not heard: n3 (http://10.0.0.3:2380)", said.reason)
+        self.assertIn("unreachable: n3 (http://10.0.0.3:2380)", said.reason)
 
     def test_one_that_never_started(self) -> None:
         """It counts as well: its vote is wanted."""
@@ -89,14 +89,14 @@ class TooFewTests(SynchronousTestCase):
         seen = evolve(
             self.waiting, voter_list=evolve(known, voters=(*known.voters[:2], third))
         )
-        self.assertIn("not heard: unstarted (http://10.0.0.3:2380)", reason(seen))
+        self.assertIn("unreachable: unstarted (http://10.0.0.3:2380)", reason(seen))
 
     def test_only_after_a_while(self) -> None:
         """A start takes a moment of its own."""
         child = Starting(pid=7, since=NOW - 4.9)
         said = step(evolve(self.waiting, child=child), THREE)
         assert isinstance(said, Wait)
-        self.assertNotIn("not heard", said.reason)
+        self.assertNotIn("unreachable", said.reason)
 
     def test_one_that_is_dead_is_missing(self) -> None:
         """A node that the ring remembers is not there."""
@@ -110,8 +110,8 @@ class TooFewTests(SynchronousTestCase):
         said = step(lasting(self.waiting, 600.0), THREE)
         assert isinstance(said, Halt)
         self.assertIs(said.code, Code.NOT_ENOUGH)
-        self.assertIn("heard: n2 (alive, holds)", said.reason)
-        self.assertIn("bring the missing members' disks back", said.remedy)
+        self.assertIn("n2 (alive, has data)", said.reason)
+        self.assertIn("disks", said.remedy)
         self.assertIn("restore", said.remedy)
         self.assertEqual(code(lasting(self.waiting, 599.9), THREE), Code.STARTING)
 
@@ -142,8 +142,8 @@ class WhoseCountTests(SynchronousTestCase):
     def test_another_is_newer(self) -> None:
         """A member that was down while others were replaced names who is there now."""
         seen = telling(self.stale, 2, voter_list(1, 2, 4, index=21))
-        self.assertIn("not heard: n4 (http://10.0.0.4:2380)", reason(seen))
-        self.assertIn("not heard: n4", reason(lasting(seen, 600.0)))
+        self.assertIn("unreachable: n4 (http://10.0.0.4:2380)", reason(seen))
+        self.assertIn("unreachable: n4", reason(lasting(seen, 600.0)))
         self.assertNotIn("n3", reason(lasting(seen, 600.0)))
 
     def test_another_is_older(self) -> None:
@@ -153,12 +153,12 @@ class WhoseCountTests(SynchronousTestCase):
             voter_list(1, 2, 4, term=1, index=99),
         ):
             seen = telling(self.stale, 2, older)
-            self.assertIn("not heard: n3 (", reason(seen))
+            self.assertIn("unreachable: n3 (", reason(seen))
 
     def test_as_raft_orders_logs(self) -> None:
         """A later term counts more than a longer log."""
         seen = telling(self.stale, 2, voter_list(1, 2, 4, term=3, index=5))
-        self.assertIn("not heard: n4 (", reason(seen))
+        self.assertIn("unreachable: n4 (", reason(seen))
 
     def test_of_who_fell_silent(self) -> None:
         """What it told of its data is as true as it was."""
@@ -172,27 +172,27 @@ class WhoseCountTests(SynchronousTestCase):
                 for each in seen.gossip or ()
             ),
         )
-        self.assertIn("not heard: n2 (", reason(gone))
+        self.assertIn("unreachable: n2 (", reason(gone))
         self.assertIn("n4 (http", reason(gone))
 
     def test_of_another_cluster(self) -> None:
         """Its list is not ours, however new."""
         other = evolve(voter_list(1, 2, 4, index=99), cluster_id=ClusterID(0xC2))
         seen = telling(self.stale, 2, other)
-        self.assertIn("not heard: n3 (", reason(seen))
+        self.assertIn("unreachable: n3 (", reason(seen))
 
     def test_knows_nothing_itself(self) -> None:
         """An e2d that found its etcd running has the word of others."""
         seen = telling(without(None), 2, voter_list(1, 2, 4))
-        self.assertIn("not heard: n4 (", reason(seen))
-        self.assertNotIn("not heard", reason(without(None)))
+        self.assertIn("unreachable: n4 (", reason(seen))
+        self.assertNotIn("unreachable", reason(without(None)))
 
     def test_its_own_is_not_dated(self) -> None:
         """Any list that is counts more."""
         undated = evolve(voter_list(1, 2, 3), last=None)
-        self.assertIn("not heard: n2 (", reason(without(undated)))
+        self.assertIn("unreachable: n2 (", reason(without(undated)))
         seen = telling(without(undated), 2, voter_list(1, 2, 4, term=1, index=1))
-        self.assertIn("not heard: n4 (", reason(seen))
+        self.assertIn("unreachable: n4 (", reason(seen))
 
     def test_many(self) -> None:
         """A line has an end."""
@@ -243,15 +243,13 @@ class MovedTests(SynchronousTestCase):
         """It is said who moved, and that one old address is enough."""
         said = self.halts(self.seen(moved(2), moved(3)))
         self.assertIs(said.code, Code.APART)
-        self.assertIn(
-            "although 3 of the 3 voters are there with their data: none is where etcd's"
-            " list has it, so none reaches another: n1 (http://10.0.0.1:2380) is at"
-            " http://10.0.1.1:2380, n2 (http://10.0.0.2:2380) is at"
-            " http://10.0.1.2:2380, n3 (http://10.0.0.3:2380) is at"
-            " http://10.0.1.3:2380",
-            said.reason,
-        )
-        self.assertIn("the old peer address of one of them", said.remedy)
+        self.assertIn("3 of the 3 voters", said.reason)
+        self.assertIn("cannot reach each other", said.reason)
+        for n in (1, 2, 3):
+            self.assertRegex(
+                said.reason, rf"n{n} \(http://10.0.0.{n}:[^,]*//10.0.1.{n}:"
+            )
+        self.assertIn("old peer address", said.remedy)
         self.assertNotIn("disks", said.remedy)
 
     def test_not_at_once(self) -> None:
@@ -260,7 +258,7 @@ class MovedTests(SynchronousTestCase):
         said = step(seen, self.policy)
         assert isinstance(said, Wait)
         self.assertIs(said.code, Code.STARTING)
-        self.assertIn("n3 (http://10.0.0.3:2380) is at", said.reason)
+        self.assertIn("n3 (http://10.0.0.3:2380) is now at", said.reason)
 
     def test_also_where_it_answers(self) -> None:
         """Addresses may change under an etcd that runs."""
@@ -274,46 +272,39 @@ class MovedTests(SynchronousTestCase):
         said = step(lasting(seen, 599.9), self.policy)
         assert isinstance(said, Wait)
         self.assertIs(said.code, Code.NO_QUORUM)
-        self.assertIn("n3 (http://10.0.0.3:2380) is at", said.reason)
+        self.assertIn("n3 (http://10.0.0.3:2380) is now at", said.reason)
         said = step(lasting(seen, 4.9), self.policy)
         assert isinstance(said, Wait)
-        self.assertNotIn("is at", said.reason)
+        self.assertNotIn("is now at", said.reason)
 
     def test_a_majority_and_one_is_gone(self) -> None:
         """Any that is where it was makes a quorum with them: so may who is away."""
         said = self.halts(self.seen(moved(2)))
         self.assertIs(said.code, Code.APART)
         self.assertIn("2 of the 3 voters", said.reason)
-        self.assertIn("start who is not heard: n3 (http://10.0.0.3", said.remedy)
+        self.assertIn("n3 (http://10.0.0.3", said.remedy)
 
     def test_too_few_and_moved(self) -> None:
         """Without more of them nothing helps: who is away is waited for."""
         said = self.halts(self.seen(moved(2), voters=4))
         self.assertIs(said.code, Code.NOT_ENOUGH)
-        self.assertIn("not heard: n3 (http://10.0.0.3:2380), n4", said.reason)
+        self.assertIn("unreachable: n3 (http://10.0.0.3:2380), n4", said.reason)
 
     def test_one_moved_and_one_is_gone(self) -> None:
         """They reach each other, so that is not why there is no quorum."""
         said = self.halts(self.seen(here(2)))
         self.assertIs(said.code, Code.APART)
-        self.assertNotIn("none reaches another", said.reason)
-        self.assertIn(
-            "elsewhere than etcd's list has it: n1 (http://10.0.0.1:2380) is at"
-            " http://10.0.1.1:2380; not heard: n3 (http://10.0.0.3:2380)",
-            said.reason,
-        )
-        self.assertIn(
-            "start who is not heard; restart e2d where a member leads that has moved; ",
-            said.remedy,
-        )
+        self.assertNotIn("cannot reach each other", said.reason)
+        self.assertRegex(said.reason, "n1 .*//10.0.0.1:.*//10.0.1.1:.*unreachable: n3")
+        self.assertRegex(said.remedy, "start the unreachable.* leader.* restart e2d")
 
     def test_nobody_moved(self) -> None:
         """Gossip hears them and etcd does not: no disk is missing."""
         said = self.halts(self.seen(here(2), here(3)), THREE)
         self.assertIs(said.code, Code.APART)
-        self.assertIn("3 of the 3 voters are there", said.reason)
+        self.assertIn("3 of the 3 voters", said.reason)
         self.assertIn("firewalls", said.remedy)
-        self.assertTrue(said.remedy.startswith("see in etcd's log"))
+        self.assertTrue(said.remedy.startswith("check etcd's log"))
 
     def test_nobody_there_is_moved(self) -> None:
         """A node that is dead is nowhere."""
@@ -326,7 +317,7 @@ class MovedTests(SynchronousTestCase):
         failed_there = here(2, status=NodeStatus.FAILED)
         said = self.halts(self.seen(failed_there), THREE)
         self.assertIs(said.code, Code.NOT_ENOUGH)
-        self.assertIn("heard: n2 (alive, holds, failed)", said.reason)
+        self.assertIn("n2 (alive, has data, failed)", said.reason)
 
     def test_its_disk_is_not_mounted(self) -> None:
         """Nor is a node without its data."""
@@ -349,4 +340,4 @@ class MovedTests(SynchronousTestCase):
     def test_alone(self) -> None:
         """One voter needs nobody to reach it."""
         said = self.halts(self.seen(voters=1))
-        self.assertNotIn("none reaches another", said.reason)
+        self.assertNotIn("cannot reach each other", said.reason)

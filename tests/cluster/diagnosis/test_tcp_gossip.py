@@ -125,7 +125,7 @@ class DeathNotConfirmedTests(SynchronousTestCase):
         wait = self.decided(seen)
         assert isinstance(wait, Wait), wait
         self.assertIs(wait.code, Code.CHANGING)
-        self.assertIn("n2 does not tell", wait.reason)
+        self.assertIn("confirmed by n2", wait.reason)
         self.assertIn("n3 (a3)", wait.reason)
         self.assertIn("for TCP", wait.remedy or "")
         self.assertIsNone(self.decided(seen, seconds=299.9))
@@ -135,7 +135,7 @@ class DeathNotConfirmedTests(SynchronousTestCase):
         seen = with_node(self.gone, holder(2), says(DataKind.HOLDS, member_ref(2)))
         wait = self.decided(seen)
         assert isinstance(wait, Wait), wait
-        self.assertIn("n2 does not tell", wait.reason)
+        self.assertIn("confirmed by n2", wait.reason)
 
     def test_by_some_of_five(self) -> None:
         """A majority of the serving nodes is enough, this one among them."""
@@ -143,7 +143,7 @@ class DeathNotConfirmedTests(SynchronousTestCase):
         self.assertIsInstance(self.decided(deaf_to(seen, 2), FIVE), RemoveMember)
         wait = self.decided(deaf_to(seen, 2, 3), FIVE)
         assert isinstance(wait, Wait), wait
-        self.assertIn("n2, n3 do not tell", wait.reason)
+        self.assertIn("confirmed by n2, n3", wait.reason)
 
     def test_who_does_not_serve_is_not_asked(self) -> None:
         """Of the serving nodes only."""

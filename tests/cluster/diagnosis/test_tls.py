@@ -149,7 +149,7 @@ class MixedTests(SynchronousTestCase):
         assert isinstance(found, Wait)
         self.assertIs(found.code, Code.MIXED_TLS)
         self.assertIn(f"at {url(2)}, {url(3)}", found.reason)
-        self.assertIn("take caCert, caKey and certs out", found.remedy or "")
+        self.assertIn("remove caCert", found.remedy or "")
 
     def test_when_nobody_serves(self) -> None:
         """It is no address that changed, and no certificate."""
@@ -161,7 +161,7 @@ class MixedTests(SynchronousTestCase):
         seen = evolve(STARTING, voter_list=with_tls(voter_list(1, 2, 3)))
         found = step(seen, THREE)
         assert isinstance(found, Wait)
-        self.assertIn("give this node caCert", found.remedy or "")
+        self.assertIn("configure caCert", found.remedy or "")
 
     def test_a_cluster_with_tls(self) -> None:
         """All is well where all have it."""

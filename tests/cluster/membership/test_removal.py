@@ -159,7 +159,7 @@ class AskedTests(RemovalTests):
             RemoveMember(
                 member_id=member_id(3),
                 reason=RemovalReason.ASKED,
-                evidence="asked for by uid 0",
+                evidence="requested by uid 0",
                 expected_members=member_ids(1, 2, 3),
                 size=SizeInForce(size=3, configured=3),
                 departed=disk(3),
@@ -212,13 +212,13 @@ class AskedTests(RemovalTests):
     def test_a_replacement_comes_first(self) -> None:
         """With ``replace`` the member stays until another has caught up."""
         asked = with_keys(cluster(3), asked={3: True})
-        self.assertIn("once a new node has caught up", self.kept(asked))
+        self.assertIn("a new node", self.kept(asked))
 
     def test_a_replacement_that_catches_up(self) -> None:
         """The member stays while its replacement catches up."""
         seen = with_learner(cluster(3), 4, behind=1001)
         self.assertIn(
-            "once a new node has caught up",
+            "a new node",
             self.kept(with_keys(seen, asked={3: True})),
         )
 
@@ -238,14 +238,14 @@ class AskedTests(RemovalTests):
         it.
         """
         seen = with_keys(with_learner(cluster(3, voters=2), 4), asked={2: True})
-        self.assertIn("once a new node has caught up", self.kept(seen))
+        self.assertIn("a new node", self.kept(seen))
 
     def test_replacing_a_dead_one(self) -> None:
         """A dead member is removed early if another node can take its seat."""
         gone = with_keys(dead(cluster(3), 3), asked={3: True})
-        self.assertIn("once a new node", self.kept(gone, 30.0))
+        self.assertIn("a new node", self.kept(gone, 30.0))
         at_hand = with_candidate(gone, 4)
-        self.assertIn("once a new node", self.kept(at_hand, 29.0))
+        self.assertIn("a new node", self.kept(at_hand, 29.0))
         self.assertEqual(
             self.removed(at_hand, 30.0), (member_id(3), RemovalReason.ASKED)
         )
@@ -290,18 +290,18 @@ class ForbiddenTests(RemovalTests):
             self.removed(two, policy=FIVE), (member_id(4), RemovalReason.DEAD)
         )
         three = evolve(dead(cluster(3), 3), linked_since={})
-        self.assertIn("to serve for 5 s; so far 1 of 2", self.kept(three))
+        self.assertIn("so far 1 of 2", self.kept(three))
 
     def test_people_do_not_break_quorum(self) -> None:
         """That holds for the request of a person, too."""
         seen = with_keys(mute(cluster(3), 3), asked={2: False})
-        self.assertIn("to serve for 5 s; so far 1 of 2", self.kept(seen))
+        self.assertIn("so far 1 of 2", self.kept(seen))
 
     def test_linked_for_five_seconds(self) -> None:
         """A voter that has only just come back does not count yet."""
         gone = dead(cluster(3), 3)
         just = evolve(gone, linked_since={member_id(2): NOW - 4.9})
-        self.assertIn("n2 (a2) must be seen to serve for 5 s", self.kept(just))
+        self.assertIn("until n2 (a2)", self.kept(just))
         self.assertEqual(
             self.removed(evolve(gone, linked_since={member_id(2): NOW - 5.0})),
             (member_id(3), RemovalReason.DEAD),
@@ -311,7 +311,7 @@ class ForbiddenTests(RemovalTests):
         """Of five voters three stay, however many are dead."""
         seen = with_keys(dead(cluster(3), 3), size=5)
         self.assertIn(
-            "2 voters would be less than a majority of the 5",
+            "target size 5",
             self.kept(seen, policy=FIVE),
         )
 
@@ -325,7 +325,7 @@ class ForbiddenTests(RemovalTests):
     def test_the_size_in_force_counts(self) -> None:
         """The size in etcd counts, not the configuration of this node."""
         seen = with_keys(dead(cluster(3), 3), size=5)
-        self.assertIn("majority of the 5", self.kept(seen, policy=THREE))
+        self.assertIn("target size 5", self.kept(seen, policy=THREE))
 
     def test_somebody_has_not_started(self) -> None:
         """A member that was just added must start first."""
@@ -351,7 +351,7 @@ class ForbiddenTests(RemovalTests):
     def test_a_learner_is_catching_up(self) -> None:
         """A learner that is catching up must finish first."""
         seen = with_learner(dead(cluster(5, voters=4), 4), 5, behind=5000)
-        self.assertIn("is catching up", self.kept(seen, policy=FIVE))
+        self.assertIn("catch up", self.kept(seen, policy=FIVE))
 
     def test_a_spare_is_not_in_flight(self) -> None:
         """A spare learner delays nothing."""

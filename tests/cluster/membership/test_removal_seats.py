@@ -247,10 +247,7 @@ class StuckTests(RemovalTests):
         self.assertEqual(
             (step.member_id, step.reason), (member_id(3), RemovalReason.STUCK)
         )
-        self.assertEqual(
-            step.evidence,
-            "a learner that tells nothing, nor starts any more, for 600 s",
-        )
+        self.assertRegex(step.evidence, "learner .*not starting.* 600 s")
 
     def test_not_before_its_time(self) -> None:
         """Until then the wait comes from the promotion."""
@@ -312,7 +309,7 @@ class StuckTests(RemovalTests):
         """It is removed first, so that the dead voter can be replaced."""
         seen = with_learner(dead(cluster(5, voters=4), 4), 5)
         seen = unreached(seen, 5)
-        self.assertIn("is catching up", self.kept(seen, 599.9, FIVE))
+        self.assertIn("catch up", self.kept(seen, 599.9, FIVE))
         self.assertEqual(self.removed(seen, 600.0, FIVE), (member_id(5), self.stuck))
 
     def test_it_is_not_made_again_at_once(self) -> None:

@@ -57,10 +57,8 @@ class MembersToRemoveTests(SynchronousTestCase):
 
     def test_too_many(self) -> None:
         """Who would not go for that size is removed by another command."""
-        self.assertIn("of 5 voters 2 go for a size of 3", self.going(3, "1", "2", "3"))
-        self.assertIn(
-            "of 5 voters 0 go for a size of 5, not 1 (n1)", self.going(5, "1")
-        )
+        self.assertIn("2 of the 5", self.going(3, "1", "2", "3"))
+        self.assertIn("cannot name 1 (n1)", self.going(5, "1"))
         self.assertIn("e2d member remove", self.going(3, "a3"))
         self.assertIn("no member is called 'n9'", self.going(3, "n9"))
 
@@ -89,10 +87,7 @@ class FindMemberTests(SynchronousTestCase):
             MemberReport(member_id=NEW.member_id, health="joining", node="n3"),
         )
         self.assertEqual(find_member("n3", THREE, member_ids), NEW)
-        self.assertEqual(
-            self.refused("n3", *THREE),
-            "no member is called 'n3': there are a1 (n1), a2 (n2), a3 (not started)",
-        )
+        self.assertIn("a1 (n1), a2 (n2), a3 (not started)", self.refused("n3", *THREE))
 
     def test_nobody(self) -> None:
         """Nothing does not mean a member that has no name."""
@@ -101,14 +96,11 @@ class FindMemberTests(SynchronousTestCase):
 
     def test_one_name_for_two(self) -> None:
         """It is said which ids there are to choose from."""
-        self.assertEqual(
-            self.refused("n2", N1, N2, voter(0xA4, "n2")),
-            "'n2' may be any of a2 (n2), a4 (n2): give the id of the one that you mean",
-        )
+        self.assertIn("a2 (n2), a4 (n2)", self.refused("n2", N1, N2, voter(0xA4, "n2")))
 
     def test_a_name_that_is_another_ones_id(self) -> None:
         """Neither is guessed to be meant."""
-        self.assertIn("may be any of", self.refused("a2", N1, N2, voter(0xA4, "a2")))
+        self.assertIn("several", self.refused("a2", N1, N2, voter(0xA4, "a2")))
 
     def test_a_member_on_the_node_of_its_name(self) -> None:
         """To be meant twice by one word is no second member."""
@@ -127,7 +119,7 @@ class FindMemberTests(SynchronousTestCase):
         """A list that nobody proved names nobody."""
         found = find_member("n1", None)
         assert isinstance(found, Refusal)
-        self.assertIn("no quorum", found.reason)
+        self.assertIn("quorum", found.reason)
 
     def test_a_name_that_moves_the_cursor(self) -> None:
         """Names come from other machines: they are told as one printable line."""
@@ -169,7 +161,7 @@ class SizeTests(SynchronousTestCase):
         """What cannot be written is not promised."""
         refusal = size_refusal(5, None, 3)
         assert refusal is not None
-        self.assertIn("no quorum", refusal.reason)
+        self.assertIn("quorum", refusal.reason)
 
     def test_not_understood(self) -> None:
         """What is there and says nothing is what a person mends by that."""

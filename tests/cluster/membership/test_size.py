@@ -268,7 +268,7 @@ class SizeWordsTests(SynchronousTestCase):
         """It names the nodes."""
         words = size_warning(membership(said(cluster(3), 3, 5)))
         assert words is not None
-        self.assertIn("a size of 3; requiredClusterSize says: n1 3, n2 3, n3 5", words)
+        self.assertRegex(words, "size is 3.*requiredClusterSize.* n1 3, n2 3, n3 5")
 
     def test_nothing_known(self) -> None:
         """It does not warn if the size in force is not known."""

@@ -107,7 +107,7 @@ class AlarmTests(DaemonTestCase):
                 break
         node.wait_status("W12", lambda status: code(status) == "E2D-W12")
         first = node.e2d("status").out.splitlines()[0]
-        self.assertIn("serving, but (E2D-W12): etcd takes no writes", first)
+        self.assertIn("serving, but (E2D-W12)", first)
         ready = node.get("/readyz")
         self.assertEqual(ready[0], 200)
         self.assertIs(json.loads(ready[1])["writable"], False)

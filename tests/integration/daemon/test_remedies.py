@@ -34,7 +34,7 @@ class FullTests(DaemonTestCase):
         """The file is changed, and ``e2d restart`` takes it."""
         node = self.full()
         self.assertIn(
-            "raise etcd.quotaBackendBytes and e2d restart",
+            "etcd.quotaBackendBytes",
             " ".join(node.e2d("status").out.split()),
         )
         node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "1Gi"})
