@@ -94,7 +94,7 @@ class LoopHealthTests(SynchronousTestCase):
         self.health.failed(160.0, ValueError("a\n b" + "x" * 1000))
         problem = self.health.problem(160.0) or ""
         self.assertIn("for 60 s: ValueError: a bxxx", problem)
-        self.assertEqual(len(problem), 284)
+        self.assertEqual(len(problem.partition(": ")[2]), 240)
 
     def test_report(self) -> None:
         """Turns and failures are counted, and the last success is dated."""

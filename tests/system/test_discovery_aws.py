@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.system.test_networks import NetworkTestCase
 from tests.harness.aws import TAGS, Cloud, now
 from tests.harness.cluster_node import Node, Places
 from tests.harness.clusters import KEY, Cluster, long
 from tests.harness.machines import namespaces_missing
 from tests.harness.watching import until
+from tests.system.test_networks import NetworkTestCase
 
 
 class CloudTests(NetworkTestCase):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-from tests.system.test_issued_certificates import give_ca
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import Cluster, long
 from tests.harness.manual import Reader, shell_of
 from tests.harness.restores import RestoreTestCase, await_code, command, lose, save
+from tests.system.test_issued_certificates import give_ca
 
 
 def advised(printed: str) -> str:

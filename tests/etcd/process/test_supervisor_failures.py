@@ -7,8 +7,8 @@ import os
 from e2d.model import (
     ProblemKind,
 )
-from tests.etcd.samples import status
 from tests.etcd.process.test_supervisor import DENIED, SupervisorTests
+from tests.etcd.samples import status
 
 
 class FailureTests(SupervisorTests):

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.data.database import DataFormat, read_data_format
 from e2d.etcd.process.upgrades import PeerEtcd, upgrade_problem
 from e2d.model import EtcdVersion, NodeName
-from tests.etcd.on_disk import locked_database
 from tests.etcd.data.test_membership import FIXTURE
+from tests.etcd.on_disk import locked_database
 from tests.tarballs import extract
 
 ALONE = DataFormat(

@@ -17,8 +17,8 @@ from simulation.contracts.data_directory import STARTED
 from tests.harness.children import dying_with_parent
 from tests.harness.etcds import EtcdLine, Etcds
 from tests.harness.lines import on_newest_line
-from tests.integration.etcd.test_starts import SNAPSHOTS, Learner
 from tests.harness.watching import PATIENCE, is_running, until
+from tests.integration.etcd.test_starts import SNAPSHOTS, Learner
 
 STEPS = (
     "openat,mkdirat,renameat,unlinkat,flock,pwrite64,fallocate,ftruncate,fsync,"

@@ -36,8 +36,8 @@ from tests.harness.s3_proxy import (
     with_header,
 )
 from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
-from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.harness.watching import until
+from tests.integration.snapshots.test_s3 import S3TestCase
 from tests.snapshots.contract import StoreContract
 
 KEY_ID = CREDENTIALS["AWS_ACCESS_KEY_ID"]
