@@ -76,7 +76,7 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
     signature = document.get(_SIGNATURE)
     if not isinstance(signature, str):
         raise KeyMissing(
-            "it is not signed, so it cannot be checked for changes", to_check=True
+            "it is not signed, so e2d cannot check it for changes", to_check=True
         )
     content = {key: value for key, value in document.items() if key != _SIGNATURE}
     given = signature.encode("utf-8", "replace")
@@ -85,12 +85,12 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
         return
     if document.get(_SIGNED_BY) in [_signer_name(each) for each in keys]:
         raise ArchiveError(
-            "its manifest was edited or damaged after a key of this node signed it:"
-            " choose another snapshot from e2d snapshot list"
+            "its manifest was edited or damaged after it was signed with one of this"
+            " node's keys: choose another snapshot from e2d snapshot list"
         )
     raise KeyMissing(
-        "its signature matches no key here, so it cannot be checked for changes"
-        " without the old cluster's caKey (--key) or snapshot.signingKey",
+        "its signature matches no key on this node, so e2d cannot check it for"
+        " changes without the old cluster's caKey (--key) or snapshot.signingKey",
         to_check=True,
     )
 

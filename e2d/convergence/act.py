@@ -265,7 +265,9 @@ class StepRunner:
 
     async def _record_bootstrap(self, step: RecordBootstrap) -> None:
         if await self._directory.bootstrap_record() != step.before:
-            raise StepRefused("the record of foundings changed meanwhile")
+            raise StepRefused(
+                "this node's bootstrap record changed after this step was planned"
+            )
         proposal = step.record.proposal
         if proposal is not None:
             own_id = await self._directory.node_id()
@@ -324,7 +326,9 @@ class StepRunner:
             ):
                 return evolve(step.record, proposal=_with_current_name(proposal, step))
             case _:
-                raise StepRefused("the data directory changed since it was examined")
+                raise StepRefused(
+                    "the data directory changed after this step was planned"
+                )
 
     async def _join_cluster(self, step: JoinCluster) -> None:
         joining = step.joining
@@ -341,7 +345,9 @@ class StepRunner:
     async def _abandon_bootstrap(self, step: AbandonBootstrap) -> None:
         proposal = (await self._directory.bootstrap_record()).proposal
         if proposal is None or proposal.proposal_id != step.proposal_id:
-            raise StepRefused("the record of foundings changed meanwhile")
+            raise StepRefused(
+                "this node's bootstrap record changed after this step was planned"
+            )
         # An etcd that had quorum here isn't stopped, whatever other nodes report.
         await self._directory.check_can_abandon_bootstrap()
         await self._server.stop()
@@ -350,12 +356,14 @@ class StepRunner:
     async def _set_aside(self, step: SetAside) -> None:
         data = await self._directory.examine(self._clock.seconds())
         if not (isinstance(data, HoldsMember) and data.member_id == step.member_id):
-            raise StepRefused("the data directory changed since it was examined")
+            raise StepRefused("the data directory changed after this step was planned")
         if step.rollback is not None and data.last_entry not in {
             None,
             step.rollback.last_entry,
         }:
-            raise StepRefused("the log changed since it was examined")
+            raise StepRefused(
+                "etcd's write-ahead log changed after this step was planned"
+            )
         await self._server.stop()
         why = "removed" if step.rollback is None else "set-back"
         await self._directory.set_aside("replaced" if step.replaced else why)
@@ -363,7 +371,7 @@ class StepRunner:
     async def _restart_member(self, step: RestartMember) -> None:
         data = await self._directory.examine(self._clock.seconds())
         if not (isinstance(data, HoldsMember) and data.member_id == step.member_id):
-            raise StepRefused("the data directory changed since it was examined")
+            raise StepRefused("the data directory changed after this step was planned")
         await self._record_before_start(step.name, data)
         # EXISTING: if the data vanishes right now, etcd must not create a new cluster.
         peers = ((step.name, self._peer_url),)
@@ -386,8 +394,8 @@ class StepRunner:
                 await self._directory.record_member(evolve(data, name=name))
         except DataDirectoryError as error:
             self.warning = (
-                f"{error.message}; until this can be written, a loss of"
-                " the data would look like a new machine"
+                f"{error.message}; etcd is started anyway, but until this file can be"
+                " written, e2d would mistake a loss of the data for a new node"
             )
         else:
             self.warning = None
@@ -415,7 +423,9 @@ class StepRunner:
     async def _record_member(self, step: RecordMember) -> None:
         status = await self._client.status()
         if status.member_id != step.member_id:
-            raise StepRefused("another member answers than a moment ago")
+            raise StepRefused(
+                "a different member now answers at this node's client address"
+            )
         await self._check_is_ours(status)
         name = await self._directory.node_name()
         await self._directory.record_member(
@@ -429,13 +439,15 @@ class StepRunner:
         """Another etcd may have taken the client port before ours did."""
         data = await self._directory.examine(self._clock.seconds())
         if not isinstance(data, HoldsMember):
-            raise StepRefused("etcd answers, and its log cannot be read yet")
+            raise StepRefused(
+                "etcd answers, but its write-ahead log cannot be read yet"
+            )
         answers = (status.cluster_id, status.member_id)
         if answers != (data.cluster_id, data.member_id):
             raise StepRefused(
-                f"another etcd answers (member {format_id(status.member_id)}) than the"
-                f" one whose data is here (member {format_id(data.member_id)}): end it,"
-                " or change clientAddr"
+                f"another etcd (member {format_id(status.member_id)}) answers at this"
+                " node's client address, but the data directory belongs to member"
+                f" {format_id(data.member_id)}: stop that etcd, or change clientAddr"
             )
 
 

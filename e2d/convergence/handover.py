@@ -67,7 +67,8 @@ class Handover:
 
     def _log_failure(self, reason: str) -> None:
         self._log.info(
-            "The cluster could not be told that this member stops: {reason}",
+            "Could not announce this member's shutdown or transfer its leadership; it"
+            " stops anyway: {reason}",
             reason=reason,
         )
 
@@ -75,4 +76,6 @@ class Handover:
         await self._client.put(leaving_key(local_id), b"{}", None)
         if target is not None:
             await self._client.move_leader(target.member_id)
-            self._log.info("{member} leads from now on", member=title(target))
+            self._log.info(
+                "Leadership was transferred to {member}", member=title(target)
+            )

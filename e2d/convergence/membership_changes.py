@@ -111,7 +111,7 @@ the new member would get the old id, and etcd refuses ids of removed members for
 """
 
 
-_SIZE_CHANGED = "the size was changed by somebody else"
+_SIZE_CHANGED = "the cluster's target size was changed after this step was planned"
 
 
 @define(eq=False, kw_only=True)
@@ -148,7 +148,9 @@ class MembershipChanger:
         """
         node_id = self._node_id()
         if node_id is None:
-            raise StepRefused("this node does not know its own id")
+            raise StepRefused(
+                "this node's id has not been read from its data directory yet"
+            )
         await self._wait_for_new_id(step)
         lock = ChangeLock(self._client, node_id, describe(step))
         try:
@@ -202,7 +204,7 @@ class MembershipChanger:
         """
         members = await self._client.members()
         if any(each.member_id in step.member_ids for each in members):
-            raise StepRefused("it is a member after all")
+            raise StepRefused("the member is still in the cluster")
         gone = sorted(step.member_ids)
         await self._client.transact([], _record_deletions(*gone), [])
 
@@ -213,7 +215,7 @@ class MembershipChanger:
         :return: a client of the leader, which the change is to be sent to.
         """
         if not await lock.take(LEASE_SECONDS):
-            raise StepRefused("somebody else changes the membership")
+            raise StepRefused("another change holds the membership lock")
         expected = []
         if not isinstance(step, UpdatePeerURL):
             expected.append(_unchanged(await self._client.get(SIZE), step.size))
@@ -223,10 +225,12 @@ class MembershipChanger:
         _check_members(step, await leader.members())
         if not await lock.confirm(expected, _records_before(step)):
             raise StepRefused(
-                "the key for changes was lost meanwhile, or the size was changed"
+                "the membership lock expired, or the cluster's target size was changed"
             )
         if self._now() - asked_at > MAX_COMPARISON_AGE:
-            raise StepRefused("the members were compared too long ago")
+            raise StepRefused(
+                "the check of the member list took too long to be relied on"
+            )
         self.check_fresh()
         return leader
 
@@ -260,9 +264,11 @@ class MembershipChanger:
         """
         now = self._now()
         if self._looked_at is None or now - self._looked_at > MAX_DECISION_AGE:
-            raise StepRefused("this was decided too long ago")
+            raise StepRefused(
+                f"the step was planned more than {MAX_DECISION_AGE:g} s ago"
+            )
         if self._skipped_seconds() > self._skipped_before:
-            raise StepRefused("this node stood still since it looked")
+            raise StepRefused("this node was suspended after the step was planned")
 
     def _now(self) -> float:
         """Seconds, including those in which this process stood still."""
@@ -279,7 +285,9 @@ class MembershipChanger:
         urls = [each.client_urls for each in members if each.member_id == status.leader]
         client = self._peers.client(urls[0]) if urls else None
         if client is None:
-            raise EtcdUnavailable("the leader", "this node cannot reach it")
+            raise EtcdUnavailable(
+                "the leader", "this node cannot reach any of its client URLs"
+            )
         return client
 
 
@@ -360,8 +368,8 @@ def _check_members(step: MembershipChange, members: Sequence[EtcdMember]) -> Non
     found = frozenset(each.member_id for each in members)
     if found != step.expected_members:
         raise StepRefused(
-            "the members are others than this was decided for:"
-            f" {', '.join(format_id(each) for each in sorted(found))}"
+            "the membership changed after this step was planned; the members are now"
+            f" {', '.join(map(format_id, sorted(found)))}"
         )
     match step:
         case PromoteLearner():
@@ -376,4 +384,4 @@ def _check_role(
     role: EtcdRole, member_id: MemberID, members: Sequence[EtcdMember]
 ) -> None:
     if not any(each.member_id == member_id and each.role is role for each in members):
-        raise StepRefused(f"member {format_id(member_id)} is no {role.value}")
+        raise StepRefused(f"member {format_id(member_id)} is not a {role.value}")

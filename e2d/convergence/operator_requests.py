@@ -68,16 +68,17 @@ class OperatorRequests:
             member, RemovalRequest(replace=False, by=by)
         )
         return (
-            f"{title(found)} is removed as soon as that leaves a majority that serves;"
-            " its node is not invited again"
+            f"{title(found)} will be removed as soon as the remaining members have"
+            " quorum without it; its node will not be invited to join again"
         )
 
     async def replace_member(self, member: str, by: str) -> str:
         """See `IClusterControl.replace_member`."""
         found = await self._request_removal(member, RemovalRequest(replace=True, by=by))
         return (
-            f"{title(found)} is removed once a new node has caught up; or, if it is"
-            " down, once one is there. Start one with an empty disk, if none is"
+            f"{title(found)} will be removed once a new node has caught up or, if the"
+            " member is down, as soon as a new node is available. If there is no"
+            " spare node, start one with an empty disk"
         )
 
     def members_to_remove(
@@ -107,7 +108,7 @@ class OperatorRequests:
         cluster = self._cluster()
         before = cluster.size
         if size == before and not chosen:
-            return f"the cluster has a size of {size} already"
+            return f"the cluster's target size is already {size}"
         wanted = SizeInForce(
             size=size,
             # Recorded so that the configured size doesn't undo this: only a new one
@@ -116,17 +117,20 @@ class OperatorRequests:
             leaving=frozenset(each.member_id for each in to_remove),
         )
         await _or_refuse(self._client.put(SIZE, encode_size(wanted), None))
-        self._log.info("A size of {size} was asked for by {by}", size=size, by=by)
+        self._log.info("The target size was set to {size} by {by}", size=size, by=by)
         self._loop.wake()
         if before is not None and to_remove:
             return (
-                f"members are removed one after the other until {size} are left:"
+                f"members will be removed one at a time, down to {size}:"
                 f" {list_names(map(title, to_remove))}"
             )
         voters = [each for each in cluster.members or () if each.role is EtcdRole.VOTER]
         if before is None or len(voters) >= size:
-            return f"the cluster has a size of {size} from now on"
-        return f"nodes with empty disks are added one after the other, up to {size}"
+            return f"the cluster's target size is now {size}"
+        return (
+            "nodes with empty disks will be added one at a time until the cluster has"
+            f" {size} members"
+        )
 
     def _cluster(self) -> ClusterReport:
         return cluster_report(self._loop.last_situation(), {})
@@ -159,4 +163,6 @@ async def _or_refuse(call: Awaitable[_T]) -> _T:
     try:
         return await call
     except EtcdError as error:
-        raise ClusterChangeRefused(f"{error}; see e2d status") from error
+        raise ClusterChangeRefused(
+            f"{error}; check the cluster with e2d status"
+        ) from error

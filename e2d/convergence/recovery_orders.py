@@ -29,8 +29,9 @@ _REVISION_GOES_BACK = {
     OrderKind.SURVIVORS.value: "The revision goes back if writes are lost",
 }
 _OLD_TOOL = (
-    "the restore tool here cannot raise it, as those from etcd 3.4.27 and 3.5.10 do."
-    " Restart all clients that watch or cache keys afterwards, such as kube-apiserver."
+    "this node's etcd restore tool cannot raise it (that needs etcd 3.4.27, 3.5.10 or"
+    " later). Afterwards, restart all clients that watch or cache keys, such as"
+    " kube-apiserver."
 )
 
 
@@ -74,14 +75,16 @@ class RecoveryOrders:
             raise ClusterChangeRefused(found.refusal)
         if premise not in (None, found.premise):
             raise ClusterChangeRefused(
-                "the cluster has changed since the preview: give the command again"
+                "the cluster has changed since the preview: run the command again"
             )
         try:
             await self._runner.record(situation.recovery.record, found.record)
         except StepRefused as error:
-            raise ClusterChangeRefused(f"{error}: give the command again") from None
+            raise ClusterChangeRefused(f"{error}: run the command again") from None
         self._log.warn(
-            "Ordered by {by}: {what}", by=command.by, what=" ".join(found.lines)
+            "Recovery command from {by}: {what}",
+            by=command.by,
+            what=" ".join(found.lines),
         )
         await self._situation()  # from now on the status has the order
         return found
@@ -95,9 +98,15 @@ class RecoveryOrders:
                 return found
             with suppress(StepRefused):  # the loop was first
                 await self._runner.record(found.before, found.record)
-                self._log.warn("An order is withdrawn: its command was interrupted")
+                self._log.warn(
+                    "A recovery order was withdrawn, because the command that gave it"
+                    " was interrupted"
+                )
             situation = await self._situation()
-        raise ClusterChangeRefused("the record of recoveries keeps changing")
+        raise ClusterChangeRefused(
+            "the order could not be withdrawn, because this node's recovery record"
+            " keeps changing: check with e2d status whether the recovery is running"
+        )
 
 
 def _preview(situation: Situation, command: RecoveryCommand) -> RecoveryPreview:

@@ -119,7 +119,7 @@ class RecoveryRunner:
         """
         async with self._lock:
             if await self._directory.recovery_record() != before:
-                raise StepRefused("the record of recoveries changed meanwhile")
+                raise StepRefused("this node's recovery record changed in the meantime")
             await self._directory.record_recovery(after)
 
     async def _install(self, proposal: RestoreProposal) -> None:
@@ -136,7 +136,9 @@ class RecoveryRunner:
     async def _clear_volatile(self, step: ClearVolatile) -> None:
         proposal, status = step.proposal, await self._client.status()
         if status.cluster_id != proposal.cluster_id:
-            raise StepRefused("another cluster answers than a moment ago")
+            raise StepRefused(
+                "the etcd at this node's client address is not the restored cluster"
+            )
         await mark_restored(self._client, proposal, step.now_at)
 
     # -- jobs -----------------------------------------------------------------------
@@ -151,7 +153,7 @@ class RecoveryRunner:
                 return True
             case RestoreClaim() | FoundingClaim():
                 assert self._claims is not None
-                progress(JobProgress("writing to the store"))
+                progress(JobProgress("writing to the snapshot store"))
                 return await self._claims.claim(request)
             case CompareKeys():
                 progress(JobProgress("hashing the members' keys"))
@@ -165,8 +167,9 @@ class RecoveryRunner:
         data = await self._restorer.prepare(request, progress)
         if data.first_revision == data.revision:
             self._log.warn(
-                "This etcd's tool cannot raise the revision, which goes back to"
-                " {revision}: restart all clients that watch or cache keys",
+                "This version of etcd's restore tool cannot raise the revision, so it"
+                " goes back to {revision}: restart all clients that watch or cache"
+                " keys",
                 revision=data.revision,
             )
         return data
@@ -183,18 +186,23 @@ class RecoveryRunner:
                 await client.get(RESTORED)  # once it answers, it has that revision
                 theirs, since = await client.hash_kv(status.revision)
                 if since != compacted:
-                    raise JobFailed(f"{each.name} is compacting; it is compared later")
+                    raise JobFailed(
+                        f"{each.name} is compacting its database; its keys will be"
+                        " compared later"
+                    )
                 differing += [] if theirs == own else [each.name]
         except EtcdError as error:
             raise JobFailed(str(error)) from None
         if differing:
             self._log.error(
-                "The restored keys differ at {names}", names=", ".join(differing)
+                "After the restore, the keys on {names} differ from those on this"
+                " member: replace those members with e2d member replace",
+                names=", ".join(differing),
             )
         return tuple(differing)
 
     def _client_of(self, member: EtcdMember) -> IEtcdClient:
         client = self._peers.client(member.client_urls)
         if client is None:
-            raise JobFailed(f"{member.name} has no client URL that can be used here")
+            raise JobFailed(f"{member.name} has no client URL that this node can use")
         return client

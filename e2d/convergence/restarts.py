@@ -78,22 +78,28 @@ class RestartRunner:
         """
         node_id = self._node_id()
         if node_id is None:
-            raise StepRefused("this node does not know its own id")
+            raise StepRefused(
+                "this node's id has not been read from its data directory yet"
+            )
         # An earlier e2d may have taken the lock with these words: they must not change.
         lock = ChangeLock(self._client, node_id, "restart its etcd")
         if isinstance(step, StopForRestart):
             await self._stop(step, lock)
         elif not await lock.release_earlier(*_replacing(step.record)):
-            raise StepRefused("the record of restarts changed meanwhile")
+            raise StepRefused(
+                "the restart record in etcd changed after this step was planned"
+            )
 
     async def _stop(self, step: StopForRestart, lock: ChangeLock) -> None:
         await self._reload(step)
         locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)
         if not await lock.take_or_renew(CHANGE_LEASE_SECONDS, *_replacing(locked)):
-            raise StepRefused("another node restarts, or changes the membership")
+            raise StepRefused(
+                "another node is restarting its etcd or changing the membership"
+            )
         members = await self._client.members()
         if {each.member_id for each in members} != step.expected_members:
-            raise StepRefused("the members are others than this was decided for")
+            raise StepRefused("the membership changed after this step was planned")
         if len(members) > 1:
             await self._handover.hand_over(step.member.member_id, step.successor)
         self._check_fresh()
@@ -110,9 +116,11 @@ class RestartRunner:
             problem = await self._restart_problem()
             if problem is None:
                 return
-            reason = f"etcd was not stopped, since it would not start: {problem}"
+            reason = (
+                f"etcd was not stopped, because it would not start again: {problem}"
+            )
         if step.member.member_id in step.record.due:
-            ended = f"at {step.member.name}, {reason}"
+            ended = f"on {step.member.name}, {reason}"
             await _write(self._client, evolve(step.record, ended=ended))
         raise StepRefused(reason)
 
@@ -160,11 +168,16 @@ class RestartOrders:
             try:
                 written = await _write(self._client, record)
             except EtcdError as error:
-                raise ClusterChangeRefused(f"{error}; see e2d status") from error
+                raise ClusterChangeRefused(
+                    f"{error}; check the cluster with e2d status"
+                ) from error
             if written:
                 self._wake()
                 return record.order, True
-        raise ClusterChangeRefused("the record of restarts keeps changing: try again")
+        raise ClusterChangeRefused(
+            "other nodes keep changing the restart record in etcd: run the command"
+            " again"
+        )
 
 
 async def _write(client: IEtcdClient, record: RestartRecord) -> bool:

@@ -135,7 +135,7 @@ class PlanTests(StepsCase):
         bind = RecordBootstrap(record=BOUND, before=BootstrapRecord())
         again = RecordBootstrap(record=BootstrapRecord(), before=BootstrapRecord())
         free = RecordBootstrap(record=BootstrapRecord(), before=BOUND)
-        self.assertIn("changed meanwhile", self.refused(bind, again, free))
+        self.assertIn("record changed", self.refused(bind, again, free))
         self.assertEqual(self.disk.agreement, BOUND)
 
     def test_what_failed(self) -> None:
@@ -176,7 +176,7 @@ class AgreeTests(StepsCase):
         """Not after any other record than the one that it follows."""
         self.disk.agreement = BootstrapRecord(withdrawn=("f",))
         why = self.refused(RecordBootstrap(record=BOUND, before=BootstrapRecord()))
-        self.assertIn("the record of foundings changed meanwhile", why)
+        self.assertIn("record changed", why)
         self.assertEqual(self.disk.agreement, BootstrapRecord(withdrawn=("f",)))
 
 
@@ -233,13 +233,13 @@ class StartClusterTests(StepsCase):
         self.disk.agreement = STARTED
         self.disk.pending_start = FOUNDING
         other = BootstrapRecord(proposal=OTHER, phase=BootstrapPhase.STARTED)
-        self.assertIn("changed since", self.refused(self.start(other)))
+        self.assertIn("directory changed", self.refused(self.start(other)))
         self.assertEqual(self.server.started, [])
 
     def test_data(self) -> None:
         """Nothing is founded over what somebody put there since."""
         self.disk.write(self.one.holds)
-        self.assertIn("changed since", self.refused(self.start(STARTED)))
+        self.assertIn("directory changed", self.refused(self.start(STARTED)))
         self.assertEqual(self.server.started, [])
         self.assertEqual(self.disk.agreement, BootstrapRecord())
 
@@ -310,7 +310,7 @@ class MemberTests(StepsCase):
     def test_restart_another(self) -> None:
         """Whose data is there is looked at again: a disk may have been changed."""
         self.disk.write(self.one.holds)
-        self.assertIn("changed since", self.refused(self.start(MemberID(1))))
+        self.assertIn("directory changed", self.refused(self.start(MemberID(1))))
         self.assertEqual(self.server.started, [])
 
     def test_restart(self) -> None:
@@ -342,7 +342,7 @@ class MemberTests(StepsCase):
         """A newer log that was put there meanwhile is not set aside."""
         step = SetAside(member_id=self.one.holds.member_id, rollback=SET_BACK)
         self.disk.write(evolve(self.one.holds, last_entry=evolve(LAST, index=1000)))
-        self.assertIn("the log changed since", self.refused(step))
+        self.assertIn("log changed", self.refused(step))
         self.assertEqual(self.disk.aside, [])
         self.disk.write(evolve(self.one.holds, last_entry=LAST))
         self.done(step)
@@ -352,7 +352,7 @@ class MemberTests(StepsCase):
         self.disk.write(self.one.holds)
         self.done(self.start(self.one.holds.member_id))
         why = self.refused(SetAside(member_id=MemberID(1)))
-        self.assertIn("changed since", why)
+        self.assertIn("directory changed", why)
         self.assertEqual((self.server.stops, self.disk.aside), (0, []))
 
     def test_record_a_stranger(self) -> None:
@@ -362,14 +362,14 @@ class MemberTests(StepsCase):
         )
         self.disk.write(self.one.holds)
         why = self.refused(RecordMember(member_id=self.one.etcd.member_id))
-        self.assertIn("another etcd answers", why)
+        self.assertIn("another etcd", why)
         self.assertIsNone(self.disk.last_member)
 
     def test_record_another(self) -> None:
         """Not somebody else than a moment ago."""
         self.disk.write(self.one.holds)
         why = self.refused(RecordMember(member_id=MemberID(1)))
-        self.assertIn("another member answers than a moment ago", why)
+        self.assertIn("different member", why)
         self.assertIsNone(self.disk.last_member)
 
     def test_record(self) -> None:
@@ -401,7 +401,7 @@ class AbandonTests(StepsCase):
     def test_another(self) -> None:
         """Etcd runs on for a founding that nobody withdrew."""
         why = self.refused(AbandonBootstrap(proposal_id=OTHER.proposal_id))
-        self.assertIn("the record of foundings changed meanwhile", why)
+        self.assertIn("record changed", why)
         self.assertEqual(self.server.stops, 0)
         self.assertEqual(self.disk.agreement, STARTED)
 

@@ -120,7 +120,7 @@ class KeyTests(ChangingCase):
         """Who comes second changes nothing, not even what is noted."""
         self.put(CHANGE, b"another's")
         why = self.refused(self.begun(self.changer().change(self.add())))
-        self.assertEqual(why, "somebody else changes the membership")
+        self.assertIn("holds the membership lock", why)
         self.assertEqual(self.value(CHANGE), b"another's")
         self.assertIsNone(self.value(JOINING))
         self.assertEqual(self.roles(), VOTERS)
@@ -132,7 +132,7 @@ class KeyTests(ChangingCase):
         self.put(CHANGE, b"another's")
         self.clock.advance(0.5)
         why = self.refused(doing)
-        self.assertIn("the key for changes was lost meanwhile", why)
+        self.assertIn("lock expired", why)
         self.assertIsNone(self.value(JOINING))
         self.assertEqual(self.roles(), VOTERS)
 
@@ -143,7 +143,7 @@ class KeyTests(ChangingCase):
         self.put(CHANGE, b"another's")
         self.clock.advance(0.5)
         why = self.refused(doing)
-        self.assertIn("the key for changes was lost meanwhile", why)
+        self.assertIn("lock expired", why)
         self.assertEqual(self.roles(), VOTERS)
 
     def test_another_size(self) -> None:
@@ -152,9 +152,7 @@ class KeyTests(ChangingCase):
         self.put(SIZE, encode_size(SizeInForce(size=5, configured=3)))
         for step in (self.add(), self.remove(self.followers[0])):
             doing = self.begun(self.changer().change(evolve(step, size=three)))
-            self.assertEqual(
-                self.refused(doing), "the size was changed by somebody else"
-            )
+            self.assertIn("size was changed after", self.refused(doing))
             self.refused(self.begun(self.changer().change(step)))
         self.assertEqual(self.roles(), VOTERS)
         self.assertIsNone(self.value(CHANGE))
@@ -168,7 +166,7 @@ class KeyTests(ChangingCase):
         doing = self.begun(self.changer().change(step))
         self.put(SIZE, encode_size(SizeInForce(size=5, configured=3)))
         self.clock.advance(0.5)
-        self.assertIn("the size was changed", self.refused(doing))
+        self.assertIn("size was changed", self.refused(doing))
         self.assertEqual(self.roles(), VOTERS)
 
     def test_the_same_size(self) -> None:
@@ -181,7 +179,7 @@ class KeyTests(ChangingCase):
     def test_no_id(self) -> None:
         """A node that cannot read its disk cannot say who it is."""
         doing = self.begun(self.changer(node_id=None).change(self.add()))
-        self.assertEqual(self.refused(doing), "this node does not know its own id")
+        self.assertIn("node's id", self.refused(doing))
         self.assertEqual(self.client.calls, [])
 
 
@@ -193,7 +191,7 @@ class ComparedTests(ChangingCase):
         step = self.add()
         self.changed(self.add(NodeID("00000000000000cc")), self.changer())
         why = self.refused(self.begun(self.changer().change(step)))
-        self.assertIn("the members are others than this was decided for", why)
+        self.assertIn("membership changed", why)
         # For whom the one is that was added: not what would have been added.
         first = JoiningRecord(node_id=NodeID("00000000000000cc"), peer_url=URL)
         self.assertEqual(self.value(JOINING), encode_joining(first))
@@ -203,7 +201,7 @@ class ComparedTests(ChangingCase):
         self.client.slowness = 1.1
         doing = self.begun(self.changer().change(self.add()))
         self.clock.advance(1.1)
-        self.assertEqual(self.refused(doing), "the members were compared too long ago")
+        self.assertIn("took too long", self.refused(doing))
         self.assertEqual(self.roles(), VOTERS)
 
     def test_after_standing_still(self) -> None:
@@ -215,7 +213,7 @@ class ComparedTests(ChangingCase):
         doing = self.begun(changer.change(self.add()))
         unseen[0] = 3607.0
         self.clock.advance(0.1)
-        self.assertEqual(self.refused(doing), "the members were compared too long ago")
+        self.assertIn("took too long", self.refused(doing))
         self.assertEqual(self.roles(), VOTERS)
 
     def test_standing_still_before(self) -> None:
@@ -225,7 +223,7 @@ class ComparedTests(ChangingCase):
         changer.begin_turn()
         unseen[0] = 11.0
         why = self.refused(self.begun(changer.change(self.add())))
-        self.assertIn("this node stood still since it looked", why)
+        self.assertIn("suspended", why)
         self.assertEqual(self.roles(), VOTERS)
         changer.begin_turn()
         self.changed(self.add(), changer)
@@ -236,7 +234,7 @@ class ComparedTests(ChangingCase):
         changer.begin_turn()
         self.clock.advance(15.1)
         why = self.refused(self.begun(changer.change(self.add())))
-        self.assertIn("this was decided too long ago", why)
+        self.assertIn("s ago", why)
         self.assertEqual(self.roles(), VOTERS)
 
     def test_in_time(self) -> None:
@@ -280,7 +278,7 @@ class ComparedTests(ChangingCase):
         """Who votes already is not promoted."""
         step = PromoteLearner(member_id=self.member("n2"), expected_members=self.ids())
         why = self.refused(self.begun(self.changer().change(step)))
-        self.assertIn("is no learner", why)
+        self.assertIn("not a learner", why)
 
     def test_move_a_learner(self) -> None:
         """A learner would be promoted by it (etcd#21694)."""
@@ -290,7 +288,7 @@ class ComparedTests(ChangingCase):
             member_id=learner, peer_url="http://n5:2380", expected_members=self.ids()
         )
         why = self.refused(self.begun(self.changer().change(step)))
-        self.assertIn("is no voter", why)
+        self.assertIn("not a voter", why)
         self.assertIn((URL, EtcdRole.LEARNER), self.roles())
 
     def test_move(self) -> None:
@@ -327,7 +325,9 @@ class AddTests(ChangingCase):
         self.assertEqual(changer.changes, {})
         self.client.lost.clear()
         self.expired()
-        self.assertIn("are others", self.refused(self.begun(changer.change(step))))
+        self.assertIn(
+            "membership changed", self.refused(self.begun(changer.change(step)))
+        )
         self.assertEqual(len(self.roles()), 4)
 
     def test_never_sent(self) -> None:
@@ -408,9 +408,9 @@ class RemoveTests(ChangingCase):
         self.assertEqual(len(self.ids()), 2)
         self.clock.advance(1.1)
         other = self.changer(self.client_of(self.leader), node_id=THERE)
-        self.assertEqual(
+        self.assertIn(
+            "holds the membership lock",
             self.refused(self.begun(other.change(self.add()))),
-            "somebody else changes the membership",
         )
         self.assertNoResult(doing)
         self.clock.advance(0.2)
@@ -455,9 +455,9 @@ class UnansweredTests(ChangingCase):
         self.failureResultOf(self.begun(self.changer().change(step)), EtcdUnavailable)
         other = self.changer(self.client_of(self.followers[0]), node_id=THERE)
         self.clock.pump([1.0] * 28)
-        self.assertEqual(
+        self.assertIn(
+            "holds the membership lock",
             self.refused(self.begun(other.change(self.add(THERE)))),
-            "somebody else changes the membership",
         )
         self.expired()
 
@@ -538,7 +538,7 @@ class ForgetTests(ChangingCase):
         """Who is a member by a list that a quorum proves keeps its seat."""
         step = ForgetMembers(member_ids=frozenset({self.gone[0], self.member("n2")}))
         why = self.refused(self.begun(self.changer().forget(step)))
-        self.assertEqual(why, "it is a member after all")
+        self.assertIn("still in", why)
         self.assertEqual(self.left(), [True, True, True])
 
     def test_no_quorum(self) -> None:

@@ -88,5 +88,5 @@ class RecordClusterTests(MembersCase):
         seven = SizeInForce(size=7, configured=7)
         doing = self.begun(self.changer().record(record(seven, THREE)))
         why = str(self.failureResultOf(doing, StepRefused).value)
-        self.assertEqual(why, "the size was changed by somebody else")
+        self.assertIn("size was changed after", why)
         self.assertEqual(self.value(SIZE), encode_size(FIVE))

@@ -66,7 +66,7 @@ class RemoveTests(RequestsCase):
         """The request is in etcd once it is taken, with who asked."""
         word = format_id(self.member_id(self.second))
         said = self.told(self.requests.remove_member(word, "uid 0"))
-        self.assertIn("is not invited again", said)
+        self.assertIn("not be invited", said)
         self.assertEqual(
             self.value(removal_request_key(self.member_id(self.second))),
             encode_removal_request(RemovalRequest(replace=False, by="uid 0")),
@@ -137,7 +137,7 @@ class RemoveTests(RequestsCase):
         """What could not be put on record was not asked for, and it is said so."""
         self.world.kill(self.first)
         why = self.refused(self.requests.remove_member(f"n-{self.second}", "uid 0"))
-        self.assertIn("see e2d status", why)
+        self.assertIn("e2d status", why)
         self.run_for(60)
         self.assertEqual(self.voters(), self.hosts)
 
@@ -221,9 +221,7 @@ class ScaleTests(RequestsCase):
     def test_on_record(self) -> None:
         """The size in force is another one, of the same configuration."""
         said = self.told(self.requests.scale(5, "uid 0"))
-        self.assertEqual(
-            said, "nodes with empty disks are added one after the other, up to 5"
-        )
+        self.assertIn("has 5 members", said)
         five = SizeInForce(size=5, configured=3)
         self.assertEqual(self.value(SIZE), encode_size(five))
         self.run_for(60)
@@ -240,7 +238,7 @@ class ScaleTests(RequestsCase):
     def test_down(self) -> None:
         """One after the other is removed."""
         said = self.told(self.requests.scale(1, "uid 0"))
-        self.assertIn("removed one after the other until 1 are left: n-", said)
+        self.assertIn("down to 1: n-", said)
         self.run_for(120)
         self.assertEqual(len(self.voters()), 1)
 
@@ -275,12 +273,12 @@ class ScaleTests(RequestsCase):
         self.told(self.requests.scale(5, "uid 0"))
         self.run_for(10)
         said = self.told(self.requests.scale(3, "uid 0"))
-        self.assertEqual(said, "the cluster has a size of 3 from now on")
+        self.assertIn("now 3", said)
 
     def test_nothing_new(self) -> None:
         """To ask for what is so writes nothing."""
         said = self.told(self.requests.scale(3, "uid 0"))
-        self.assertEqual(said, "the cluster has a size of 3 already")
+        self.assertIn("already 3", said)
 
     def test_even(self) -> None:
         """No size that survives no more than the one below."""
@@ -294,7 +292,7 @@ class ScaleTests(RequestsCase):
         """What could not be written is not in force."""
         self.world.kill(self.first)
         why = self.refused(self.requests.scale(5, "uid 0"))
-        self.assertIn("see e2d status", why)
+        self.assertIn("e2d status", why)
 
 
 class UnclearTests(RequestsCase):
@@ -321,7 +319,7 @@ class UnclearTests(RequestsCase):
         self.assertEqual(self.world.membership_history(), [])
         requests = self.nodes[self.leader()].requests
         said = self.told(requests.scale(3, "uid 0"))
-        self.assertEqual(said, "the cluster has a size of 3 from now on")
+        self.assertIn("now 3", said)
         self.run_for(100)
         rest = [host for host in self.hosts if host != gone]
         self.assertEqual(self.voters(), [*rest, fresh])

@@ -189,7 +189,7 @@ class LoopTests(NodeCase):
         plan = Plan(steps=(step,), reason="", look_again=5.0)
         acting = Deferred.fromCoroutine(node.step_runner.perform(plan))
         failure = self.failureResultOf(acting, StepFailed)
-        self.assertIn("are others than this was decided for", str(failure.value))
+        self.assertIn("membership changed", str(failure.value))
 
     def test_a_long_wait(self) -> None:
         """Seconds that pass are no news: one decision, and a line when it lasts."""

@@ -168,7 +168,7 @@ class RefusedTests(FetchingTestCase):
         path = self.files(".json")[-1]
         document = json.loads(path.read_bytes())
         path.write_text(json.dumps({**document, "revision": 99}))
-        self.assertIn("its signature matches no key here", self.error(None))
+        self.assertIn("matches no key", self.error(None))
 
     def sign_anew(self, key: bytes | None) -> Path:
         """Write the newest manifest as this version does."""

@@ -139,7 +139,7 @@ class StopTests(ClusterTestCase):
         """Who led and was stopped, and who it was: one that had the time to tell."""
         for _ in range(STOPS):
             leader, identity = self.stopped(cluster)
-            if "leads from now on" in leader.log():
+            if "Leadership was transferred" in leader.log():
                 return leader, identity
             # Another was elected just before, or it was too busy for three seconds.
             leader.start()

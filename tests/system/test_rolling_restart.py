@@ -139,7 +139,7 @@ class TroubleTests(ClusterTestCase):
         pid = second.etcd_pid()
         second.configure(evictAfter="soon")
         done = roll(first)
-        self.assertRegex(done.err.splitlines()[-1], "at n2, .*evictAfter")
+        self.assertRegex(done.err.splitlines()[-1], "n2, .*evictAfter")
         self.assertEqual((done.code, second.etcd_pid()), (1, pid))
 
     def test_does_not_come_back(self) -> None:

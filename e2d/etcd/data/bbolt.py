@@ -97,7 +97,7 @@ class Database:
         for _ in range(_MAXIMUM_DEPTH):
             own_number, flags, count, _ = PAGE.unpack(self._part(number, 0, PAGE.size))
             if own_number != number or flags not in {LEAF_PAGE, BRANCH_PAGE}:
-                raise BboltError(f"page {number} is not where it should be")
+                raise BboltError(f"database page {number} has an invalid header")
             if not count:
                 return None
             if flags == LEAF_PAGE:
@@ -106,7 +106,7 @@ class Database:
                 _, position, key_size, _ = LEAF_ELEMENT.unpack(element)
                 return self._part(number, at + position, key_size)
             number = _children(self._page(number), count, None)[-1]
-        raise BboltError("the tree is too deep")
+        raise BboltError("the database's tree of pages is too deep")
 
     def _find_bucket(self, name: bytes) -> bytes | None:
         pairs = self._walk(self._page(self._meta.root), 0, name)
@@ -117,12 +117,12 @@ class Database:
     def _part(self, number: int, at: int, size: int) -> bytes:
         """Read some bytes of a page or of its overflow pages."""
         if number >= self._meta.page_count or size > _MAXIMUM_PAGE_BYTES:
-            raise BboltError(f"page {number} is out of bounds")
+            raise BboltError(f"database page {number} is out of bounds")
         return _slice(self._read(number * self._meta.page_size + at, size), 0, size)
 
     def _bucket(self, value: bytes) -> bytes:
         if len(value) < BUCKET.size:
-            raise BboltError("a bucket has no header")
+            raise BboltError("a database bucket has no header")
         root, _ = BUCKET.unpack_from(value)
         return self._page(root) if root else value[BUCKET.size :]
 
@@ -130,23 +130,23 @@ class Database:
         """Read a page together with its overflow pages."""
         size = self._meta.page_size
         if not _FIRST_PAGE <= number < self._meta.page_count:
-            raise BboltError(f"page {number} is out of bounds")
+            raise BboltError(f"database page {number} is out of bounds")
         self._pages_left -= 1
         if self._pages_left < 0:
-            raise BboltError("too many pages")
+            raise BboltError("the database refers to too many pages")
         page = self._read(number * size, size)
         if len(page) < size:
-            raise BboltError(f"page {number} is beyond the end of the file")
+            raise BboltError(f"database page {number} is beyond the end of the file")
         own_number, _, _, overflow = PAGE.unpack_from(page)
         if own_number != number:
-            raise BboltError(f"page {number} is not where it should be")
+            raise BboltError(f"database page {number} has an invalid header")
         whole = (overflow + 1) * size
         if whole > _MAXIMUM_PAGE_BYTES:
-            raise BboltError(f"page {number} is too long")
+            raise BboltError(f"database page {number} is too long")
         if overflow:
             page = self._read(number * size, whole)
         if len(page) < whole:
-            raise BboltError(f"page {number} is beyond the end of the file")
+            raise BboltError(f"database page {number} is beyond the end of the file")
         return page
 
     def _walk(self, page: bytes, depth: int, wanted: bytes | None) -> Iterator[_Pair]:
@@ -156,9 +156,9 @@ class Database:
         :param wanted: search only the subtree that has this key; None for all.
         """
         if depth > _MAXIMUM_DEPTH:
-            raise BboltError("the tree is too deep")
+            raise BboltError("the database's tree of pages is too deep")
         if len(page) < PAGE.size:
-            raise BboltError("a page has no header")
+            raise BboltError("a database page has no header")
         _, flags, count, _ = PAGE.unpack_from(page)
         if flags & LEAF_PAGE:
             yield from _leaf(page, count)
@@ -166,7 +166,7 @@ class Database:
             for child in _children(page, count, wanted):
                 yield from self._walk(self._page(child), depth + 1, wanted)
         else:
-            raise BboltError("a page is neither leaf nor branch")
+            raise BboltError("a database page is neither a leaf nor a branch")
 
 
 def open_database(read: Read) -> Database:
@@ -184,13 +184,15 @@ def open_database(read: Read) -> Database:
             metas.append(second)
     valid = [meta for meta in metas if meta is not None]
     if not valid:
-        raise BboltError("no valid meta page: not a bbolt file, or a torn one")
+        raise BboltError(
+            "the file has no valid meta page: it is not a bbolt database, or is damaged"
+        )
     return Database(read, max(valid, key=lambda meta: meta.transaction))
 
 
 def _slice(page: bytes, start: int, size: int) -> bytes:
     if start + size > len(page):
-        raise BboltError("an element is out of its page")
+        raise BboltError("an element extends beyond its database page")
     return page[start : start + size]
 
 

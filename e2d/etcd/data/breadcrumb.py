@@ -84,9 +84,9 @@ def write_breadcrumb(
 def _problem(error: OSError | ValueError, path: str) -> str:
     what = error.strerror if isinstance(error, OSError) else str(error)
     return (
-        f"{path}: could not keep the breadcrumb that tells a volume that is not "
-        f"mounted from an empty one: {what}; let e2d write there, or set "
-        "$STATE_DIRECTORY to a directory on the host's own disk"
+        f"{path}: could not write this breadcrumb file, which lets e2d distinguish an"
+        f" unmounted data volume from an empty one: {what}; give e2d write access"
+        " there, or set $STATE_DIRECTORY to a directory on the host's own disk"
     )
 
 

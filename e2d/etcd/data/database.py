@@ -88,7 +88,9 @@ def _members(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[EtcdMember]:
     for key, value in pairs:
         entry = json.loads(value)
         if not isinstance(entry, dict) or not _MEMBER_KEY.fullmatch(key):
-            raise BboltError("a member is not a JSON object under its id")
+            raise BboltError(
+                "a member entry in the database is not a JSON object under its id"
+            )
         name, client_urls = attributes_of(entry)
         learner = entry.get("isLearner") is True
         yield EtcdMember(

@@ -314,7 +314,9 @@ class DataDirectory:
         try:
             remove_file(mark)
         except OSError as error:
-            raise disk_error(error, mark, "remove the mark") from error
+            raise disk_error(
+                error, mark, "remove the marker file of etcd's first start"
+            ) from error
         return write_breadcrumb(breadcrumb, self._state_directory)
 
     async def set_aside(self, reason: str) -> str:

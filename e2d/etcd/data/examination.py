@@ -74,7 +74,9 @@ from e2d.model import (
 
 __all__ = ["DirectoryExaminer"]
 
-_REMEDY = "repair it, or move the data directory away to start without its data"
+_REMEDY = (
+    "repair the data directory, or move it away to start this node without its data"
+)
 
 _NO_FILES = MemberFiles(
     mark=None,
@@ -123,9 +125,14 @@ class DirectoryExaminer:
         except DataDirectoryError as error:
             return Unreadable(reason=error.message)
         except OSError as error:
-            return Unreadable(reason=disk_error(error, member, "look at it").message)
+            return Unreadable(
+                reason=disk_error(error, member, "examine etcd's data").message
+            )
         except (WalError, ValueError) as error:
-            why = f"{member}: cannot be understood: {error}; {_REMEDY}"
+            why = (
+                f"{member}: etcd's data is damaged or has an unknown format: {error};"
+                f" {_REMEDY}"
+            )
             return Unreadable(reason=why)
 
     def _decide(self, member: str, since: float) -> DataState:
@@ -248,18 +255,25 @@ def _has_start_mark(files: MemberFiles, last: LastStart, e2d_directory: str) -> 
 
 def _unreadable(member: str, files: MemberFiles) -> Unreadable:
     """The state of a directory with files from which etcd can't start."""
-    log = "no log" if files.wal_head is None else "a log without a single entry"
+    log = (
+        "no write-ahead log (WAL)"
+        if files.wal_head is None
+        else "an empty write-ahead log (WAL)"
+    )
     unexpected = files.foreign_file or files.raft_snapshot
     if unexpected is not None:
-        what = f"it holds {unexpected} but {log}"
+        what = f"the directory holds {unexpected} but {log}"
     elif files.wal_tmp_unwritten is False:
-        what = f"there is {log}, and there are entries in {WAL_TMP}"
+        what = f"the directory has {log}, but {WAL_TMP} has entries"
     elif files.members is None:
-        what = f"there is {log}, and the database is damaged or in use"
+        what = f"the directory has {log}, and the database is damaged or in use"
     elif files.members:
-        what = f"there is a database of a member but {log}"
+        what = f"the directory has a member's database but {log}"
     elif files.wal_head is not None:
-        what = "there is a log without a single entry: etcd would wait for ever"
+        what = "the write-ahead log (WAL) has no entries, so etcd would wait for ever"
     else:
-        what = "there is an interrupted start of etcd that e2d did not make"
+        what = (
+            "the files are from an interrupted first start of etcd, which e2d did not"
+            " launch"
+        )
     return Unreadable(reason=f"{member}: {what}; {_REMEDY}")

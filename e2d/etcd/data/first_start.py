@@ -85,8 +85,8 @@ def record_bootstrap(
         )
         if not again and not isinstance(state, Empty):
             raise DataDirectoryError(
-                f"{path}: no cluster is founded here: the directory is "
-                f"{type(state).__name__}, not Empty"
+                f"{path}: cannot bootstrap a cluster, because the data directory is"
+                f" not new and empty (its state is {type(state).__name__})"
             )
         _prepare_member_directory(path, start_mark(proposal, node_id))
     write_record(own, BOOTSTRAP, record)
@@ -114,14 +114,15 @@ def _check_final_decisions(
         same = after.proposal is not None and after.proposal.proposal_id == current
         if not (same and after.started):
             raise DataDirectoryError(
-                f"{record_path}: founding {current} was started here and is not"
-                " replaced; move the data directory away to found anew"
+                f"{record_path}: bootstrap {current} was already started on this node"
+                " and cannot be replaced by another; to bootstrap again, move the"
+                " data directory away"
             )
     forgotten = sorted(set(before.withdrawn) - set(after.withdrawn))
     if forgotten:
         raise DataDirectoryError(
-            f"{record_path}: founding {forgotten[0]} was withdrawn here, and that stays"
-            " so"
+            f"{record_path}: bootstrap {forgotten[0]} was withdrawn on this node, and"
+            " a withdrawal cannot be undone"
         )
 
 
@@ -148,13 +149,14 @@ def record_joining(
     joining_from_json(record, os.path.join(own, f"{JOINING}.json"))
     if not isinstance(state, Empty | NeverWritten | Lost | Missing):
         raise DataDirectoryError(
-            f"{path}: nothing joins from here: the directory is "
-            f"{type(state).__name__}, not Empty"
+            f"{path}: cannot join a cluster, because the data directory is not empty"
+            f" (its state is {type(state).__name__})"
         )
     if _was_member_started(own, joining, state):
         raise DataDirectoryError(
-            f"{path}: member {format_id(joining.member_id)} was started here and its "
-            "data is gone: another must be added in its place"
+            f"{path}: member {format_id(joining.member_id)} already ran on this node"
+            " and its data is gone, so it cannot start again: it must be replaced by"
+            " a new member"
         )
     mark = start_mark(joining, node_id)
     _set_aside_other_start(path, mark, now_at)
@@ -183,9 +185,11 @@ def _set_aside_other_start(path: str, mark: bytes, now_at: datetime) -> None:
     try:
         same = read_file(where, _MARK_BYTES) == mark
     except OSError as error:
-        raise disk_error(error, where, "read the mark") from error
+        raise disk_error(
+            error, where, "read the marker file of etcd's first start"
+        ) from error
     except ValueError as error:
-        raise DataDirectoryError(f"{where}: {error}; remove it") from error
+        raise DataDirectoryError(f"{where}: {error}; remove this file") from error
     if not same and _leftovers(path):
         set_aside(path, "start of another", now_at)
 
@@ -202,7 +206,7 @@ def _names(directory: str) -> set[str]:
     except FileNotFoundError:
         return set()
     except OSError as error:
-        raise disk_error(error, directory, "look into it") from error
+        raise disk_error(error, directory, "list the directory") from error
 
 
 def _prepare_member_directory(path: str, mark: bytes) -> None:
@@ -225,7 +229,9 @@ def _prepare_member_directory(path: str, mark: bytes) -> None:
             sync_directory(member)
         write_file(os.path.join(member, START_MARK), mark)
     except OSError as error:
-        raise disk_error(error, member, "prepare it for etcd") from error
+        raise disk_error(
+            error, member, "prepare the directory for etcd's first start"
+        ) from error
 
 
 def check_can_abandon_bootstrap(path: str) -> None:
@@ -266,8 +272,8 @@ def _record_after_abandon(path: str) -> dict[str, object] | None:
         return None
     if read_member_identity(own) is not None or read_joining(own) is not None:
         raise DataDirectoryError(
-            f"{path}: founding {bootstrap.proposal.proposal_id} is not abandoned: a "
-            "member of a cluster has lived here since"
+            f"{path}: bootstrap {bootstrap.proposal.proposal_id} cannot be abandoned,"
+            " because this node has since run as a member of a cluster"
         )
     withdrawn = (*bootstrap.withdrawn, bootstrap.proposal.proposal_id)
     after = evolve(bootstrap, proposal=None, phase=None, withdrawn=withdrawn)

@@ -97,8 +97,9 @@ def _check_not_foreign(directory: str) -> None:
     others = sorted(names - {"lost+found"})
     if others and not names & {"member", "e2d"}:
         raise DataDirectoryError(
-            f"{directory}: it holds {others[0]} and no data of etcd's; name an empty"
-            " or a new directory as dataDir"
+            f"{directory}: the data directory holds {others[0]} but no etcd data, so"
+            " it may belong to another program; set dataDir to an empty or new"
+            " directory"
         )
 
 
@@ -121,8 +122,8 @@ def _lock(path: str) -> int:
         holder = os.pread(descriptor, _PID_BYTES, 0).strip().decode("ascii", "replace")
         os.close(descriptor)
         raise DataDirectoryError(
-            f"{path}: another e2d (pid {holder or 'unknown'}) uses this data "
-            "directory; stop it, or name another dataDir"
+            f"{path}: another e2d (pid {holder or 'unknown'}) uses this data"
+            " directory; stop it, or set dataDir to another directory"
         ) from None
     except OSError:
         os.close(descriptor)

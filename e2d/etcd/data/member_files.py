@@ -206,7 +206,9 @@ def read_wal_head(path: str) -> WalHead | None:
         os.close(descriptor)
     if not head.unwritten or newest.startswith("0" * 16):
         return head
-    raise WalError(f"{newest} is empty but not the first of the log")
+    raise WalError(
+        f"the WAL file {newest} is empty, but is not the first file of the log"
+    )
 
 
 def _is_unwritten(path: str) -> bool | None:

@@ -231,7 +231,7 @@ class _MembershipState:
 def _json_object(value: int | bytes | None) -> Mapping[str, object]:
     found = json.loads(bytes_value(value) or b"{}")
     if not isinstance(found, dict):
-        raise WalError("a change of members is no JSON object")
+        raise WalError("a membership change in the WAL is not a JSON object")
     return found
 
 
@@ -255,7 +255,9 @@ def _files_after(files: list[str], index: int) -> list[str]:
     firsts = [int(os.path.basename(file)[17:33], 16) for file in files]
     older = [at for at, first in enumerate(firsts) if first <= index + 1]
     if not older:
-        raise WalError("entries are missing between the newest snapshot and the log")
+        raise WalError(
+            "entries are missing between the newest Raft snapshot and the WAL"
+        )
     return files[older[-1] :]
 
 
@@ -293,10 +295,10 @@ class _MembershipEntries:
     def add_block(self, block: Block, descriptor: int) -> None:
         """Search a block of the log."""
         if self._cut_off and block.record_words:
-            raise WalError("a record in the middle of the log is damaged")
+            raise WalError("a record in the middle of the WAL is damaged")
         self._read_bytes += len(block.content)
         if self._read_bytes > MAXIMUM_LOG_BYTES:
-            raise WalError("there is too much log since the newest snapshot")
+            raise WalError("the WAL since the newest Raft snapshot is too long to read")
         content, match = block.content, _entry_pattern(self._term).match
         for word in block.record_words:
             found = match(content, word * 4 + 8)
@@ -331,7 +333,7 @@ class _MembershipEntries:
         if index <= self._after or why == _ANOTHER_TERM:
             return
         if len(self._found) >= _MAXIMUM_CHANGES:
-            raise WalError("there are too many changes of members in the log")
+            raise WalError("the WAL has too many membership changes to read")
         self._found.append(
             _Entry(index, why == _CHANGES_MEMBERS, bytes_value(values.get(4)))
         )
@@ -406,20 +408,22 @@ def _read_snapshot(path: str) -> SnapshotMembership:
     try:
         return _parse_snapshot(content or b"")
     except (ValueError, RecursionError) as error:
-        raise WalError(f"{path} is not JSON within") from error
+        raise WalError(
+            f"the Raft snapshot {path} does not contain valid JSON"
+        ) from error
 
 
 def _parse_snapshot(content: bytes) -> SnapshotMembership:
     outer = dict(protobuf_fields(content))
     snapshot = bytes_value(outer.get(2))
     if integer_field(outer, 1) != crc32c(0, snapshot):
-        raise WalError("a snapshot of raft's has another checksum than it says")
+        raise WalError("a Raft snapshot has a wrong checksum")
     inner = dict(protobuf_fields(snapshot))
     store = json.loads(bytes_value(inner.get(1)))
     root = store.get("Root") if isinstance(store, dict) else None
     members = dict(_members_in_store(_child_node(_child_node(root, "0"), "members")))
     if not members:
-        raise WalError("a snapshot of raft's has no members")
+        raise WalError("a Raft snapshot lists no members")
     return SnapshotMembership(
         index=integer_field(dict(protobuf_fields(bytes_value(inner.get(2)))), 2),
         members=members,
@@ -439,7 +443,7 @@ def _members_in_store(node: object) -> Iterator[tuple[MemberID, EtcdMember]]:
         path = each.get("Path") if isinstance(each, dict) else None
         found = _MEMBER_PATH.fullmatch(path) if isinstance(path, str) else None
         if found is None:
-            raise WalError("a snapshot of raft's has a member without an id")
+            raise WalError("a Raft snapshot lists a member without an id")
         member_id = MemberID(int(found[1], 16))
         raft = _node_value(_child_node(each, "raftAttributes"))
         name, client_urls = attributes_of(_node_value(_child_node(each, "attributes")))

@@ -49,7 +49,7 @@ def read_record(directory: str, name: str) -> Mapping[str, object] | None:
             return None
         return Fields(parse_json(content, _LIMIT_BYTES)).document
     except OSError as error:
-        raise disk_error(error, path, "read the record") from error
+        raise disk_error(error, path, "read e2d's record") from error
     except ValueError as error:
         raise _invalid_record(path, error) from error
 
@@ -84,13 +84,14 @@ def write_record(directory: str, name: str, record: Mapping[str, object]) -> Non
     content = json.dumps(dict(record), indent=1, sort_keys=True).encode() + b"\n"
     if len(content) > _LIMIT_BYTES:
         raise DataDirectoryError(
-            f"{path}: not written: it would be longer than {_LIMIT_BYTES} bytes"
+            f"{path}: the record was not written, because it would be longer than"
+            f" {_LIMIT_BYTES} bytes"
         )
     try:
         make_directory(directory)
         write_file(path, content)
     except OSError as error:
-        raise disk_error(error, path, "write the record") from error
+        raise disk_error(error, path, "write e2d's record") from error
 
 
 def remove_record(directory: str, name: str) -> None:
@@ -103,7 +104,7 @@ def remove_record(directory: str, name: str) -> None:
     try:
         remove_file(path)
     except OSError as error:
-        raise disk_error(error, path, "remove the record") from error
+        raise disk_error(error, path, "remove e2d's record") from error
 
 
 @define(eq=False)

@@ -60,7 +60,9 @@ def write_recovery_record(e2d_directory: str, record: RecoveryRecord) -> None:
         record_from_json(document)
     except ValueError as error:
         path = os.path.join(e2d_directory, f"{_RECOVERY}.json")
-        raise DataDirectoryError(f"{path}: not written: {error}") from error
+        raise DataDirectoryError(
+            f"{path}: the record was not written, because it is invalid: {error}"
+        ) from error
     write_record(e2d_directory, _RECOVERY, document)
 
 
@@ -97,7 +99,7 @@ def install_restored(
             sync_directory(os.path.dirname(restored))
         sync_directory(path)
     except OSError as error:
-        raise disk_error(error, member, "put the restored data there") from error
+        raise disk_error(error, member, "move the restored data into place") from error
     return identity.member_id
 
 

@@ -60,9 +60,14 @@ def set_aside(data_directory: str, reason: str, now_at: datetime) -> str:
     """
     own = os.path.join(data_directory, "e2d")
     if read_record(own, _INTENT) is not None:
-        raise DataDirectoryError(f"{own}: a swap is unfinished; finish it first")
+        raise DataDirectoryError(
+            f"{own}: an earlier move of member/ was interrupted, and e2d must finish"
+            " that first"
+        )
     if not os.path.isdir(os.path.join(data_directory, "member")):
-        raise DataDirectoryError(f"{data_directory}: no member/ to set aside")
+        raise DataDirectoryError(
+            f"{data_directory}: there is no member/ directory to set aside"
+        )
     aside = os.path.join(own, _ASIDE)
     count = _count_below_limit(aside)
     words = re.sub(r"[^a-z0-9]+", "-", reason.lower()).strip("-")[:40] or "unknown"
@@ -85,8 +90,9 @@ def _count_below_limit(aside: str) -> int:
     count = _count(aside)
     if count >= MAXIMUM_ASIDE:
         raise DataDirectoryError(
-            f"{aside}: {count} directories lie aside already; look at what is wrong, "
-            f"then remove those that nobody needs: rm -r {aside}/<name>"
+            f"{aside}: {count} old copies of etcd's data are already set aside, which"
+            " is the limit; find out in e2d's log why, then remove the copies that"
+            f" you do not need: rm -r {aside}/<name>"
         )
     return count
 
@@ -98,7 +104,7 @@ def _count(aside: str) -> int:
     except FileNotFoundError:
         return 0
     except OSError as error:
-        raise disk_error(error, aside, "list what lies aside") from error
+        raise disk_error(error, aside, "list the data that was set aside") from error
 
 
 def last_set_aside(data_directory: str) -> str | None:
@@ -153,10 +159,11 @@ def finish_swap(data_directory: str) -> None:
     target = os.path.join(aside, name)
     moved = os.path.join(target, "member")
     if os.path.lexists(member) == os.path.lexists(moved):
-        which = "both" if os.path.lexists(member) else "neither"
+        which = "both exist" if os.path.lexists(member) else "neither exists"
         raise DataDirectoryError(
-            f"{member} was to become {moved}, and {which} of them exist; put right "
-            f"what was moved by hand, or remove {own}/{_INTENT}.json"
+            f"e2d was interrupted while it moved {member} to {moved}, and now {which};"
+            f" undo any manual move of them, or remove {own}/{_INTENT}.json to cancel"
+            " the move"
         )
     try:
         make_directory(aside)

@@ -131,7 +131,7 @@ def newest_log_file(names: Iterable[str]) -> str | None:
         return None
     ours = [name for name in logs if is_log_file(name)]
     if not ours:
-        raise WalError(f"{min(logs)} is not a name that etcd gives to its log")
+        raise WalError(f"{min(logs)} is not a valid name for a WAL file")
     return max(ours)
 
 
@@ -183,17 +183,17 @@ def read_head(block: bytes) -> WalHead:
         if record.kind == CHECKSUM_RECORD:
             checksum = record.checksum
         elif position == 0:
-            raise WalError("the log does not start with a checksum")
+            raise WalError("the WAL does not start with a checksum")
         else:
             checksum = crc32c(checksum, record.data)
         if record.checksum != checksum:
-            raise WalError(f"checksum mismatch at byte {position}")
+            raise WalError(f"the WAL has a checksum mismatch at byte {position}")
         if record.kind == _METADATA_RECORD:
             ids = dict(protobuf_fields(record.data))
             member_id, cluster_id = integer_field(ids, 1), integer_field(ids, 2)
         position = end
     if not member_id or not cluster_id:
-        raise WalError("the log's head does not say whose it is")
+        raise WalError("the WAL header has no member id or no cluster id")
     return WalHead(
         member_id=MemberID(member_id),
         cluster_id=ClusterID(cluster_id),
@@ -210,7 +210,7 @@ def read_newest_head(path: str) -> WalHead:
     """
     files = log_files(path)
     if not files:
-        raise WalError("the log has no file")
+        raise WalError("the WAL directory has no log file")
     with open(open_log_file(files[-1]), "rb") as file:
         return read_head(file.read(HEAD_BYTES))
 
@@ -317,11 +317,11 @@ def read_record_at(descriptor: int, offset: int) -> Record:
     size = int.from_bytes(head, "little") & _RECORD_LENGTH_MASK
     if size > MAXIMUM_RECORD_BYTES:
         if offset + size > os.fstat(descriptor).st_size:
-            raise WalError("the last record is cut off")
-        raise RecordTooLarge("a record is too large to be looked at")
+            raise WalError("the last WAL record is cut off")
+        raise RecordTooLarge("a WAL record is too large to read")
     message = os.pread(descriptor, size, offset + _RECORD_LENGTH)
     if len(message) < size:
-        raise WalError("the last record is cut off")
+        raise WalError("the last WAL record is cut off")
     return parse_record(message)
 
 
@@ -356,9 +356,9 @@ def protobuf_fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
         elif wire in {_WIRE_FIXED32, _WIRE_FIXED64}:
             size = 4 if wire == _WIRE_FIXED32 else 8
         else:
-            raise WalError(f"a record has a field of unknown type {wire}")
+            raise WalError(f"a WAL record has a field of unknown type {wire}")
         if at + size > len(message):
-            raise WalError("a record is cut off")
+            raise WalError("a WAL record is cut off")
         yield key >> 3, message[at : at + size]
         at += size
 
@@ -371,7 +371,7 @@ def integer_field(values: dict[int, int | bytes], tag: int) -> int:
     """
     found = values.get(tag, 0)
     if not isinstance(found, int):
-        raise WalError(f"field {tag} of a record is not a number")
+        raise WalError(f"field {tag} of a WAL record is not a number")
     return found
 
 
@@ -382,7 +382,7 @@ def bytes_value(value: int | bytes | None) -> bytes:
     :raises WalError: the field is a number.
     """
     if isinstance(value, int):
-        raise WalError("a record has a number where its data should be")
+        raise WalError("a WAL record has a number where its data should be")
     return value or b""
 
 
@@ -402,7 +402,7 @@ def _decode_varint(message: bytes, at: int) -> tuple[int, int]:
         number |= (byte & 0x7F) << 7 * index
         if not byte & 0x80:
             return number & _UINT64_MASK, at + index + 1
-    raise WalError("a number of a record is cut off or too long")
+    raise WalError("a number in a WAL record is cut off or too long")
 
 
 def _crc32c_table() -> tuple[int, ...]:

@@ -73,7 +73,7 @@ def commit_whole_log(path: str) -> None:
     """
     last, member_id = read_tail(path), read_newest_head(path).member_id
     if last is None:
-        raise WalError("the end of the log can't be read")
+        raise WalError("the end of the WAL cannot be read")
     entries = [*_without_removal(path, member_id), *_make_voter(member_id, last)]
     records = [(ENTRY_RECORD, each.encode()) for each in entries]
     # HardState is {term, vote, commit}. Terms after the last entry's, and the vote,

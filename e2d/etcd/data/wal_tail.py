@@ -98,7 +98,9 @@ def records_backwards(path: str) -> Iterator[tuple[Record, int]]:
         finally:
             os.close(descriptor)
         if len(offsets) >= TAIL_RECORDS:
-            raise WalError("there may be an entry before the last records")
+            raise WalError(
+                "the last entry of the WAL is too far from its end to be found"
+            )
 
 
 def _furthest(*ends: LogPosition | None) -> LogPosition | None:
@@ -129,7 +131,7 @@ def _verified_backwards(
             if _follows(later, record):
                 yield later, offsets[position + 1]
             elif not newest or position < len(offsets) - 2:
-                raise WalError("a checksum at the end of the log is wrong")
+                raise WalError("a checksum at the end of the WAL is wrong")
         later = record
     # The first of these records is not returned: nothing verifies it. If it is the
     # first of the whole file, it is only the checksum so far.

@@ -250,8 +250,8 @@ def settings_warning(
     """
     if launch.version is not None and launch.version != str(version):
         return (
-            f"etcd {launch.version} runs, started by an earlier e2d; {version} is "
-            "installed: restart to apply (e2d restart)"
+            f"etcd {launch.version} is still running, but {version} is installed:"
+            " restart to apply (e2d restart)"
         )
     assert line_of(version) is not None, version
     # No setting decides on the gateway, and `gateway_warnings` says if it is missed.
@@ -262,8 +262,8 @@ def settings_warning(
         return None
     flags = list(dict.fromkeys(each.partition("=")[0] for each in changed))
     return (
-        f"etcd runs with other settings than configured now ({', '.join(flags[:5])}): "
-        "restart to apply (e2d restart)"
+        "etcd is running with settings that differ from the configuration"
+        f" ({', '.join(flags[:5])}): restart to apply (e2d restart)"
     )
 
 

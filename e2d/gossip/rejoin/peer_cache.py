@@ -322,7 +322,7 @@ class PeerCacheFile:
                 document, label=label, own_address=own_address, at=at
             )
         except OSError as error:
-            reason = explain_error(error, self._path, "read the remembered peers")
+            reason = explain_error(error, self._path, "read the saved peer addresses")
         except InvalidDocument as error:
             reason = f"{self._path}: {error}"
         except (ValueError, RecursionError):
@@ -354,7 +354,9 @@ class PeerCacheFile:
             self._last_attempt = self._clock.seconds()
             await self._run_in_pool(lambda: self._write(content))
         except OSError as error:
-            self._write_failed(explain_error(error, self._path, "remember peers"))
+            self._write_failed(
+                explain_error(error, self._path, "save the peer addresses")
+            )
         else:
             self._write_succeeded(addresses)
         finally:
@@ -385,19 +387,21 @@ class PeerCacheFile:
     async def _set_aside_unreadable(self, reason: str) -> None:
         why = await self._run_in_pool(lambda: set_aside(self._path))
         self._log.warn(
-            "No peers are remembered: {reason}; {why}. Seeds and discovery are asked"
-            " all the same",
+            "Ignoring the saved peer addresses: {reason}; {why}. e2d still looks for"
+            " peers through its seeds and discovery",
             reason=reason,
             why=why,
         )
 
     def _write_failed(self, problem: str) -> None:
         if problem != self._problem:
-            self._log.error("{problem}; it is tried again", problem=problem)
+            self._log.error("{problem}; e2d retries", problem=problem)
         self._problem = problem
 
     def _write_succeeded(self, addresses: frozenset[Address]) -> None:
         if self._problem is not None:
-            self._log.info("Peers are remembered again in {path}", path=self._path)
+            self._log.info(
+                "Peer addresses are being saved again in {path}", path=self._path
+            )
         self._problem = None
         self._written_addresses = addresses

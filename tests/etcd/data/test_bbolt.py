@@ -229,7 +229,7 @@ class BuiltDatabaseTests(SynchronousTestCase):
             meta(1, 512, 2, 3, 0),
             branch(2, 512, {b"": 2}),
         )
-        self.assertEqual(message, "the tree is too deep")
+        self.assertIn("too deep", message)
 
     def test_broad(self) -> None:
         """A tree with too many pages is an error."""
@@ -240,7 +240,7 @@ class BuiltDatabaseTests(SynchronousTestCase):
             branch(3, 16384, {b"%03d" % number: 4 for number in range(300)}),
             leaf(4, 16384, {}),
         )
-        self.assertEqual(message, "too many pages")
+        self.assertIn("too many pages", message)
 
     def test_out_of_bounds(self) -> None:
         """A page number beyond the used pages is an error."""
@@ -249,7 +249,7 @@ class BuiltDatabaseTests(SynchronousTestCase):
             meta(1, 512, 2, 3, 0),
             leaf(2, 512, {b"b": bucket(7)}, flags=1),
         )
-        self.assertEqual(message, "page 7 is out of bounds")
+        self.assertIn("page 7 is out of bounds", message)
 
     def test_torn_metas(self) -> None:
         """If both meta pages are damaged, the file is an error."""

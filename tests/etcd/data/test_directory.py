@@ -189,7 +189,7 @@ class ExamineTests(OnDisk):
         """An empty log file is unreadable."""
         write_log(self.path)
         (self.path / original.LOG).write_bytes(b"")
-        self.assertIn("does not say whose it is", self.unreadable())
+        self.assertIn("no member id", self.unreadable())
 
     def test_log_of_other_name(self) -> None:
         """A log file with an unknown name is unreadable."""
@@ -200,36 +200,36 @@ class ExamineTests(OnDisk):
     def test_database_only(self) -> None:
         """A database with a member but without a log is unreadable."""
         write_database(self.path, original.database())
-        self.assertIn("a database of a member but no log", self.unreadable())
+        self.assertIn("database but no", self.unreadable())
 
     def test_database_only_after_a_start(self) -> None:
         """So it is with the start mark."""
         self.start_founding()
         write_database(self.path, original.database())
-        self.assertIn("a database of a member but no log", self.unreadable())
+        self.assertIn("database but no", self.unreadable())
 
     def test_foreign_entry_in_member(self) -> None:
         """An unknown file in ``member/`` is unreadable."""
         (self.path / "member").mkdir()
         (self.path / "member/wal-backup").mkdir()
-        self.assertIn("it holds wal-backup but no log", self.unreadable())
+        self.assertIn("wal-backup but no", self.unreadable())
 
     def test_snapshot_of_raft_only(self) -> None:
         """A snapshot of Raft without a log is unreadable."""
         self.start_founding()
         write_snapshot(self.path)
-        self.assertIn(".snap but no log", self.unreadable())
+        self.assertIn(".snap but no", self.unreadable())
 
     def test_start_cut_short_by_others(self) -> None:
         """An interrupted start by another program is unreadable, not Empty."""
         (self.path / "member/wal.tmp").mkdir(parents=True)
-        self.assertIn("e2d did not make", self.unreadable())
+        self.assertIn("interrupted", self.unreadable())
 
     def test_start_of_others_cut_short_at_once(self) -> None:
         """So it is if that start left only an empty file."""
         (self.path / "member").mkdir()
         (self.path / "member/.touch").touch()
-        self.assertIn("e2d did not make", self.unreadable())
+        self.assertIn("interrupted", self.unreadable())
 
     def test_member_is_a_file(self) -> None:
         """A file at the place of ``member/`` is unreadable."""
@@ -294,7 +294,7 @@ class StartCutShortTests(OnDisk):
         """Entries in ``wal.tmp`` are data, though etcd would delete them."""
         write_log(self.path)
         (self.path / "member/wal").rename(self.path / "member/wal.tmp")
-        self.assertIn("there are entries in wal.tmp", self.unreadable())
+        self.assertIn("wal.tmp", self.unreadable())
 
     def test_head_of_a_log_in_the_making(self) -> None:
         """The head in ``wal.tmp`` does not matter, complete or not."""
@@ -308,7 +308,7 @@ class StartCutShortTests(OnDisk):
         """A log under another name is unreadable."""
         write_log(self.path)
         (self.path / "member/wal").rename(self.path / "member/wal.broken.20260301")
-        self.assertIn("wal.broken.20260301 but no log", self.unreadable())
+        self.assertIn("wal.broken.20260301 but no", self.unreadable())
 
     def test_head_only(self) -> None:
         """With a log that has only a head, it is NeverWritten, too."""
@@ -333,7 +333,7 @@ class StartCutShortTests(OnDisk):
         """A log without entries beside a member's database is unreadable."""
         write_log(self.path, HEAD_ONLY)
         write_database(self.path, original.database())
-        self.assertIn("a log without a single entry", self.unreadable())
+        self.assertIn("empty write-ahead", self.unreadable())
 
     def test_head_only_with_a_locked_database(self) -> None:
         """So it is while a process has the database open."""

@@ -115,7 +115,7 @@ class MissingTests(OnDisk):
         """No cluster can be started in it."""
         recording = Deferred.fromCoroutine(self.directory.record_bootstrap(STARTED))
         failure = self.failureResultOf(recording, DataDirectoryError)
-        self.assertIn("is Missing, not Empty", str(failure.value))
+        self.assertIn("Missing", str(failure.value))
 
     def test_kept_nowhere(self) -> None:
         """A breadcrumb that can't be written is a warning, not an error."""
@@ -125,7 +125,7 @@ class MissingTests(OnDisk):
         recording = directory.record_member(ORIGINAL)
         self.successResultOf(Deferred.fromCoroutine(recording))
         self.assertEqual(len(directory.warnings), 1)
-        self.assertIn("could not keep the breadcrumb", directory.warnings[0])
+        self.assertIn("breadcrumb file", directory.warnings[0])
 
 
 class VanishedTests(OnDisk):
@@ -196,7 +196,7 @@ class ForeignTests(SynchronousTestCase):
         (path / "precious").touch()
         lock = DataDirectoryLock(str(path))
         error = self.assertRaises(DataDirectoryError, lock.acquire)
-        self.assertIn("it holds precious and no data of etcd's", error.message)
+        self.assertIn("precious", error.message)
         self.assertEqual(path.stat().st_mode & 0o777, 0o755)
         self.assertEqual(os.listdir(path), ["precious"])
 

@@ -157,7 +157,7 @@ class JoinCutShortTests(FirstStartCase):
     def test_snapshot_without_a_log(self) -> None:
         """A snapshot without a log is unreadable."""
         write_snapshot(self.path)
-        self.assertIn(".snap but no log", self.unreadable())
+        self.assertIn(".snap but no", self.unreadable())
 
     def test_start_made_again_with_a_snapshot(self) -> None:
         """So the start can be repeated, and may be interrupted again."""
@@ -176,32 +176,32 @@ class JoinCutShortTests(FirstStartCase):
         write_log(self.path)
         write_snapshot(self.path)
         (self.path / "member/wal").rename(self.path / "member/wal.tmp")
-        self.assertIn(".snap but no log", self.unreadable())
+        self.assertIn(".snap but no", self.unreadable())
 
     def test_log_in_the_making_and_etcd_on_it(self) -> None:
         """While etcd makes its log, no other etcd can start."""
         write_database(self.path, b"")
         with locked_database(self.path):
-            self.assertIn("no log, and the database", self.unreadable())
+            self.assertIn("in use", self.unreadable())
         self.assertEqual(self.examine(), NeverWritten(start=OWN_JOINING))
 
     def test_snapshot_and_a_members_database(self) -> None:
         """A snapshot and a member's database without a log are unreadable."""
         write_snapshot(self.path)
         write_database(self.path, original.database())
-        self.assertIn(".snap but no log", self.unreadable())
+        self.assertIn(".snap but no", self.unreadable())
 
     def test_a_members_database(self) -> None:
         """A member's database beside a log without entries is unreadable."""
         self.etcd_lives()
         write_log(self.path, HEAD_ONLY)
-        self.assertIn("a log without a single entry", self.unreadable())
+        self.assertIn("empty write-ahead", self.unreadable())
 
     def test_damaged_database(self) -> None:
         """So is a damaged database."""
         write_log(self.path, HEAD_ONLY)
         write_database(self.path, b"\0" * 8192)
-        self.assertIn("a log without a single entry", self.unreadable())
+        self.assertIn("empty write-ahead", self.unreadable())
 
     def test_seen_to_live_before_the_first_entry(self) -> None:
         """If the member has served, a log without entries is data."""
@@ -252,9 +252,7 @@ class JoinCutShortTests(FirstStartCase):
         """If the records disappear too, the running e2d remembers the member."""
         self.vanish()
         self.assertEqual(self.seen(), lost(OWN_JOINING))
-        self.assertIn(
-            "was started here", self.refused(self.rejoin(OWN_JOINING.member_id))
-        )
+        self.assertIn("already ran", self.refused(self.rejoin(OWN_JOINING.member_id)))
         self.now(self.rejoin(MemberID(0xA2)))
         joining = evolve(OWN_JOINING, member_id=MemberID(0xA2))
         self.assertEqual(self.seen(), NeverWritten(start=joining))
@@ -284,7 +282,7 @@ class JoinTests(FirstStartCase):
         for number in range(8):
             (self.path / f"e2d/aside/x-{number}").mkdir(parents=True)
         why = self.refused(self.directory.record_joining(OWN_JOINING))
-        self.assertIn("8 directories lie aside", why)
+        self.assertIn("8 old copies", why)
         self.assertEqual(self.seen(), NeverWritten(start=JOINING))
 
     def test_leftovers_of_a_founding(self) -> None:
@@ -300,7 +298,7 @@ class JoinTests(FirstStartCase):
         """Nothing joins in an Unreadable directory."""
         (self.path / "member/wal-backup").mkdir(parents=True)
         why = self.refused(self.directory.record_joining(OWN_JOINING))
-        self.assertIn("is Unreadable, not Empty", why)
+        self.assertIn("Unreadable", why)
         self.assertFalse((self.path / "e2d/joining.json").exists())
 
     def test_swapping(self) -> None:
@@ -308,7 +306,7 @@ class JoinTests(FirstStartCase):
         self.etcd_lives()
         (self.path / "e2d/swap.json").write_text('{"aside": "x-1"}')
         why = self.refused(self.directory.record_joining(OWN_JOINING))
-        self.assertIn("is Swapping, not Empty", why)
+        self.assertIn("Swapping", why)
 
     def test_hostile(self) -> None:
         """Peers that would add to etcd's flags are not recorded."""
@@ -338,7 +336,7 @@ class JoinTests(FirstStartCase):
         self.assertEqual(self.seen(), ORIGINAL)
         self.vanish()
         why = self.refused(self.directory.record_bootstrap(STARTED))
-        self.assertIn("is Lost, not Empty", why)
+        self.assertIn("Lost", why)
         self.assertEqual(self.seen(), lost(ORIGINAL))
 
 
@@ -365,5 +363,5 @@ class JoinWhereMissingTests(FirstStartCase):
     def test_the_missing_member(self) -> None:
         """The missing member can't join again: its data still exists somewhere."""
         why = self.refused(self.directory.record_joining(OWN_JOINING))
-        self.assertIn("was started here", why)
+        self.assertIn("already ran", why)
         self.assertIsInstance(self.seen(), Missing)

@@ -108,7 +108,7 @@ class AbandonTests(FirstStartCase):
         for number in range(8):
             (self.path / f"e2d/aside/x-{number}").mkdir(parents=True)
         why = self.refused(self.directory.abandon_bootstrap())
-        self.assertIn("8 directories lie aside", why)
+        self.assertIn("8 old copies", why)
         self.assertEqual(self.seen(), ORIGINAL)
         self.assertEqual(self.now(self.directory.bootstrap_record()), STARTED)
 

@@ -68,7 +68,7 @@ class SetAsideTests(Disk):
         for number in range(8):
             (self.own / "aside" / f"x-{number}").mkdir(parents=True)
         error = self.assertRaises(DataDirectoryError, self.set_aside)
-        self.assertIn("8 directories lie aside already", str(error))
+        self.assertIn("8 old copies", str(error))
         self.assertIn(f"rm -r {self.own}/aside/", str(error))
         self.assertTrue((self.member / "data").exists())
         self.assertEqual(len(os.listdir(self.own / "aside")), 8)
@@ -77,7 +77,7 @@ class SetAsideTests(Disk):
         """While a swap is unfinished, no other can start."""
         self.intent.write_text('{"aside": "x-1"}')
         error = self.assertRaises(DataDirectoryError, self.set_aside)
-        self.assertIn("finish it first", str(error))
+        self.assertIn("interrupted", str(error))
         self.assertTrue((self.member / "data").exists())
 
 
@@ -133,7 +133,7 @@ class FinishSwapTests(Disk):
         self.intent.write_text(f'{{"aside": "{NAME}"}}')
         (self.target / "member").mkdir(parents=True)
         error = self.assertRaises(DataDirectoryError, finish_swap, str(self.path))
-        self.assertIn("both of them exist", str(error))
+        self.assertIn("both exist", str(error))
         self.assertTrue(self.intent.exists())
         self.assertTrue((self.member / "data").exists())
 
@@ -142,7 +142,7 @@ class FinishSwapTests(Disk):
         self.intent.write_text(f'{{"aside": "{NAME}"}}')
         self.member.rename(self.path / "elsewhere")
         error = self.assertRaises(DataDirectoryError, finish_swap, str(self.path))
-        self.assertIn("neither of them exist", str(error))
+        self.assertIn("neither exists", str(error))
         self.assertTrue(self.intent.exists())
 
     def test_hostile_intent(self) -> None:

@@ -61,7 +61,7 @@ class ReadHeadTests(SynchronousTestCase):
     def test_later_file(self) -> None:
         """A later file continues the checksum of the one before."""
         start = bytes.fromhex("0400000000000084 08041001 00000000")
-        self.assertEqual(self.refusal(start + OWNER), "checksum mismatch at byte 16")
+        self.assertIn("checksum mismatch at byte 16", self.refusal(start + OWNER))
         owner = bytes.fromhex(
             "1f00000000000081 0801 10add1f4f603 1a15"
             "08e79cc5d5b2e2a99650 10de99d69ee98ba3aeef01 00"
@@ -70,17 +70,17 @@ class ReadHeadTests(SynchronousTestCase):
 
     def test_empty(self) -> None:
         """An empty file is an error."""
-        self.assertIn("does not say whose it is", self.refusal(b""))
+        self.assertIn("no member id", self.refusal(b""))
 
     def test_zeros(self) -> None:
         """So is a file of zeros."""
-        self.assertIn("does not say whose it is", self.refusal(b"\0" * 4096))
+        self.assertIn("no member id", self.refusal(b"\0" * 4096))
 
     def test_damaged_owner(self) -> None:
         """Damaged ids are an error."""
         damaged = bytearray(CHECKSUM + OWNER + SNAPSHOT)
         damaged[34] ^= 1
-        self.assertEqual(self.refusal(bytes(damaged)), "checksum mismatch at byte 16")
+        self.assertIn("checksum mismatch at byte 16", self.refusal(bytes(damaged)))
 
     def test_no_checksum_first(self) -> None:
         """A log must start with a checksum."""

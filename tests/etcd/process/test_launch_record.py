@@ -110,7 +110,7 @@ class SettingsWarningTests(SynchronousTestCase):
         said = settings_warning(
             _LAUNCH, settings(), "/usr/bin/etcd", EtcdVersion(3, 6, 14)
         )
-        self.assertIn("etcd 3.5.16 runs", said)
+        self.assertIn("etcd 3.5.16", said)
         self.assertIn("3.6.14 is installed", said)
 
 

@@ -228,7 +228,7 @@ class ForeignAnswerTests(SupervisorTests):
         self.addCleanup(second._process.child.stop_watching)
         self.reactor.processes[-1].prints(_VERSION)
         (warning,) = second.warnings()
-        self.assertIn("other settings than configured now (", warning)
+        self.assertIn("with settings", warning)
 
 
 class DiskTests(SupervisorTests):

@@ -189,13 +189,8 @@ class AdoptionTests(SupervisorTests):
         self.settings = evolve(self.settings, options=options(log_level="info"))
         second = self._supervisor()
         self.assertTrue(self._adopted(second))
-        self.assertEqual(
-            second.warnings(),
-            (
-                "etcd runs with other settings than configured now (--log-level): "
-                "restart to apply (e2d restart)",
-            ),
-        )
+        (warning,) = second.warnings()
+        self.assertRegex(warning, r"\(--log-level\).*e2d restart")
         second._process.child.stop_watching()
 
     def test_ended_meanwhile(self) -> None:

@@ -207,7 +207,7 @@ class PeerCacheFileTests(SynchronousTestCase):
         """If the disk cannot be read, the log says so and what to do."""
         self.directory.write_text("")
         self.assertEqual((), self.load().addresses())
-        self.assertIn("could not read the remembered peers", self.lines[0][1])
+        self.assertIn("could not read", self.lines[0][1])
 
     def test_disk_says_no(self) -> None:
         """A failing disk is logged once, and again when it works."""

@@ -86,4 +86,4 @@ def _peer_urls(status: dict[str, Any]) -> list[str]:
 
 
 def _warnings(status: dict[str, Any]) -> list[str]:
-    return [each for each in status["warnings"] if "other settings" in each]
+    return [each for each in status["warnings"] if "with settings" in each]
