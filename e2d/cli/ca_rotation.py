@@ -45,8 +45,8 @@ _NO_ROTATION = (
 )
 
 _PREVIEWS = {
-    "trust": "Each node trusts the CA {new} beside {old}, and restarts its etcd in"
-    " turn.",
+    "trust": "Each node will trust the CA {new} as well as {old}, and restart its"
+    " etcd in turn.",
     "issue": "Each node changes to certificates of the CA {new}. Clients that do not"
     " trust it can no longer connect. First restart each client that reads its CA file"
     " only when it starts, such as kube-apiserver: its open connections would hide the"
@@ -67,10 +67,10 @@ _RESULTS = {
     " e2d certs rotate issue",
     "undo": "Both CAs are trusted, and the nodes use {old} again. When all clients are"
     " ready: e2d certs rotate issue. To stop trusting {new}, run --abort again.",
-    "issue": "The nodes use the CA {new}. Give all clients certificates of it; then:"
-    " e2d certs rotate drop",
-    "drop": "The CA is {new}. Keep a copy of its key elsewhere, and keep that of"
-    " {old}: it opens the older backups.",
+    "issue": "The nodes use the CA {new}. Give all clients certificates signed by it;"
+    " then: e2d certs rotate drop",
+    "drop": "The CA is {new}. Keep a copy of its key elsewhere. Keep the key of {old}"
+    " too: it is needed to restore the older backups.",
     "old": "The rotation was aborted: the CA is {old}.",
 }
 
@@ -79,8 +79,8 @@ _RESULTS = {
 @click.argument("step", type=click.Choice(["trust", "issue", "drop"]), required=False)
 @click.option("--abort", is_flag=True, help="Go back to the old CA, also after drop.")
 @click.option("--dry-run", is_flag=True, help="Only show what the step would do.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def rotate(
     where: DaemonLocation,
@@ -106,7 +106,7 @@ def rotate(
         raise WrongUsage("give either a step or --abort")
     step = "old" if abort else step
     if step and not (yes or dry_run):
-        require_terminal("a rotation of the CA concerns all clients")
+        require_terminal("a rotation of the CA affects all clients")
     if step is None:
         answer = ask_daemon(where, lambda daemon: daemon.status()).sent.get(
             "ca_rotation"
@@ -155,7 +155,7 @@ async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
         daemon.reactor,
         daemon.order_rotation(step),
         partial(_follow, daemon),
-        advice="a step cannot be withdrawn; e2d certs rotate shows how far it is"
+        advice="a step cannot be withdrawn; e2d certs rotate shows its progress"
         + ("" if step == "old" else back),
     )
 

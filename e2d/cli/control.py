@@ -40,10 +40,10 @@ POLL_SECONDS = 0.25
 
 
 @click.command()
-@click.option("--rolling", is_flag=True, help="All members, one after the other.")
+@click.option("--rolling", is_flag=True, help="Restart all members, one at a time.")
 @click.option("--cancel", is_flag=True, help="With --rolling: restart no more members.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines: the status.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print the status as JSON.")
 @daemon_options
 def restart(
     where: DaemonLocation, *, rolling: bool, cancel: bool, yes: bool, as_json: bool
@@ -51,12 +51,12 @@ def restart(
     """
     Stop etcd and start it again on its data.
 
-    etcd starts with the current configuration, and its count of failures begins anew.
+    etcd starts with the current configuration, and its count of failures is reset.
     Clients of this node are disconnected meanwhile; a cluster of one node is down. If
     snapshot.file is set, changes since the last snapshot are saved first. The command
     ends when etcd serves again.
 
-    With --rolling each member does that in turn, when the cluster can do without it.
+    With --rolling each member restarts in turn, once the others have quorum without it.
     Ctrl-C cancels the restarts that have not begun.
     """
     if cancel and not rolling:
@@ -74,7 +74,7 @@ def _cancel_rolling(where: DaemonLocation, *, as_json: bool) -> None:
     if as_json:
         print_json(answer)
     elif answer.get("cancelled"):
-        click.echo("cancelled: no more members are restarted")
+        click.echo("the rolling restart is cancelled: no more members are restarted")
     else:
         click.echo("no rolling restart was under way")
 
@@ -98,7 +98,7 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     if not yes:
         confirm(
             "restarting etcd interrupts its clients",
-            "Interrupt the clients of this node's etcd?",
+            "Restart etcd on this node? Its clients will be disconnected.",
         )
     status, not_applied = ask_at(candidates, _restart)
     if as_json:
@@ -107,7 +107,7 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
     click.echo("etcd was restarted and serves")
     if not_applied:
         keys = printable(", ".join(map(str, not_applied)))
-        click.echo(f"changed as well, and not in force before e2d is restarted: {keys}")
+        click.echo(f"these changed settings apply only once you restart e2d: {keys}")
 
 
 async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
@@ -151,7 +151,7 @@ def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pendin
     if started and etcd.state == "failed":
         raise Failed(f"etcd does not start: {etcd.problem}; {etcd.remedy}")
     if plan.kind == "halt" and status.loop.turns > turns + 1:
-        done = "restarted, but" if started else "stopped and is not started again:"
+        done = "restarted, but" if started else "stopped and not started again, because"
         raise Failed(f"etcd was {done} e2d has halted ({plan.code}): {plan.reason}")
     return Pending()
 
@@ -166,9 +166,13 @@ def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pendin
     metavar="DURATION",
     help="How long, such as 90m or 12h.  [default: 1h]",
 )
-@click.option("--until", metavar="TIME", help="Its end, such as 2026-01-31T18:00:00Z.")
-@click.option("--reason", metavar="TEXT", default="", help="Shown in the status.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option(
+    "--until", metavar="TIME", help="When it ends, such as 2026-01-31T18:00:00Z."
+)
+@click.option(
+    "--reason", metavar="TEXT", default="", help="Why; e2d status shows this text."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def pause(
     where: DaemonLocation,
@@ -181,8 +185,8 @@ def pause(
     """
     Keep e2d from making changes for a while.
 
-    Until the pause ends, e2d does not found or restore clusters or remove members. If
-    its etcd dies, it still starts it again. The pause survives restarts of e2d.
+    Until the pause ends, e2d does not create or restore clusters or remove members. It
+    still starts etcd again if that dies. The pause survives restarts of e2d.
     """
     request = _pause_request(length, until, reason)
     answer = ask_daemon(where, lambda daemon: daemon.pause(request))
@@ -190,14 +194,14 @@ def pause(
         print_json(answer)
         return
     until = to_json(understood(Paused, answer.get("pause")).until)
-    click.echo(f"paused until {until}; e2d resume ends it sooner")
+    click.echo(f"paused until {until}; run e2d resume to end the pause sooner")
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def resume(where: DaemonLocation, *, as_json: bool) -> None:
-    """End this node's pause; harmless without one."""
+    """End this node's pause. This does nothing if it is not paused."""
     status, answer = ask_daemon(where, _resume)
     if as_json:
         print_json(answer)

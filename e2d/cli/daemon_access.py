@@ -224,9 +224,9 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
         more = len(error.problems) - 1
         others = f" (and {more} more: see e2d config check)" if more else ""
         hint = (
-            "another daemon is found with -c FILE or --socket PATH"
+            "if the daemon uses another file, give -c FILE or --socket PATH"
             if config is None
-            else "to do without the file, leave -c out or give --socket PATH"
+            else "to reach the daemon without this file, omit -c or give --socket PATH"
         )
         raise WrongUsage(f"{first}{others}; {hint}") from None
     warn_of_ignored(loaded.ignored)
@@ -245,10 +245,10 @@ async def save_snapshot_first(daemon: DaemonClient) -> None:
 
     if not (await daemon.status()).snapshots:
         return
-    most = f"{SAVE_TIMEOUT_SECONDS:.0f} s at most"
-    click.echo(f"saving what changed since the last snapshot, {most}", err=True)
+    most = f"this takes {SAVE_TIMEOUT_SECONDS:.0f} s at most"
+    click.echo(f"saving the changes since the last snapshot first; {most}", err=True)
     try:
         await daemon.save_changes()
     except click.ClickException as error:
         reason = printable(error.message)
-        click.echo(f"warning: going on without a new snapshot: {reason}", err=True)
+        click.echo(f"warning: continuing without a new snapshot: {reason}", err=True)

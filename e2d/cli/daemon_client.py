@@ -66,7 +66,7 @@ CONNECTION_ERRORS = (
     DeferredTimeout,
 )
 
-_NOT_FOUND = "is e2d running? say where with -c FILE or --socket PATH"
+_NOT_FOUND = "is e2d running? If it is, point to it with -c FILE or --socket PATH"
 _NOT_RUNNING = "e2d is not running, or is still starting; try again, or see its log"
 _LOST = "e2d has stopped or is too busy; see its log"
 
@@ -81,8 +81,8 @@ class _AnotherDaemon(_NoAnswer):
     def __init__(self, status: Document) -> None:
         self.config = _node_field(status, "config")
         super().__init__(
-            f"another daemon, with the configuration {self.config} and the data"
-            f" directory {_node_field(status, 'data_dir')}"
+            f"another daemon answers there, with the configuration {self.config} and"
+            f" the data directory {_node_field(status, 'data_dir')}"
         )
 
 
@@ -203,8 +203,8 @@ class DaemonClient:
         return await await_answer(
             self.reactor,
             self._post(f"gossip/keys/{command}", body, RING_TIMEOUT_SECONDS),
-            advice="see e2d gossip keys list; e2d gossip keys abort undoes a change"
-            " that is not finished",
+            advice="check with e2d gossip keys list; e2d gossip keys abort undoes an"
+            " unfinished change",
         )
 
     async def change_members(self, command: str, body: Document) -> Document:
@@ -344,7 +344,7 @@ def _several_daemons(found: Sequence[tuple[DaemonClient, Document]]) -> str:
         f"--socket {daemon.path} (configuration {_node_field(status, 'config')})"
         for daemon, status in found
     ]
-    return f"several daemons run here; name one: {', '.join(daemons)}"
+    return f"several daemons run on this machine; choose one with {', '.join(daemons)}"
 
 
 def _node_field(status: Document, key: str) -> str:
@@ -408,7 +408,10 @@ def _parse_answer(code: int, body: bytes) -> Document:
     if code == HTTPStatus.BAD_REQUEST:
         raise WrongUsage(message)
     if code == HTTPStatus.NOT_FOUND:
-        raise _NoSuchCommand("the running e2d is older than this command: restart it")
+        raise _NoSuchCommand(
+            "the running e2d is older than this command and does not support it:"
+            " restart e2d"
+        )
     raise click.ClickException(message)
 
 

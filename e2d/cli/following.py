@@ -155,7 +155,9 @@ async def follow_order(
                 f"the order could not be withdrawn ({error.message}) and may still be"
                 f" carried out; {advice}"
             )
-        raise Interrupted(outcome or f"the order is still carried out; {advice}")
+        raise Interrupted(
+            outcome or f"the daemon still carries out the order; {advice}"
+        )
 
 
 async def await_answer(
@@ -170,7 +172,7 @@ async def await_answer(
     with _delaying_exit(reactor):
         answer, interrupted = await _answer_of(request, advice)
     if interrupted:
-        click.echo("too late to interrupt: the daemon has taken the request", err=True)
+        click.echo("too late to interrupt: the daemon accepted the request", err=True)
     return answer
 
 
@@ -184,7 +186,7 @@ async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T,
     try:
         return await shielded(asking), False
     except CancelledError:
-        click.echo("waiting for the daemon's answer; Ctrl-C again leaves", err=True)
+        click.echo("waiting for the daemon; Ctrl-C again exits at once", err=True)
     try:
         return await asking, True
     except (CancelledError, Unreachable):

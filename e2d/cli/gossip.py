@@ -37,12 +37,12 @@ key_options = (
         "--key-file",
         metavar="FILE",
         type=click.Path(readable=False),
-        help="The key, base64 or hexadecimal; - for standard input.",
+        help="A file with the key in base64 or hexadecimal; - for standard input.",
     ),
     click.option(
         "--generate",
         is_flag=True,
-        help="A random key, printed: keep it for the configuration.",
+        help="Generate a random key and print it. Save it for the configuration.",
     ),
 )
 
@@ -61,7 +61,7 @@ def keys() -> None:
 
 
 @keys.command("list")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def list_keys(where: DaemonLocation, *, as_json: bool) -> None:
     """Ask each node which keys it has."""
@@ -76,7 +76,7 @@ def list_keys(where: DaemonLocation, *, as_json: bool) -> None:
 @keys.command()
 @key_options[0]
 @key_options[1]
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def rotate(
     where: DaemonLocation, *, key_file: str | None, generate: bool, as_json: bool
@@ -88,7 +88,7 @@ def rotate(
 @keys.command()
 @key_options[0]
 @key_options[1]
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def add(
     where: DaemonLocation, *, key_file: str | None, generate: bool, as_json: bool
@@ -99,7 +99,7 @@ def add(
 
 @keys.command()
 @click.argument("name")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def use(where: DaemonLocation, name: str, *, as_json: bool) -> None:
     """Make all nodes encrypt with a key that they accept already."""
@@ -111,19 +111,19 @@ def use(where: DaemonLocation, name: str, *, as_json: bool) -> None:
 
 @keys.command()
 @click.argument("name")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> None:
     """
     Remove a key that is not in use from all nodes.
 
-    A node that is down now and has no other key can't join the ring any more.
+    A node that is down now and has no other key cannot rejoin the gossip ring.
     """
     if not yes:
         confirm(
-            "nodes that are down and have only this key can't join the ring any more",
-            "Nodes that are down and have only this key can't join the ring any more."
+            "nodes that are down and have only this key cannot rejoin the gossip ring",
+            "Nodes that are down and have only this key cannot rejoin the gossip ring."
             " Go on?",
         )
     answer = _request_keys(where, "remove", {"name": name})
@@ -132,7 +132,7 @@ def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> Non
 
 
 @keys.command()
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def abort(where: DaemonLocation, *, as_json: bool) -> None:
     """Abort a change of keys, and go back to the old key."""
@@ -168,7 +168,7 @@ def _change_key(
 def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
     """Get a key; not from the arguments, which all users of the machine can see."""
     if (key_file is None) is not generate:
-        raise click.UsageError("give one of --key-file FILE and --generate")
+        raise click.UsageError("give either --key-file FILE or --generate")
     if key_file is None:
         return b64encode(secrets.token_bytes(KEY_BYTES)).decode()
     try:
@@ -177,8 +177,12 @@ def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
         with open(key_file, encoding="utf-8") as file:
             return file.read(FILE_BYTES).strip()
     except (OSError, UnicodeDecodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not text"
-        raise WrongUsage(f"{key_file}: {why}") from None
+        why = (
+            error.strerror
+            if isinstance(error, OSError)
+            else "the file is not text; write the key in base64 or hexadecimal"
+        )
+        raise WrongUsage(f"cannot read the key from {key_file}: {why}") from None
 
 
 def _request_keys(where: DaemonLocation, command: str, body: Document) -> Document:
@@ -230,15 +234,15 @@ gossip.add_command(keys)
 
 @gossip.command()
 @click.option("--all", "everybody", is_flag=True, help="Include nodes that left.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def members(where: DaemonLocation, *, everybody: bool, as_json: bool) -> None:
     """
     Show the nodes of the gossip ring, as this node sees them.
 
-    The rank of a node is alive; suspect, if it does not answer and may soon count as
-    dead; dead, if it vanished; departed, if the ring forgot it but etcd still lists its
-    member; or left, if it announced that.
+    The column "rank" is the state of a node: alive; suspect, if it does not answer and
+    may soon count as dead; dead, if it vanished; departed, if the ring has forgotten it
+    but etcd still lists its member; or left, if it announced that it was leaving.
     """
     status = ask_daemon(where, lambda daemon: daemon.status())
     if status.gossip is None:

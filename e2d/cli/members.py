@@ -45,12 +45,12 @@ def member() -> None:
 
 @member.command()
 @click.argument("name", metavar="NAME|ID")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> None:
     """
-    Remove a member for good, alive or not.
+    Remove a member permanently, whether it is alive or not.
 
     Its node does not join again. The node sets its data aside and does not delete it.
     Another node may take the member's place: to have fewer members, use e2d scale.
@@ -58,20 +58,20 @@ def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> Non
     body = {"member": _checked_name(name)}
     if not yes:
         confirm(
-            f"removing {printable(name)} is for good",
-            f"Remove {printable(name)} from the cluster for good?",
+            f"removing {printable(name)} is permanent",
+            f"Remove {printable(name)} from the cluster permanently?",
         )
     _change_member(where, "member/remove", body, as_json)
 
 
 @member.command()
 @click.argument("name", metavar="NAME|ID")
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def replace(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> None:
     """
-    Replace a member by another node.
+    Replace a member with another node.
 
     A member that is alive serves until a node without data has caught up with it. Start
     that node before or after this command.
@@ -79,8 +79,8 @@ def replace(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> No
     body = {"member": _checked_name(name)}
     if not yes:
         confirm(
-            f"replacing {printable(name)} removes it for good",
-            f"Replace {printable(name)} by another node for good?",
+            f"replacing {printable(name)} removes it permanently",
+            f"Replace {printable(name)} with another node permanently?",
         )
     _change_member(where, "member/replace", body, as_json)
 
@@ -94,8 +94,8 @@ def replace(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> No
     multiple=True,
     help="A member to remove if the cluster gets smaller. Can be repeated.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask.")
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def scale(
     where: DaemonLocation, size: int, *, chosen: Sequence[str], yes: bool, as_json: bool
@@ -104,16 +104,16 @@ def scale(
     Change how many members the cluster has: an odd number from 1 to 9.
 
     The size is kept in etcd; requiredClusterSize is only the size for new clusters. A
-    growing cluster waits for nodes to join. A shrinking one removes members one by one:
-    first those that are least useful, unless you choose others. The command names them
-    before it asks for confirmation.
+    growing cluster waits for nodes to join. A shrinking one removes members one by one,
+    the least useful first, unless you choose others with --remove. The command names
+    them before it asks for confirmation.
     """
     _check_size(size)
     body: Document = {"size": size}
     if chosen:
         body["remove"] = [_checked_name(each) for each in chosen]
     if not yes:
-        require_terminal(f"a cluster of {size} may mean that members are removed")
+        require_terminal(f"resizing the cluster to {size} may remove members")
 
     async def change(daemon: DaemonClient) -> Document:
         leaving = understood(_Leaving, await daemon.members_to_remove(body)).leaving
@@ -159,7 +159,8 @@ def _checked_name(name: str) -> str:
     """Check a name here as well, so that typing errors show without a daemon."""
     if not name or not name.isprintable():
         raise WrongUsage(
-            "give a member's name, or its id as e2d status shows it, in one line"
+            "the member's name is empty or has control characters; give its name or"
+            " its id as e2d status shows it"
         )
     return name
 

@@ -40,7 +40,7 @@ _POLL_SECONDS = 0.25
 _WITHDRAWAL_POLLS = 60
 """A second each. The restorer hears of a stop within seconds, unless it is cut off."""
 
-_ADVICE = "e2d recover --stop stops it, and e2d status shows how far it is"
+_ADVICE = "e2d recover --stop stops it, and e2d status shows its progress"
 
 
 @frozen(kw_only=True)
@@ -72,7 +72,7 @@ class RecoveryOptions:
         if preview["refusal"] is not None:
             raise Failed(preview["refusal"])
         if not (self.dry_run or self.yes):
-            require_terminal("this cannot be taken back")
+            require_terminal("this command cannot be undone")
             confirm_with_reactor("Go on?")
         return not self.dry_run
 
@@ -91,16 +91,17 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "--gone",
         metavar="NAME,...",
         multiple=True,
-        help="Voters that are not heard and will never run again. Can be repeated.",
+        help="Unreachable voters that will never run again. Can be repeated.",
     )
     @click.option(
         "--now",
         is_flag=True,
-        help="Count all who are not heard as gone, and do not watch the store first.",
+        help="Treat all unreachable voters as gone, and do not first watch the snapshot"
+        " store for writes of the old cluster.",
     )
     @click.option("--dry-run", is_flag=True, help="Only show what would be lost.")
-    @click.option("--yes", is_flag=True, help="Do not ask.")
-    @click.option("--json", "as_json", is_flag=True, help="For machines.")
+    @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+    @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
     @wraps(command)
     def called(gone: Sequence[str], **others: object) -> object:
         names = (name.strip() for each in gone for name in each.split(","))
@@ -117,7 +118,8 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.option(
     "--keep",
     metavar="CLUSTER|NODE",
-    help="Of two generations, keep this one and stop the other. No data is deleted.",
+    help="If a restored cluster and the old one both exist, keep this one and stop"
+    " the other. No data is deleted.",
 )
 @click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
 @recovery_options
@@ -128,13 +130,13 @@ def recover(
     """
     Bring a cluster back that has lost its quorum for good.
 
-    If any node still has data, the new cluster is made from the newest log, else from
-    the newest snapshot. Old data is set aside. The command shows what would be lost,
-    asks, and waits until the cluster serves. Ctrl-C withdraws the order, unless the new
-    cluster is committed already.
+    If any node still has data, the new cluster is made from the newest Raft log, else
+    from the newest snapshot. Old data is set aside, not deleted. The command shows what
+    would be lost, asks for confirmation, and waits until the cluster serves. Ctrl-C
+    withdraws the order, unless the new cluster is committed already.
     """
     if stop and (keep is not None or options.now or options.gone):
-        raise WrongUsage("--stop goes with none of --keep, --now and --gone")
+        raise WrongUsage("--stop cannot be combined with --keep, --now or --gone")
     body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
 
     async def give(daemon: DaemonClient) -> Document:
@@ -155,9 +157,11 @@ def recover(
 
 
 _TAKEN = {
-    "stop": "stopped: nothing is restored until e2d recover, or until a quorum is back",
-    "keep": "the other cluster stops; its nodes join if they are in the same ring",
-    "serve": "etcd is started again, open to clients",
+    "stop": "stopped: nothing is restored until you run e2d recover again, or until"
+    " quorum has returned",
+    "keep": "the other cluster stops; its nodes join the one that you kept if they are"
+    " in the same gossip ring",
+    "serve": "e2d restarts etcd and opens it to clients",
 }
 
 
@@ -218,7 +222,7 @@ async def _withdraw(
 
     if taken["order_id"] == earlier:
         return f"the restore was ordered before this command, and goes on; {_ADVICE}"
-    click.echo("withdrawing the order; Ctrl-C again leaves", err=True)
+    click.echo("withdrawing the order; Ctrl-C again exits at once", err=True)
     for _ in range(_WITHDRAWAL_POLLS):
         outcome = str(await daemon.withdraw_recovery(taken))
         if outcome == "withdrawn":
@@ -227,8 +231,8 @@ async def _withdraw(
             return _OUTCOMES[outcome]
         await deferLater(daemon.reactor, 1.0)
     return (
-        "the order is stopped here, but the node that restores has not confirmed that"
-        " and may have committed it; see e2d status there"
+        "the order is stopped here, but the restoring node has not confirmed that"
+        " and may have committed the restore; run e2d status on that node"
     )
 
 
@@ -245,7 +249,7 @@ async def _follow(daemon: DaemonClient, taken: Document) -> Document:
     try:
         return await poll_status(daemon, judge, every=_POLL_SECONDS)
     except Unreachable as error:
-        stands = f"The order is on its disk, and may still be carried out; {_ADVICE}"
+        stands = f"e2d has saved the order and may still carry it out; {_ADVICE}"
         raise Unreachable(f"{error.message}. {stands}") from None
 
 
@@ -261,7 +265,7 @@ def _outcome(status: Status, order: _Order) -> Document | None:
     if generation <= order.after_generation:
         if recovery.order_id == order.order_id:
             return None
-        why = recovery.problem or "another order was given, see e2d status"
+        why = recovery.problem or "another order replaced this one; see e2d status"
         raise Failed(f"nothing was restored: {with_config(why, status.node.config)}")
     done = f"restored as generation {generation}"
     if status.ready and recovery.generation == generation:
@@ -277,7 +281,7 @@ def _outcome(status: Status, order: _Order) -> Document | None:
 
 
 _READS_ONLY = (
-    "etcd serves reads, and takes no writes because the data fills its quota;"
+    "etcd serves reads, but refuses writes because the data is at its quota;"
     " see e2d explain E2D-W12"
 )
 

@@ -57,7 +57,8 @@ async def _reexec(daemon: DaemonClient) -> str:
             judge,
             every=POLL_SECONDS,
             limit=TAKEOVER_TIMEOUT_SECONDS,
-            too_long="the installed e2d has not taken over in time: see e2d's log",
+            too_long="the installed version of e2d has not taken over after a minute:"
+            " see e2d's log",
             daemon_may_restart=True,
         )
 
@@ -65,5 +66,5 @@ async def _reexec(daemon: DaemonClient) -> str:
         daemon.reactor,
         daemon.reexec(),
         follow,
-        advice="it cannot be stopped, and e2d status shows which version runs",
+        advice="a takeover cannot be stopped, and e2d status shows which version runs",
     )

@@ -193,7 +193,7 @@ class RestoreByHand:
     def _restored(self, generation: int) -> str:
         return (
             f"restored as generation {generation} in {self._work.data_directory}: start"
-            " e2d here, and on empty nodes"
+            " e2d on this node, and on the other nodes with empty data directories"
         )
 
 
@@ -208,8 +208,12 @@ def _require_no_data(directory: str) -> None:
     if isinstance(data, Empty | Lost):
         return
     remedy = (
-        "start e2d, which stops the other members first, and give the command again"
+        "start e2d and run this command again, so that e2d can stop the other members"
+        " first"
     )
     if isinstance(data, Missing):
-        remedy = "mount its disk; if the data is gone for good, remove that file"
+        remedy = (
+            "mount the data directory's disk; if the data is gone for good, remove that"
+            " file"
+        )
     raise ClusterChangeRefused(f"{directory}: {describe_data(data)}; {remedy}")

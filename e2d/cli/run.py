@@ -32,8 +32,8 @@ def _original_flags(command: Callable[..., Any]) -> Callable[..., Any]:
     "--config",
     metavar="FILE",
     type=click.Path(readable=False),
-    help="Configuration; - for standard input. Default: config.yaml here, or a single"
-    " node on loopback if there is none.",
+    help="The configuration file; - for standard input. Default: config.yaml in the"
+    " working directory or, if there is none, a single node on loopback.",
 )
 @click.option(
     "--log-format",
@@ -58,7 +58,7 @@ def run(
     Run the daemon in the foreground.
 
     SIGTERM and SIGINT stop it cleanly, with exit code 0. Flags and E2D_* variables of
-    the original e2d are used for what the configuration does not set.
+    Go e2d are used for settings that the configuration leaves out.
     """
     # Collecting garbage would take a tenth of the start, and find nothing, since loaded
     # modules stay. `e2d.tap.api` enables it when etcd has started.

@@ -41,7 +41,7 @@ WATCH_SECONDS = 1.0
 @click.option(
     "-v", "--verbose", is_flag=True, help="Also show paths, process IDs and peer URLs."
 )
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def status(where: DaemonLocation, *, watch: bool, verbose: bool, as_json: bool) -> None:
     """Show whether the cluster is healthy and, if not, what to do."""
@@ -118,7 +118,7 @@ DEFAULT_DECISIONS = 5
     show_default=True,
     help="How many decisions to show.",
 )
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @daemon_options
 def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) -> None:
     """

@@ -65,8 +65,8 @@ class NotUnderstood(click.ClickException):
 
     def __init__(self) -> None:
         super().__init__(
-            "the daemon's answer is not understood: it may be of another version;"
-            " use the command that came with it"
+            "the daemon's answer is not understood: the daemon may be another version"
+            " of e2d; use the e2d command of that version"
         )
 
 
@@ -96,14 +96,17 @@ def warn_of_ignored(errors: Sequence[object]) -> None:
     """Say in a line that the configuration has errors which a command can ignore."""
     if errors:
         more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
-        advice = "this command goes on, but e2d would not start: see e2d config check"
+        advice = (
+            "this command continues, but e2d would not start with this configuration:"
+            " see e2d config check"
+        )
         click.echo(printable(f"warning: {errors[0]}{more}; {advice}"), err=True)
 
 
 def require_terminal(reason: str) -> None:
     """End the command if nobody can confirm it; see `confirm`."""
     if not sys.stdin.isatty():
-        raise WrongUsage(f"{reason}: add --yes")
+        raise WrongUsage(f"{reason}, and there is no terminal to confirm it: add --yes")
 
 
 def confirm_with_reactor(question: str) -> None:

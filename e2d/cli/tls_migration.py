@@ -17,8 +17,8 @@ from e2d.status.json_form import Document
 __all__ = ["migration", "migration_document"]
 
 _UNSIGNED = (
-    "caKey signs backups, and unsigned ones from before are restored only with"
-    " --unsigned: run e2d snapshot save once"
+    "backups are now signed with caKey, and the older, unsigned ones can only be"
+    " restored with --unsigned: run e2d snapshot save once to get a signed one"
 )
 
 
@@ -48,7 +48,10 @@ def migration_document(status: Status) -> Document:
     cluster = status.cluster
     if not (cluster.quorum and cluster.members):
         reason = printable(status.plan.reason)
-        raise click.ClickException(f"ask on a voter that serves; here, {reason}")
+        raise click.ClickException(
+            f"this node has no current list of members ({reason}): run the command on a"
+            " voter that serves"
+        )
     members = [_member(each, status) for each in cluster.members]
     members.sort(key=lambda each: each.name)
     action, name, text = next_action(members)

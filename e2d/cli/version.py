@@ -23,7 +23,7 @@ ETCD_LIBRARY = "python3-etcd3"
 
 
 @click.command()
-@click.option("--json", "as_json", is_flag=True, help="For machines.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def version(*, as_json: bool) -> None:
     """Show versions: e2d, what it runs on, and the etcd on PATH."""
     binary = shutil.which("etcd")

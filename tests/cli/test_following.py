@@ -102,7 +102,7 @@ class FollowOrderTests(SynchronousTestCase):
         self.withdrawal.callback(None)
         self.reactor.advance(0)
         self.successResultOf(trigger())
-        self.assertEqual(self.said(), "the order is still carried out; X stops it")
+        self.assertRegex(self.said(), "still carries.*; X stops it")
 
     def test_refused(self) -> None:
         """An order that is refused after the interrupt needs no withdrawal."""

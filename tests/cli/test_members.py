@@ -43,4 +43,4 @@ class MembershipTests(SynchronousTestCase):
         """A name with control characters is refused and not repeated."""
         output = self.wrong("member", "remove", "n\x1b[2J", "--yes")
         self.assertNotIn("\x1b", output)
-        self.assertIn("give a member's name", self.wrong("member", "replace", ""))
+        self.assertIn("is empty", self.wrong("member", "replace", ""))

@@ -218,7 +218,7 @@ class CandidatesTests(SynchronousTestCase):
         error = self.assertRaises(
             WrongUsage, socket_candidates, DaemonLocation(None, None)
         )
-        self.assertIn("; another daemon is found with -c FILE or --socket", str(error))
+        self.assertIn("-c FILE or --socket", str(error))
 
     def test_missing_configuration(self) -> None:
         """A file that is named and missing is wrong usage."""

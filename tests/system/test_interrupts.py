@@ -163,5 +163,5 @@ class RestartTests(_InterruptTestCase):
         pid = node.etcd_pid()
         running = self.begin(node, "restart")
         until("etcd has stopped", lambda: pid not in node.etcds(), FORMING, 0.01)
-        self.assertIn("is still carried out", self.interrupt(running))
+        self.assertIn("still carries", self.interrupt(running))
         node.wait_ready()

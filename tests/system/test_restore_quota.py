@@ -139,7 +139,7 @@ class ThreeNodeTests(QuotaTestCase):
         first.start()
         await_no_quorum(first, *others)
         done = command(first, "recover", "--now", "--yes")
-        self.assertIn("etcd serves reads, and takes no writes", done.out)
+        self.assertIn("refuses writes", done.out)
         start(*others)
         self.assert_readable(cluster, first)
         first.configure(etcd={"quotaBackendBytes": "1GiB"})

@@ -304,12 +304,15 @@ class CommandTests(TestCase):
             self.daemon.current,
             snapshots=SnapshotReport(store="file:///b/", interval=60.0),
         )
-        saving = "saving what changed since the last snapshot, 30 s at most\n"
+        saving = (
+            "saving the changes since the last snapshot first; this takes 30 s at"
+            " most\n"
+        )
         ended = await self.change("member", "remove", "n2")
         self.assertEqual((ended.code, ended.err), (0, saving))
         self.snapshots.refusal = "the disk is full"
         ended = await self.ask("restart", "--yes")
-        warning = "warning: going on without a new snapshot: the disk is full\n"
+        warning = "warning: continuing without a new snapshot: the disk is full\n"
         self.assertEqual((ended.code, ended.err), (0, saving + warning))
         self.assertEqual((await self.change("scale", "5")).err, "")
         self.assertEqual(self.snapshots.asked, 2)

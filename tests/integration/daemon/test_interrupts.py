@@ -146,7 +146,7 @@ class InFlightTests(SynchronousTestCase):
         step = {"step": "trust", "old": "a", "new": "b", "nodes": ["n1"]}
         answers = {"/certs/rotate/preview": step, "/certs/rotate": step}
         self.interrupt("certs rotate trust --yes", "/certs/rotate", answers)
-        self.assertRegex(self.answered(1), "still carried out.* --abort")
+        self.assertRegex(self.answered(1), "still carries.* --abort")
 
     def test_twice(self) -> None:
         """A second Ctrl-C leaves, and a key that only the command has is not lost."""
