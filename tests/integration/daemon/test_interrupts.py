@@ -15,8 +15,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.harness.daemon import E2D
 from tests.harness.watching import PATIENCE
+from tests.status.test_document import full_report, sent
 
-STATUS = {"node": {"config": "/e2d.yaml"}, "snapshots": {"store": "file:///b/"}}
+STATUS = sent(full_report())
 ORDER = {
     "action": "survivors",
     "preview": [],
@@ -143,7 +144,7 @@ class InFlightTests(SynchronousTestCase):
 
     def test_rotation(self) -> None:
         """A step goes on."""
-        step = {"step": "trust", "old": "a", "new": "b", "nodes": ["n1"]}
+        step = STATUS["ca_rotation"]
         answers = {"/certs/rotate/preview": step, "/certs/rotate": step}
         self.interrupt("certs rotate trust --yes", "/certs/rotate", answers)
         self.assertRegex(self.answered(1), "still carries.* --abort")
