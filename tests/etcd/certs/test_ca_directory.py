@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.recipients import unwrap_key
 from e2d.config import HostFacts, load
+from e2d.convergence.loop_state import LoopState
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
 from e2d.etcd.certs.leaves import leaves_of
 from e2d.etcd.certs.pem_files import CertificateError
@@ -168,8 +169,7 @@ class DirectoryTests(SynchronousTestCase):
             files=self.files,
             run_in_pool=at_once,
             utc_now=lambda: NOW,
-            situation=lambda: None,
-            wake=lambda: None,
+            loop=LoopState(clock, lambda: NOW),
             child=lambda: SERVING,
             started_with=lambda: None,
             accept_keys=lambda _: succeed(None),

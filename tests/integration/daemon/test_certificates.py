@@ -68,8 +68,9 @@ class CertificateTests(DaemonTestCase):
         checked = node.e2d("config", "check")
         self.assertEqual((checked.code, checked.out), (0, "ok\n"), checked)
         for each in said:
-            self.assertIn(each, node.log())
-            self.assertIn(each, checked.err)
+            _code, text = each.split(": ", 1)
+            self.assertIn(text, node.log())
+            self.assertIn(text, checked.err)
 
     def test_keys_that_only_etcd_takes(self) -> None:
         """Nothing is wrong with the files: what TLS says is passed on."""

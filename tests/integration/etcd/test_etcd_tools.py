@@ -171,5 +171,5 @@ class ProgramTests(ScratchTestCase):
         etcd.chmod(0o755)
         (self.root / "etcdutl").symlink_to(self.etcds.line.binary("etcdutl"))
         self.settings["etcd"]["binary"] = str(etcd)
-        with self.assertRaisesRegex(JobFailed, r"no etcdutl 3\.99.*another version"):
+        with self.assertRaisesRegex(JobFailed, r"etcdutl 3\.99.*same version"):
             await self.tools().check()

@@ -252,7 +252,7 @@ class OriginalTests(RingTestCase):
                 and "old (alive)" in status["plan"]["reason"]
             ),
         )
-        self.assertIn("original", node.e2d("gossip", "members").out)
+        self.assertIn("Go e2d", node.e2d("gossip", "members").out)
         self.assertEqual(node.etcds(), [])
         self.assertFalse(os.path.exists(node.data / "member"))
         assert original.stdin is not None

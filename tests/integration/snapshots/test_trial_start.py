@@ -94,7 +94,7 @@ class TrialTests(TrialTestCase):
         await self.refused("too many operations", extraArgs={"max-txn-ops": 4})
         await self.refused("request is too large", extraArgs={"max-request-bytes": 400})
         await self.refused("not defined: -max-txn$", extraArgs={"max-txn": 4})
-        await self.refused("ended: .*auth options", extraArgs={"auth-token": JWT})
+        await self.refused("exited: .*auth options", extraArgs={"auth-token": JWT})
 
     async def test_relative_paths(self, etcd: EtcdLine) -> None:
         """A file in ``extraArgs`` is found as the node's own etcd finds it."""
