@@ -267,7 +267,7 @@ class RemovedDataTests(BrokenTestCase):
         self.assertEqual(node.stop(), 0)
         (node.data / "member").rename(node.root / "away")
         node.start()
-        status = self.assert_told(node, "member/ is gone")
+        status = self.assert_told(node, "member/", "is gone")
         self.assertEqual(
             (status["plan"]["kind"], status["plan"]["code"]), ("halt", "E2D-H03")
         )
@@ -286,7 +286,7 @@ class RemovedDataTests(BrokenTestCase):
             (node.data / each).rename(node.root / f"{each}.away")
         node.wait_status("the loss", lambda status: status["plan"]["code"] == "E2D-H10")
         node.kill_etcd()
-        status = self.assert_told(node, "member/ is gone")
+        status = self.assert_told(node, "member/", "is gone")
         self.assertEqual(status["plan"]["code"], "E2D-H03")
         self.assertEqual(node.etcds(), [])
 

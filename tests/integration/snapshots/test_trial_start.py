@@ -84,7 +84,7 @@ class TrialTests(TrialTestCase):
         await self.refused(r"denied access: .*set etcd\.auth")
         mixed = {"cert": certs["peer"]["cert"], "key": certs["client"]["key"]}
         self.settings["certs"] = certs | {"peer": mixed}
-        await self.refused("ended: .*private key")
+        await self.refused("exited: .*private key")
 
     async def test_flags(self, etcd: EtcdLine) -> None:
         """Etcd must start with ``extraArgs``, and take the first transaction."""
