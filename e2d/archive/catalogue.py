@@ -68,14 +68,15 @@ class Catalogue:
         if len(lineages) > 1:
             raise ArchiveError(
                 f"there are snapshots of {len(lineages)} different clusters: name one"
-                " (e2d snapshot list has them, and show VERSION the cluster's name)"
+                " snapshot (e2d snapshot list shows them; e2d snapshot show VERSION"
+                " shows the cluster's name)"
             )
         generation = max(each.generation for each in self.folders)
         newest = [each for each in self.folders if each.generation == generation]
         if len(newest) > 1:
             raise ArchiveError(
-                f"there are snapshots of {len(newest)} clusters that were restored from"
-                " the same one: name one (e2d snapshot list)"
+                f"there are snapshots of {len(newest)} clusters that were restored"
+                " from the same cluster: name one snapshot from e2d snapshot list"
             )
         names = [each.name for each in self.snapshots]
         times = [each.taken_at for each in names if each.folder == newest[0]]
@@ -84,8 +85,8 @@ class Catalogue:
         # person has to decide.
         if any(each.taken_at > began for each in names if each.folder != newest[0]):
             raise ArchiveError(
-                "a cluster was restored, and the one before it took snapshots all the"
-                " same: name one (e2d snapshot list)"
+                "a cluster was restored, but the old cluster kept taking snapshots"
+                " afterwards: name one snapshot from e2d snapshot list"
             )
         return max(self.snapshots)
 
@@ -131,10 +132,13 @@ class Catalogue:
         found = self.matching(version)
         if not found:
             raise ArchiveError(
-                f"there is no snapshot {version!a}, nor such a file (e2d snapshot list)"
+                f"there is no snapshot {version!a} and no file of that name: see e2d"
+                " snapshot list"
             )
         if len(found) > 1:
-            raise ArchiveError(f"{version!a} names {len(found)} snapshots: write more")
+            raise ArchiveError(
+                f"{version!a} matches {len(found)} snapshots: give the full name"
+            )
         return found[0]
 
 

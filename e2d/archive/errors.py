@@ -41,10 +41,10 @@ class KeyMissing(ArchiveError):
         """What to do; it ends with this command, and the options that it lacks."""
         conditions, words = [], [command]
         if self.to_open:
-            conditions.append("KEYFILE has a private key that opens it")
+            conditions.append("KEYFILE has a private key that decrypts the snapshot")
             words.append("--key KEYFILE")
         if self.to_check:
-            conditions.append("you trust everybody who can write to the store")
+            conditions.append("you trust everybody who can write to the snapshot store")
             words.append("--unsigned")
         return f"if {', and '.join(conditions)}, run {' '.join(words)}"
 

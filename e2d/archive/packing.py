@@ -167,13 +167,15 @@ class SnapshotPacker:
         """
         if not self._checksum.matches:
             raise ArchiveError(
-                "what etcd sent does not have the checksum that etcd sent with it"
+                "the snapshot that etcd sent does not match its own checksum: if this"
+                " happens again, check the member's log"
             )
         found = self._finder.finish()
         if found is None or found < self._minimum_revision:
             raise ArchiveError(
-                f"etcd sent a database of revision {found}, and was read at revision"
-                f" {self._minimum_revision} before"
+                f"etcd sent a database of revision {found}, but had already reported"
+                f" revision {self._minimum_revision}: if this happens again, check the"
+                " member's log"
             )
         self.revision = found
         data = b""
@@ -241,9 +243,15 @@ def check_stored(source: Iterator[bytes], size: int, sha256: str) -> Iterator[by
         digest.update(piece)
         yield piece
     if seen < size:
-        raise ArchiveError(f"it is cut off: {seen} bytes of {size} are there")
+        raise ArchiveError(
+            f"the snapshot is truncated: it has {seen} of {size} bytes; use another"
+            " snapshot"
+        )
     if seen > size or digest.hexdigest() != sha256:
-        raise ArchiveError("it is not what was stored: its SHA-256 is another")
+        raise ArchiveError(
+            "the snapshot is damaged: its SHA-256 does not match the manifest; use"
+            " another snapshot"
+        )
 
 
 @define(eq=False)
@@ -274,12 +282,21 @@ class OpenedSnapshot:
             pass  # `check_stored` needs all of it for its checksum
         self.revision = finder.finish()
         if self.revision is None:
-            raise ArchiveError("it is cut off, or damaged: it is no whole database")
+            raise ArchiveError(
+                "the snapshot is truncated or damaged: it is not a complete database;"
+                " use another snapshot"
+            )
         if 0 < size % _SECTOR < CHECKSUM_BYTES:
-            raise ArchiveError("it is cut off: etcd's own checksum misses its end")
+            raise ArchiveError(
+                "the snapshot is truncated: etcd's checksum is incomplete; use another"
+                " snapshot"
+            )
         if size % _SECTOR == CHECKSUM_BYTES:
             if not checksum.matches:
-                raise ArchiveError("it is damaged: etcd's own checksum does not match")
+                raise ArchiveError(
+                    "the snapshot is damaged: etcd's checksum does not match; use"
+                    " another snapshot"
+                )
             return
         # The original e2d stored copies of the database file, without a checksum.
         yield checksum.full_hash().digest()
@@ -296,7 +313,9 @@ class OpenedSnapshot:
                 _refuse_other_archive(pieces.peek(_SECTOR))
                 break
             source = layer(pieces)
-        raise ArchiveError("it is no snapshot of etcd's")
+        raise ArchiveError(
+            "the file is not an etcd snapshot: check that you named the right file"
+        )
 
     def _layer(self, head: bytes) -> Callable[[ByteReader], Iterator[bytes]] | None:
         layers: dict[bytes, Callable[[ByteReader], Iterator[bytes]]] = {
@@ -325,7 +344,8 @@ def _refuse_other_archive(head: bytes) -> None:
     for offset, magic, kind, program in _OTHER_ARCHIVES:
         if head.startswith(magic, offset):
             raise ArchiveError(
-                f"it is {kind}: unpack it with {program}, and name the snapshot in it"
+                f"this is {kind}: unpack it with {program}, then name the snapshot"
+                " that was in it"
             )
 
 
@@ -337,11 +357,17 @@ def _decompress_gzip(source: ByteReader) -> Iterator[bytes]:
         try:
             piece = gunzip.decompress(compressed, _PIECE_BYTES)
         except zlib.error:
-            raise ArchiveError("it is damaged: gzip can't read it") from None
+            raise ArchiveError(
+                "the snapshot is damaged: gzip cannot decompress it; use another"
+                " snapshot"
+            ) from None
         if piece:
             yield piece
         elif not compressed:
-            raise ArchiveError("it is cut off: gzip misses its end")
+            raise ArchiveError(
+                "the snapshot is truncated: its gzip data is incomplete; use another"
+                " snapshot"
+            )
 
 
 def _decompress_zstd(source: ByteReader) -> Iterator[bytes]:
@@ -353,7 +379,9 @@ def _decompress_zstd(source: ByteReader) -> Iterator[bytes]:
         while piece := reader.read(_PIECE_BYTES):
             yield piece
     except zstandard.ZstdError:
-        raise ArchiveError("it is damaged: zstd can't read it") from None
+        raise ArchiveError(
+            "the snapshot is damaged: zstd cannot decompress it; use another snapshot"
+        ) from None
 
 
 @frozen

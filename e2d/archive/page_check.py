@@ -90,10 +90,10 @@ class PageCheck:
         """
         first = parse_meta(read(0, META_BYTES))
         if first is None:
-            raise _damaged(0, "is no valid meta page")
+            raise _damaged(0, "is not a valid meta page")
         second = parse_meta(read(first.page_size, META_BYTES))
         if second is None:
-            raise _damaged(1, "is no valid meta page")
+            raise _damaged(1, "is not a valid meta page")
         meta = max(first, second, key=lambda each: each.transaction)
         end = meta.page_count * meta.page_size
         if not 0 < end < 1 << 62 or not read(end - 1, 1):
@@ -119,7 +119,7 @@ class PageCheck:
         head = self._read(number * size, size)
         own_number, _, _, overflow = PAGE.unpack_from(head)
         if own_number != number:
-            raise _damaged(number, f"has the number {own_number}")
+            raise _damaged(number, f"has the wrong page number {own_number}")
         for each in range(overflow):
             self._mark(number + 1 + each)
         return _Page(number, number * size, (overflow + 1) * size, head)
@@ -197,7 +197,9 @@ class PageCheck:
         for index, (position, key_bytes, value_bytes) in enumerate(elements):
             start = PAGE.size + index * stride + position
             if start < end or not 0 < key_bytes <= _MAX_KEY_BYTES:
-                raise _damaged(page.number, "has a key of a wrong place or size")
+                raise _damaged(
+                    page.number, "has a key with an invalid position or size"
+                )
             end = start + key_bytes + value_bytes
             if end > page.size_bytes:
                 raise _damaged(page.number, "has more content than fits into it")
@@ -210,7 +212,7 @@ class PageCheck:
     def _freelist(self, page: _Page) -> Iterator[int]:
         _, kind, count, _ = PAGE.unpack_from(page.head)
         if kind != FREELIST_PAGE:
-            raise _damaged(page.number, "is no freelist")
+            raise _damaged(page.number, "is not a freelist page")
         start, size = PAGE.size, _PAGE_NUMBER.size
         if count == _LONG_FREELIST:
             (count,) = _PAGE_NUMBER.unpack_from(page.head, start)
@@ -222,4 +224,4 @@ class PageCheck:
 
 
 def _damaged(number: int, problem: str) -> ArchiveError:
-    return ArchiveError(f"its database is damaged: page {number} {problem}")
+    return ArchiveError(f"the snapshot's database is damaged: page {number} {problem}")

@@ -320,7 +320,10 @@ def unwrap_key(
     :raises ArchiveError: it is damaged.
     """
     if sum(each.get("kind") == "scrypt" for each in wrapped) > _MAX_PASSPHRASES:
-        raise ArchiveError("it is damaged: it names too many passphrases")
+        raise ArchiveError(
+            "the snapshot is damaged: it lists too many passphrases; use another"
+            " snapshot"
+        )
     for each in wrapped:
         for key in keys:
             try:
@@ -337,8 +340,8 @@ def unwrap_key(
         for name in names
     )
     ours = ", ".join(key.name for key in keys if not isinstance(key, PublicKey))
-    tried = f"not with {ours}" if ours else "and no private key was found"
-    raise KeyMissing(f"it opens with {wanted}, {tried}", to_open=True)
+    tried = f"but this node only has {ours}" if ours else "but no private key was found"
+    raise KeyMissing(f"decrypting the snapshot needs {wanted}, {tried}", to_open=True)
 
 
 def parse_key(content: bytes) -> PrivateKey | PublicKey | Secret:
@@ -360,21 +363,27 @@ def parse_key(content: bytes) -> PrivateKey | PublicKey | Secret:
     try:
         return _checked_key(load(content))
     except (ValueError, UnsupportedAlgorithm):
-        raise BadKey("there is no key in it that is understood") from None
+        raise BadKey(
+            "the file has no key in a supported format: use a PEM key or certificate"
+        ) from None
     except TypeError:
-        raise BadKey("the key in it is encrypted with a passphrase") from None
+        raise BadKey(
+            "the key is encrypted with a passphrase: use an unencrypted key"
+        ) from None
 
 
 def _checked_key(key: object) -> PrivateKey | PublicKey:
     match key:
         case rsa.RSAPrivateKey() | rsa.RSAPublicKey() if key.key_size < _MIN_RSA_BITS:
-            raise BadKey(f"its RSA key has less than {_MIN_RSA_BITS} bits")
+            raise BadKey(
+                f"the RSA key has fewer than {_MIN_RSA_BITS} bits: use a longer key"
+            )
         case rsa.RSAPrivateKey() | ec.EllipticCurvePrivateKey():
             return PrivateKey(key)
         case rsa.RSAPublicKey() | ec.EllipticCurvePublicKey():
             return PublicKey(key)
         case _:
-            raise BadKey("nothing can be sealed for its kind of key: take RSA or ECDSA")
+            raise BadKey("this kind of key cannot encrypt snapshots: use RSA or ECDSA")
 
 
 def _load_private_key(content: bytes) -> object:
@@ -394,9 +403,9 @@ def _parse_secret(text: bytes) -> bytes:
         secret = b""
     if len(secret) != KEY_BYTES:
         raise BadKey(
-            "it holds neither a PEM key or certificate, nor 32 bytes in hexadecimal or"
-            " base64 (`openssl rand -hex 32` makes some); a passphrase belongs into"
-            " `snapshot.passphraseFile`"
+            "the file holds neither a PEM key or certificate, nor 32 bytes in"
+            " hexadecimal or base64 (create these with `openssl rand -hex 32`); for a"
+            " passphrase use `snapshot.passphraseFile`"
         )
     return secret
 

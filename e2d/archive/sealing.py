@@ -177,7 +177,10 @@ def unseal(
     """
     magic, length = source.read(len(MAGIC)), source.read(_LENGTH_BYTES)
     if int.from_bytes(length, "big") > _MAX_HEADER_BYTES:
-        raise ArchiveError("it is damaged: its header is too long")
+        raise ArchiveError(
+            "the snapshot is damaged: its encryption header is too long; use another"
+            " snapshot"
+        )
     header = source.read(int.from_bytes(length, "big"))
     header_digest = hashlib.sha256(magic + length + header).digest()
     cipher = AESGCM(unwrap(_wrapped_keys(header)))
@@ -189,9 +192,10 @@ def unseal(
         try:
             chunk = cipher.decrypt(nonce, sealed, header_digest)
         except InvalidTag:
-            what = "damaged" if following else "cut off, or damaged at its end"
+            what = "damaged" if following else "truncated, or damaged at its end"
             raise ArchiveError(
-                f"it is {what}: its chunk {number + 1} is not as it was sealed"
+                f"the snapshot is {what}: chunk {number + 1} cannot be decrypted; use"
+                " another snapshot"
             ) from None
         if chunk:
             yield chunk
@@ -210,7 +214,10 @@ def _wrapped_keys(header: bytes) -> Sequence[WrappedKey]:
     except (ValueError, RecursionError, KeyError, TypeError):
         keys = None
     if not isinstance(keys, list) or not all(isinstance(each, dict) for each in keys):
-        raise ArchiveError("it is damaged: its header makes no sense")
+        raise ArchiveError(
+            "the snapshot is damaged: its encryption header is invalid; use another"
+            " snapshot"
+        )
     return keys
 
 
@@ -247,7 +254,10 @@ def unseal_original(source: ByteReader, keys: Sequence[bytes]) -> Iterator[bytes
     try:
         code.verify(source.read(_MAC_BYTES))
     except InvalidSignature:
-        raise ArchiveError("it is damaged: its code does not match") from None
+        raise ArchiveError(
+            "the snapshot is damaged: its authentication code does not match; use"
+            " another snapshot"
+        ) from None
 
 
 def _find_key(keys: Sequence[bytes], iv: bytes, head: bytes) -> bytes:
@@ -255,10 +265,10 @@ def _find_key(keys: Sequence[bytes], iv: bytes, head: bytes) -> bytes:
     for key in keys:
         if is_database(Cipher(AES256(key), CTR(iv)).decryptor().update(head)):
             return key
-    tried = "the one at hand does not fit" if keys else "it is not at hand"
+    tried = "the available key does not match" if keys else "that key was not found"
     raise ArchiveError(
-        f"the original e2d sealed it by its CA's key, and {tried} (--key names it; it"
-        " has to be in the form PKCS #1: openssl rsa -traditional)"
+        f"Go e2d encrypted this snapshot with its CA key, but {tried}: give the key"
+        " with --key, in PKCS #1 format (convert it with openssl rsa -traditional)"
     )
 
 
@@ -272,8 +282,10 @@ def _read_varint(source: ByteReader) -> int:
         number |= (byte[0] & 0x7F) << (7 * index)
         if not byte[0] & 0x80 and number % 2 == 0:
             return number >> 1
-    raise ArchiveError("it is cut off, or damaged at its beginning")
+    raise ArchiveError(
+        "the snapshot is truncated, or damaged at its beginning; use another snapshot"
+    )
 
 
 def _cut_off() -> ArchiveError:
-    return ArchiveError("it is cut off")
+    return ArchiveError("the snapshot is truncated; use another snapshot")

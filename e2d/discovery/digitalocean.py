@@ -95,7 +95,8 @@ class TaggedDroplets:
                 ]
             except _MALFORMED:
                 raise DiscoveryFailed(
-                    "the answer is not one of DigitalOcean's API"
+                    "the answer is not a valid response of DigitalOcean's API; check"
+                    " DIGITALOCEAN_API_URL"
                 ) from None
         return [*listed, *gone]
 
@@ -117,7 +118,8 @@ class TaggedDroplets:
                 or f"{TOKEN_VARIABLES[0]}, or the file that discovery.tokenFile names"
             )
             raise DiscoveryRefused(
-                f"there is no token; put one, and nothing else, into {where}"
+                "there is no valid API token; put the token, and nothing else, into"
+                f" {where}"
             )
         return token.strip()
 
@@ -145,10 +147,14 @@ class TaggedDroplets:
             totals.add(page["meta"]["total"])
             if not (page.get("links") or {}).get("pages", {}).get("next"):
                 if totals != {len(found)}:
-                    raise DiscoveryFailed("the droplets changed while they were listed")
+                    raise DiscoveryFailed(
+                        "the droplets changed while they were being listed; the lookup"
+                        " has to be repeated"
+                    )
                 return list(found.values())
         raise DiscoveryFailed(
-            f"they are over {MAX_INSTANCES}; give the cluster a tag of its own"
+            f"more than {MAX_INSTANCES} droplets match; give the cluster a tag of its"
+            " own"
         )
 
     def _instance(self, droplet: dict[str, Any]) -> Instance:
@@ -177,7 +183,7 @@ class TaggedDroplets:
             "DIGITALOCEAN_API_URL",
         )
         limited = DiscoveryFailed(
-            "the token's rate limit is used up; give e2d a token of its own"
+            "the API token has reached its rate limit; give e2d a token of its own"
         )
         if context.reactor.seconds() < self._limited_until:
             raise limited
@@ -193,11 +199,11 @@ class TaggedDroplets:
                 return None
             case HTTPStatus.UNAUTHORIZED:
                 raise DiscoveryRefused(
-                    "the token is wrong or has expired; make another"
+                    "the API token is wrong or has expired; create a new one"
                 )
             case HTTPStatus.FORBIDDEN:
                 raise DiscoveryRefused(
-                    f"the token lacks a scope; make one with {SCOPES}"
+                    f"the API token lacks a scope; create one with {SCOPES}"
                 )
             case HTTPStatus.TOO_MANY_REQUESTS:
                 self._limited_until = context.reactor.seconds() + self._wait_seconds(
@@ -205,7 +211,7 @@ class TaggedDroplets:
                 )
                 raise limited
             case _:
-                raise DiscoveryFailed(f"{base} answers HTTP {reply.status}")
+                raise DiscoveryFailed(f"{base} returned HTTP {reply.status}")
 
     def _wait_seconds(self, reply: Reply) -> float:
         """

@@ -150,7 +150,7 @@ class _TCPFactory(ClientFactory):
 
     def clientConnectionFailed(self, connector: object, reason: object) -> None:  # noqa: ARG002 - one message for all
         """Do not wait for an answer."""
-        self._query.fail("it does not answer by TCP")
+        self._query.fail("no answer over TCP")
 
     clientConnectionLost = clientConnectionFailed
 
@@ -239,8 +239,9 @@ class DNSRecords:
             if hosts:
                 return [Instance(Address(each, self._context.port)) for each in hosts]
         raise DiscoveryFailed(
-            f"{server} knows no SRV, A or AAAA record of it; add this node's at"
-            " least, and write discovery.name with its whole domain"
+            f"the name server {server} has no SRV, A or AAAA record for this name; add"
+            " a record for at least this node, and check that discovery.name includes"
+            " the whole domain"
         )
 
     def _hosts_in(self, answer: dns.Message) -> dict[bytes, str]:
@@ -263,7 +264,8 @@ class DNSRecords:
     async def _ask(self, server: Address, kind: int) -> dns.Message:
         if not is_ip(server.host.partition("%")[0]):
             raise DiscoveryFailed(
-                f"the name server {server} must be given by its address"
+                f"the name server {server} is not an IP address; correct"
+                " discovery.nameservers"
             )
         with self._context.call(
             f"{dns.QUERY_TYPES[kind]} {self._name} at {server}"
@@ -272,14 +274,15 @@ class DNSRecords:
                 message = await self._whole_answer(server, dns.Query(self._name, kind))
             except TimedOut:
                 raise DiscoveryFailed(
-                    f"{server} gives no answer in {QUERY_SECONDS:g} s"
+                    f"no answer in {QUERY_SECONDS:g} s from the name server {server};"
+                    " check that it is reachable"
                 ) from None
             except (OSError, CannotListenError, UnicodeError) as error:
                 raise DiscoveryFailed(
-                    f"{server} can't be asked for it: {error}"
+                    f"could not query the name server {server}: {error}"
                 ) from None
             call.outcome = (
-                "a part"
+                "a partial answer"
                 if message.trunc
                 else _ERRORS.get(message.rCode, f"error {message.rCode}")
             )
@@ -287,7 +290,7 @@ class DNSRecords:
             failure = (
                 DiscoveryRefused if message.rCode == dns.EREFUSED else DiscoveryFailed
             )
-            raise failure(f"{server} answers {call.outcome}")
+            raise failure(f"the name server {server} returned {call.outcome}")
         return message
 
     async def _whole_answer(self, server: Address, question: dns.Query) -> dns.Message:
@@ -348,5 +351,6 @@ def _targets(
                 yield Instance(Address(known, peer.port))
         except ValueError:
             raise DiscoveryFailed(
-                f"its SRV record for {host!a} is no address"
+                f"the SRV record for {host!a} is not a valid host and port; correct"
+                " the record"
             ) from None

@@ -31,20 +31,22 @@ def read_instance(document: object, port: int) -> Instance:
         "state",
         "self",
     }:
-        raise ValueError("is not an object with only address, id, state and self")
+        raise ValueError(
+            "must be a JSON object with no other keys than address, id, state and self"
+        )
     address, name = document.get("address"), document.get("id")
     if not isinstance(address, str) and (address is not None or name is None):
-        raise ValueError("needs an address as text, or an id")
+        raise ValueError("needs an address (a string) or an id")
     peer = None if address is None else read_peer(address, port)
     try:
         state = InstanceState(document.get("state", "running"))
     except ValueError:
-        raise ValueError("has another state than running, going and gone") from None
+        raise ValueError("has an unknown state; use running, going or gone") from None
     try:
         text = str(name) if type(name) is int else name
         return Instance(peer, text, state, is_self=document.get("self", False))
     except (TypeError, ValueError):
         raise ValueError(
-            "needs an id of 1 to 64 ASCII characters without spaces, and true or"
-            " false as self"
+            "has an invalid id or self: id must be 1 to 64 ASCII characters without"
+            " spaces, and self must be true or false"
         ) from None

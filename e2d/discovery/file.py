@@ -76,14 +76,14 @@ def _read_peers(path: str) -> tuple[Address, ...]:
         content = read_file(os.path.realpath(path), MAX_FILE_BYTES)
     except OSError as error:
         raise DiscoveryFailed(
-            f"{path}: could not read it: {error.strerror or type(error).__name__}; let"
-            " the user that e2d runs as read it, or correct discovery.file"
+            f"{path}: could not read it: {error.strerror or type(error).__name__};"
+            " make it readable for e2d's user, or correct discovery.file"
         ) from error
     except ValueError as error:
         raise DiscoveryFailed(f"{path}: {error}; correct discovery.file") from error
     if content is None:
         raise DiscoveryFailed(
-            f"{path}: there is no such file; write it, or correct discovery.file"
+            f"{path}: there is no such file; create it, or correct discovery.file"
         )
     return _parse_peers(path, content)
 
@@ -97,13 +97,13 @@ def _parse_peers(path: str, content: bytes) -> tuple[Address, ...]:
             found[_parse_line(f"{path}:{number}", written)] = None
     if not found:
         raise DiscoveryFailed(
-            f"{path}: there is no address in it, which may as well mean that it was cut"
-            " short; list at least this node's own, one address a line"
+            f"{path}: the file has no address and may have been truncated; list at"
+            " least this node's address, one address per line"
         )
     if len(found) > MAX_ADDRESSES:
         raise DiscoveryFailed(
-            f"{path}: there are {len(found)} addresses in it and at most"
-            f" {MAX_ADDRESSES} are read; list some of the nodes, not all"
+            f"{path}: the file has {len(found)} addresses, but the limit is"
+            f" {MAX_ADDRESSES}; list only some of the nodes"
         )
     return tuple(found)
 
@@ -113,6 +113,6 @@ def _parse_line(where: str, written: str) -> Address:
         return read_peer(written, GOSSIP_PORT)
     except ValueError as error:
         raise DiscoveryFailed(
-            f"{where}: {quoted(written)} {error}; write one address a line, such as"
+            f"{where}: {quoted(written)} {error}; write one address per line, such as"
             f" 10.0.0.2:{GOSSIP_PORT}"
         ) from None

@@ -129,7 +129,8 @@ class Web:
                 found = certificates_in(file.read(_MAX_CA_BYTES))
         except (OSError, ValueError):
             raise DiscoveryFailed(
-                f"{path}: no certificates of CAs can be read there"
+                f"{path}: could not read any CA certificates; check the file and its"
+                " permissions"
             ) from None
         roots = [Certificate(X509.from_cryptography(each)) for each in found]
         return optionsForClientTLS(host, trustRoot=trustRootFromCertificates(roots))
@@ -222,7 +223,9 @@ class Session:
 
         def collect(data: bytes) -> None:
             if len(content) + len(data) > MAX_BODY_BYTES:
-                raise DiscoveryFailed(f"the answer is over {MAX_BODY_BYTES >> 20} MiB")
+                raise DiscoveryFailed(
+                    f"the answer is larger than {MAX_BODY_BYTES >> 20} MiB"
+                )
             content.extend(data)
 
         sent: Any = {"User-Agent": f"e2d/{__version__}", **headers}

@@ -43,7 +43,10 @@ class LastAnswerFile:
                     return None
         except (OSError, ValueError, RecursionError) as error:
             self._log.warn(
-                "{path} is not used: {error}", path=self._path, error=str(error)
+                "Ignoring the saved discovery result in {path}: {error}; e2d uses the"
+                " next lookup instead",
+                path=self._path,
+                error=str(error),
             )
             return None
 

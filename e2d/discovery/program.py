@@ -127,7 +127,10 @@ class PeersProgram:
             lambda: list(_parse(bytes(run.output), context.port))
         )
         if not found:
-            raise DiscoveryFailed("it printed nothing; let it print this node at least")
+            raise DiscoveryFailed(
+                "the program printed nothing; it must print at least this node's"
+                " address"
+            )
         return found
 
     def _command(self) -> list[str]:
@@ -136,8 +139,8 @@ class PeersProgram:
         path = shutil.which(name, path=self._context.environment.get("PATH"))
         if path is None:
             raise DiscoveryFailed(
-                "it does not exist, or may not be executed; correct discovery.command,"
-                " which is a list of the program and its arguments"
+                "the program does not exist or is not executable; correct"
+                " discovery.command, which is a list of the program and its arguments"
             )
         return [*filter(None, [shutil.which("setsid")]), path, *arguments]
 
@@ -152,7 +155,9 @@ def _parse(output: bytes, port: int) -> Iterator[Instance]:
                 yield Instance(read_peer(written, port))
         except (json.JSONDecodeError, RecursionError):
             raise DiscoveryFailed(
-                f"line {number} is not JSON; print each object in one line"
+                f"output line {number} is not JSON; print each object on one line"
             ) from None
         except ValueError as error:
-            raise DiscoveryFailed(f"line {number}: {quoted(line)} {error}") from None
+            raise DiscoveryFailed(
+                f"output line {number}: {quoted(line)} {error}"
+            ) from None

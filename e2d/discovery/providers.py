@@ -39,5 +39,8 @@ def make_provider(context: ProviderContext) -> IDiscovery:
         return IDiscovery(resolve_name(_OWN[name])(context))
     plugin = plugins().get(name)
     if plugin is None:
-        raise DiscoveryFailed(f"no plugin provides {name}; install it")
+        raise DiscoveryFailed(
+            f"no plugin provides the discovery type {name}; install the plugin, or"
+            " correct discovery.type"
+        )
     return IDiscovery(plugin.make(context))

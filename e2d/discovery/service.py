@@ -75,12 +75,16 @@ async def look_up(
     )
     if len(instances) > MAX_INSTANCES:
         raise DiscoveryFailed(
-            f"it names {len(instances)} machines; let it name {MAX_INSTANCES} at most"
+            f"discovery returned {len(instances)} machines, but the limit is"
+            f" {MAX_INSTANCES}; narrow it to this cluster's machines"
         )
     states = {(each.instance_id, each.state) for each in instances if each.instance_id}
     own = {each.instance_id for each in instances if each.is_self}
     if len(states) > len(dict(states)) or len(own) > 1:
-        raise DiscoveryFailed("it gives one id two states, or this machine two ids")
+        raise DiscoveryFailed(
+            "discovery returned two states for one id, or two ids for this machine;"
+            " fix the discovery source"
+        )
     return instances
 
 
@@ -245,7 +249,9 @@ class DiscoveryService(Service):
         except CancelledError:
             return self._interval
         except BaseException:
-            self._failure = DiscoveryFailed("a defect; the log has its trace")
+            self._failure = DiscoveryFailed(
+                "a bug in e2d or in a discovery plugin; see the traceback in e2d's log"
+            )
             raise
         finally:
             self._pending = None
@@ -271,7 +277,9 @@ class DiscoveryService(Service):
         if is_news or self._failure is not None:
             running = sum(each.state is InstanceState.RUNNING for each in found)
             self._log.info(
-                "Found {count} running: {label}", count=running, label=self._label
+                "Running machines found by discovery: {count}, from {label}",
+                count=running,
+                label=self._label,
             )
         self.instances, self._answered = found, self._clock.seconds()
         self._failures, self._failure, self._seeds = 0, None, ()
@@ -284,7 +292,7 @@ class DiscoveryService(Service):
         before, self._failure = self.problem, failure
         if self.problem != before:
             self._log.warn(
-                "Could not look up other nodes: {problem}; it is tried again",
+                "Could not look up other nodes: {problem}; e2d retries",
                 problem=self.problem,
             )
         seeds = failure.seeds[:MAX_INSTANCES]

@@ -198,8 +198,8 @@ class DirectoryStore:
             except OSError as error:
                 if not os.path.isdir(self._existing_directory):
                     raise StoreError(
-                        f"{self._existing_directory}: there is no such directory: mount"
-                        " what belongs there, or make it"
+                        f"{self._existing_directory}: there is no such directory for"
+                        " snapshots: mount its file system, or create the directory"
                     ) from None
                 raise StoreError(explain_error(error, self._root, action)) from None
 

@@ -225,7 +225,10 @@ class SnapshotFetcher:
         except ArchiveError as error:
             raise error.about(version) from None
         if not f"/{manifest.name}".endswith(f"/{name}"):
-            raise ArchiveError(f"{version}: its manifest is of another snapshot")
+            raise ArchiveError(
+                f"{version}: the manifest belongs to another snapshot; use another"
+                " snapshot"
+            )
         return manifest, signed
 
     def _decode(self, content: bytes) -> tuple[Manifest, bool]:
@@ -289,12 +292,18 @@ class SnapshotFetcher:
         :raises StoreError: the backup could not be read, or the file not be written.
         """
         if os.path.lexists(output):
-            raise StoreError(f"{output}: it exists already: write to another file")
+            raise StoreError(
+                f"{output}: the file already exists: choose another output file"
+            )
         directory, base = os.path.split(output)
         if not base:
-            raise StoreError(f"{output!a} names no file to write to")
+            raise StoreError(
+                f"{output!a} is not a file name: give the path of the file to write"
+            )
         if not os.path.isdir(directory or os.curdir):
-            raise StoreError(f"{directory}: there is no such directory: make it first")
+            raise StoreError(
+                f"{directory}: there is no such directory: create it first"
+            )
         directory = os.path.abspath(directory)
         temporary = os.path.join(directory, f".{base}.{secrets.token_hex(4)}.tmp")
         try:
@@ -371,4 +380,7 @@ def create_private_file(path: str) -> BinaryIO:
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:
-    return ArchiveError(f"it holds {content}, and not what its manifest says")
+    return ArchiveError(
+        f"the snapshot does not match its manifest: it holds {content}; use another"
+        " snapshot"
+    )

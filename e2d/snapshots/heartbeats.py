@@ -86,7 +86,9 @@ class HeartbeatWriter:
         state = await self._observe()
         instances = self._instances()
         if instances is None:
-            raise NotReady("the last heartbeat has not been read yet")
+            raise NotReady(
+                "waiting to read the cluster's last heartbeat from the snapshot store"
+            )
         size, last = state.keys.size, state.last_snapshot
         heartbeat = ClusterHeartbeat(
             folder=state.folder,
@@ -181,7 +183,11 @@ class HeartbeatService(Service):
             return POLL_SECONDS
         except SnapshotFailed as error:
             if self._repeats.is_new(str(error)):
-                self._log.warn("No heartbeat was written: {why}", why=str(error))
+                self._log.warn(
+                    "Could not write the cluster's heartbeat to the snapshot store:"
+                    " {why}",
+                    why=str(error),
+                )
             self._problem = str(error)
             return RETRY_SECONDS
         self._problem = None

@@ -40,16 +40,20 @@ async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str 
     """
     if manifest is None or manifest.key_hash is None:
         await restored.hash_kv(None)  # shows that etcd can read all keys
-        return "no hash was stored with the snapshot"
+        return "no hash of the keys was stored with the snapshot"
     expected = manifest.key_hash
     found = await hash_keys(restored, expected.revision)
     if found is None or found.compact_revision != expected.compact_revision:
-        return "etcd compacted between the hash and the snapshot"
+        return (
+            "etcd compacted its history between hashing the keys and taking the"
+            " snapshot"
+        )
     if found == expected:
         return None
     if (await restored.status()).version != manifest.etcd_version:
-        return "the hash is of another version of etcd"
+        return "the stored hash was computed by another version of etcd"
     raise ArchiveError(
-        f"its keys have the hash {found.value} at revision {found.revision}, but the"
-        f" member's had {expected.value}"
+        f"the restored keys have the hash {found.value} at revision {found.revision},"
+        f" but the member that sent the snapshot reported {expected.value}: do not"
+        " rely on this snapshot"
     )

@@ -167,7 +167,9 @@ class _KeyFiles:
             return None
         line = content.decode("utf-8", "replace").partition("\n")[0].rstrip("\r")
         if not line:
-            raise StoreError(f"{path}: its first line is to be a secret, and is empty")
+            raise StoreError(
+                f"{path}: the first line is empty: put the secret for snapshots there"
+            )
         return line
 
 
@@ -204,7 +206,8 @@ def _read(path: str) -> bytes:
             return file.read(_MAX_FILE_BYTES)
     except OSError as error:
         raise StoreError(
-            f"{path}: this key of snapshots cannot be read: {error.strerror}"
+            f"{path}: could not read this key file for snapshots: {error.strerror};"
+            " check the path and its permissions"
         ) from None
 
 

@@ -55,11 +55,13 @@ def open_plugin(url: str, run_in_pool: RunInPool) -> ISnapshotStore:
         store = found.load()(url, run_in_pool)
         if ISnapshotStore.providedBy(store):
             return store
-        problem = f"it returned {store!a}, which is no ISnapshotStore"
+        problem = f"it returned {store!a}, which is not an ISnapshotStore"
     except Exception as error:  # noqa: BLE001 - others' code may raise anything
         problem = f"{type(error).__name__}: {str(error)!a}"
     return _FailingStore(
-        url, f"{found.value} gives no store for {scheme}://: {problem}"
+        url,
+        f"the plugin {found.value} could not open a snapshot store for {scheme}://:"
+        f" {problem}; fix the plugin, or change snapshot.file",
     )
 
 

@@ -167,8 +167,8 @@ class Restorer:
             own = (await client.status()).member_id
             if Alarm.CORRUPT in (await client.alarms()).get(own, ()):
                 raise JobFailed(
-                    f"{member}: etcd has found this member's data corrupt: recover"
-                    " without this node, or restore a snapshot"
+                    f"{member}: etcd reports this member's data as corrupt: recover"
+                    " the cluster without this node, or restore a snapshot"
                 )
             await self._save(client, progress)
         return evolve(await self._restore_saved(request, progress), old_members=())
@@ -195,7 +195,11 @@ class Restorer:
         except JobFailed as error:
             if request.old_serves:
                 raise
-            self._log.warn("No trial start is made: {reason}", reason=str(error))
+            self._log.warn(
+                "Restoring without first testing that etcd starts on the restored"
+                " data: {reason}",
+                reason=str(error),
+            )
             return None
         await self._threads.run(partial(shutil.copytree, self._restored, self._scratch))
         async with self._tools.boot(self._scratch) as client:
@@ -206,8 +210,8 @@ class Restorer:
     async def _fetch(self, source: SnapshotSource, progress: ReportProgress) -> None:
         if self._store is None:
             raise JobFailed(
-                f"{source.version}: this node has no store to fetch it from: set"
-                " snapshot.file"
+                f"cannot fetch snapshot {source.version}: this node has no snapshot"
+                " store: set snapshot.file"
             )
         stage, keys = f"fetching {source.version}", SnapshotKeys()
         progress(JobProgress(stage))
@@ -239,7 +243,8 @@ class Restorer:
             for alarm in alarms:
                 await client.disarm(member_id, alarm)
                 self._log.warn(
-                    "The alarm {alarm} of the old member {member} is not restored",
+                    "Cleared the alarm {alarm} of the old member {member} in the"
+                    " restored data",
                     alarm=alarm,
                     member=format_id(member_id),
                 )

@@ -65,23 +65,36 @@ __all__ = ["S3Store", "as_store_error", "open_s3_store"]
 _MISSING = {"NoSuchKey", "404", "NotFound"}
 
 _MISSING_RIGHTS = {
-    "AssumeRole": "let the user whose credentials e2d has assume snapshot.s3.role",
-    "DeleteObject": "allow it s3:DeleteObject, or have the bucket's lifecycle do it",
-    "GetObject": "allow its user or role s3:GetObject",
-    "HeadObject": "allow its user or role s3:GetObject",
-    "ListObjectsV2": "allow its user or role s3:ListBucket on the bucket",
+    "AssumeRole": (
+        "allow the user of e2d's credentials to assume the role in snapshot.s3.role"
+    ),
+    "DeleteObject": (
+        "grant s3:DeleteObject to e2d's user or role, or remove old snapshots with a"
+        " lifecycle rule"
+    ),
+    "GetObject": "grant s3:GetObject to e2d's user or role",
+    "HeadObject": "grant s3:GetObject to e2d's user or role",
+    "ListObjectsV2": "grant s3:ListBucket on the bucket to e2d's user or role",
 }
 """What to do if an operation is denied; all others are writes."""
 
 _DENIED = ("403", "AccessDenied")
-_ENCRYPTION = "if the bucket demands encryption, set snapshot.s3.sse and kmsKeyId"
-_KMS_RIGHTS = "allow its user or role kms:GenerateDataKey and kms:Decrypt on the key"
-_KMS_KEY = "check that the KMS key (snapshot.s3.kmsKeyId) is enabled, and its region"
+_ENCRYPTION = "if the bucket requires encryption, set snapshot.s3.sse and kmsKeyId"
+_KMS_RIGHTS = (
+    "grant kms:GenerateDataKey and kms:Decrypt on the key to e2d's user or role"
+)
+_KMS_KEY = (
+    "check that the KMS key (snapshot.s3.kmsKeyId) is enabled and in the bucket's"
+    " region"
+)
 _CREDENTIALS = "check the credentials: AWS_ACCESS_KEY_ID, ~/.aws, or the host's role"
 _REGION = "the bucket is in another region: set snapshot.s3.region"
-_UNKNOWN_KEY = f"{_CREDENTIALS}; in GovCloud or China also snapshot.s3.region"
-_SERVER_TROUBLE = "that is the store's own trouble, and mostly passes"
-_QUOTA = "remove something there, or have the quota raised"
+_UNKNOWN_KEY = f"{_CREDENTIALS}; in GovCloud or China also set snapshot.s3.region"
+_SERVER_TROUBLE = (
+    "the S3 service has a problem, which is usually temporary; check its status if this"
+    " continues"
+)
+_QUOTA = "free some space in the bucket, or raise its quota"
 
 _REMEDIES = {
     "301": _REGION,
@@ -91,24 +104,24 @@ _REMEDIES = {
     "503": _SERVER_TROUBLE,
     "504": _SERVER_TROUBLE,
     "AuthorizationHeaderMalformed": _REGION,
-    "BadDigest": "it was damaged on the way: try again",
+    "BadDigest": "the data was damaged in transit: try again",
     "ExpiredToken": _CREDENTIALS,
     "InternalError": _SERVER_TROUBLE,
     "InvalidAccessKeyId": _UNKNOWN_KEY,
     "InvalidBucketName": "correct snapshot.file",
-    "InvalidObjectState": "it was archived: restore it there first",
+    "InvalidObjectState": "the object is archived: restore it in the bucket first",
     "InvalidToken": _UNKNOWN_KEY,
-    "NoSuchBucket": "make the bucket, or correct snapshot.file",
+    "NoSuchBucket": "create the bucket, or correct snapshot.file",
     "PermanentRedirect": _REGION,
     "QuotaExceeded": _QUOTA,
-    "RequestTimeTooSkewed": "set this machine's clock",
+    "RequestTimeTooSkewed": "correct this machine's clock",
     "ServiceUnavailable": _SERVER_TROUBLE,
     "SignatureDoesNotMatch": _CREDENTIALS,
     "SlowDown": _SERVER_TROUBLE,
 }
 """https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html"""
 
-_NETWORK = "check snapshot.s3.endpoint, and the network on the way there"
+_NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
@@ -117,10 +130,10 @@ _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     ),
     (PartialCredentialsError, _CREDENTIALS),
     (NoRegionError, "set snapshot.s3.region"),
-    (SSLError, "name the CA of its certificate in AWS_CA_BUNDLE"),
+    (SSLError, "set AWS_CA_BUNDLE to the CA that signed the server's certificate"),
     (EndpointConnectionError, _NETWORK),
     (ConnectTimeoutError, _NETWORK),
-    (HTTPClientError, "check the network, and whether the store is well"),
+    (HTTPClientError, "check the network and the status of the S3 service"),
 )
 
 
@@ -166,7 +179,7 @@ def _remedy(code: str, operation: str, message: str) -> str | None:
         return _MISSING_RIGHTS[operation]
     if "explicit deny" in message:  # no further right would help
         return f"a policy forbids it: {_ENCRYPTION}"
-    return f"allow its user or role s3:PutObject; {_ENCRYPTION}"
+    return f"grant s3:PutObject to e2d's user or role; {_ENCRYPTION}"
 
 
 def _error_line(url: str, action: str, what: str, remedy: str | None) -> str:

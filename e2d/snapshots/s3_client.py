@@ -261,8 +261,9 @@ class MultipartUpload:
         kept = await self._stored_bytes()
         if kept != self._sent_bytes:
             raise StoreError(
-                f"{self._url}: it kept {kept or 0} of the {self._sent_bytes} bytes of"
-                f" {self._name}; should that happen again, use another store"
+                f"{self._url}: the store kept {kept or 0} of the {self._sent_bytes}"
+                f" bytes of {self._name}; if this happens again, use another snapshot"
+                " store"
             )
 
     async def abort(self) -> None:
@@ -273,7 +274,7 @@ class MultipartUpload:
                 await self._pending.popleft()
         with suppress(StoreError):
             await self._call(
-                f"give up {self._name}",
+                f"abort the upload of {self._name}",
                 lambda client: client.abort_multipart_upload(
                     **self._key, UploadId=self._upload_id
                 ),

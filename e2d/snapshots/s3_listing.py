@@ -35,7 +35,9 @@ def list_page(
     for page in pages:
         if "Name" not in page:
             # It is no listing, and would otherwise look like an empty bucket.
-            raise StoreError(f"{url}: what answers there is no store of S3")
+            raise StoreError(
+                f"{url}: the server is not an S3 service: check snapshot.s3.endpoint"
+            )
         for each in page.get("Contents", ()):
             name = each["Key"].removeprefix(place.prefix)
             # Web consoles make such an empty object for each folder.
@@ -44,7 +46,10 @@ def list_page(
                 found.append(StoredObject(name, each["Size"]))
         more = page.get("IsTruncated", False)
         if more and not page.get("NextContinuationToken"):
-            raise StoreError(f"{url}: it listed only {len(found)} objects of more")
+            raise StoreError(
+                f"{url}: the listing stopped after {len(found)} objects although there"
+                " are more: check the S3 service"
+            )
         if len(found) > limit or (more and is_sorted and 2 * len(found) > limit):
             found = sorted(found, key=lambda each: each.name)[: limit + 1]
             if is_sorted:
@@ -85,7 +90,9 @@ def _first_key(client: Client, place: S3Location, prefix: str) -> str | None:
     )
     for page in pages:
         if "Name" not in page:
-            raise ValueError("what answers there is no store of S3")
+            raise ValueError(
+                "the server is not an S3 service: check snapshot.s3.endpoint"
+            )
         for each in page.get("Contents", ()):
             return each["Key"] if each["Key"].startswith(prefix) else None
     return None

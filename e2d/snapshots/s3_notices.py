@@ -59,9 +59,9 @@ class BucketNotices:
         """Note that the store has refused or ignored ``If-None-Match``."""
         if not self._lacks_conditions:
             self._log.warn(
-                "{url}: the store has no conditional writes. Backups work, but it"
-                " cannot stop two separated groups of nodes from creating or restoring"
-                " a cluster at the same moment",
+                "{url}: the snapshot store does not support conditional writes."
+                " Backups work, but the store cannot stop two separated groups of"
+                " nodes from creating or restoring a cluster at the same moment",
                 url=self._url,
             )
         self._lacks_conditions = True

@@ -59,7 +59,7 @@ STOP_SECONDS = 5.0
 """How long stopping may take, since a store may hang."""
 
 
-_STOPPED = "e2d is being stopped"
+_STOPPED = "e2d is shutting down"
 
 
 @implementer(ISnapshotControl)
@@ -229,7 +229,7 @@ class SnapshotService(Service):
             return max(0.0, retry_at - self._clock.seconds())
         except Exception:
             self._failures += 1
-            self._problem = "a defect of e2d's, or of a store's: its log has more"
+            self._problem = "a bug in e2d or in a store plugin: see e2d's log"
             raise
         self._problem = self._unready_since = None  # also that of a removal that hung
         return wait
@@ -303,7 +303,10 @@ class SnapshotService(Service):
 
     def _report_hang(self) -> None:
         # A thread that hangs can't be stopped. The failure makes other nodes take over.
-        self._failed(f"{self._url} has not answered for {HANG_SECONDS:.0f} s")
+        self._failed(
+            f"the snapshot store {self._url} has not answered for {HANG_SECONDS:.0f}"
+            " s: check the store and the network"
+        )
 
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""
@@ -317,14 +320,16 @@ class SnapshotService(Service):
             return
         pruning, trouble = await self._pruner.prune(self._unpruned), self._trouble
         if pruning.problem is not None and trouble.problem is None:
-            self._log.warn("Old snapshots stay: {problem}", problem=pruning.problem)
+            self._log.warn(
+                "Could not remove old snapshots: {problem}", problem=pruning.problem
+            )
         trouble.note(pruning)
         if trouble.warning is None and (pruning.is_forbidden or pruning.is_finished):
             self._unpruned = None
 
     def _succeeded(self, taken: TakenSnapshot, lasted: float) -> None:
         if self._problem is not None:
-            self._log.info("Snapshots are taken again")
+            self._log.info("Snapshots are succeeding again")
         self._repeats.clear()
         self._taken += 1
         self._problem, self._last_seconds = None, lasted
@@ -336,8 +341,8 @@ class SnapshotService(Service):
         )
         if taken.unrecorded is not None:
             self._log.warn(
-                "Snapshot {version} is in the store, but etcd has no record of it:"
-                " {problem}",
+                "Snapshot {version} was saved, but could not be recorded in etcd:"
+                " {problem}; e2d retries",
                 version=taken.name.version,
                 problem=taken.unrecorded,
             )

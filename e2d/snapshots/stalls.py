@@ -71,7 +71,10 @@ class StallWatch:
         if not self._stalled_since:
             return None
         seconds = self._clock.seconds() - min(self._stalled_since)
-        return f"{self._url} hangs: it has not answered for {seconds:.0f} s"
+        return (
+            f"{self._url} hangs: it has not answered for {seconds:.0f} s; check the"
+            " snapshot store and the network"
+        )
 
     async def wait(
         self,
@@ -88,7 +91,7 @@ class StallWatch:
         result = await self.time(call, on_stall, progress)
         if self._has_warned and not self._stalled_since:
             self._has_warned = False
-            self._log.info("{url} answers again", url=self._url)
+            self._log.info("The snapshot store {url} answers again", url=self._url)
         return result
 
     async def time(

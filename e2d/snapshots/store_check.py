@@ -125,7 +125,9 @@ class StoreCheck:
             self._on_change()
 
     def _log_defect(self, failure: Failure) -> None:
-        self._log.failure("The store of snapshots was not asked", failure=failure)
+        self._log.failure(
+            "Could not check the snapshot store because of a bug", failure=failure
+        )
 
     async def _check_store(self) -> StoreAnswer:
         asked_at = self._clock.seconds()

@@ -48,9 +48,10 @@ class LazyStore:
             try:
                 self._store = await self._run_in_pool(self._open_store)
             except ImportError as error:
-                raise StoreError(f"{self.url}: cannot load its library: {error}") from (
-                    error
-                )
+                raise StoreError(
+                    f"{self.url}: cannot load the Python library for this snapshot"
+                    f" store: {error}; install it"
+                ) from (error)
         return self._store
 
     async def objects(self) -> tuple[StoredObject, ...]:

@@ -50,7 +50,8 @@ class _NotListed(ArchiveError):
     def __init__(self, name: str) -> None:
         version = SnapshotSource(name).version
         super().__init__(
-            f"the newest snapshot was {version}, and the store does not list it"
+            f"the cluster's newest snapshot was {version}, but the snapshot store does"
+            " not list it"
         )
         self.name = name
 
@@ -119,7 +120,7 @@ class StoreSurvey:
     ) -> str:
         number, noun = len(catalogue.snapshots), "snapshot"
         if not number and has_original:
-            return f"{self._store.url} is a snapshot of the original e2d"
+            return f"{self._store.url} is a snapshot written by Go e2d"
         if not number:
             number, noun = len(outline.sizes), "other object"
         count = f"{number} {noun}{'' if number == 1 else 's'}"
@@ -177,9 +178,14 @@ class StoreSurvey:
         latest = {f: heartbeats[f] for f in heartbeats if f.generation >= generation}
         lineages = {each.lineage for each in heartbeats}
         if len(lineages) > 1 or len({each.generation for each in latest}) < len(latest):
-            raise ArchiveError("more than one cluster has written to the store")
+            raise ArchiveError(
+                "more than one cluster has written to the snapshot store"
+            )
         if any(c.proposal is None and c.generation > generation for c in claims):
-            raise ArchiveError("the claim of a later restore cannot be understood")
+            raise ArchiveError(
+                "the snapshot store has a record of a later restore, which e2d cannot"
+                " understand"
+            )
         fetcher = SnapshotFetcher(self._store, self._keys)
         try:
             for folder, content in reversed(latest.items()):

@@ -162,7 +162,9 @@ class _Unrecorded:
 
     taken: TakenSnapshot
     recorded_at: int
-    unfound: str | None = "the search for the last snapshot has not ended"
+    unfound: str | None = (
+        "still checking that the snapshot store lists the last snapshot"
+    )
 
 
 @define(eq=False, kw_only=True)
@@ -477,8 +479,8 @@ def _folder(keys: ClusterKeys, status: EtcdStatus) -> ClusterFolder:
     """
     if keys.lineage is None:
         raise NotReady(
-            "this cluster has no lineage on record yet, by which its snapshots are"
-            " known: let e2d run on it for a moment"
+            "e2d has not yet given this cluster a lineage, the ID under which its"
+            " snapshots are stored: let e2d run for a moment, then try again"
         )
     return ClusterFolder(
         lineage=keys.lineage,

@@ -25,7 +25,7 @@ class _CancellableReader:
     def read(self, size: int) -> bytes:
         """:raises StoreError: it was cancelled."""
         if self.cancelled:
-            raise StoreError("reading was given up")
+            raise StoreError("reading from the snapshot store was cancelled")
         return self._reader.read(size)
 
 

@@ -116,7 +116,10 @@ class WorkDirectory:
                     return os.dup(descriptor)
         finally:
             os.close(descriptor)
-        raise JobFailed(f"{self.path}: another restore is under way here")
+        raise JobFailed(
+            f"{self.path}: another restore is running in this directory: wait for it"
+            " to finish"
+        )
 
     def give_to_owner(self, path: str) -> None:
         """Let e2d use what a command made that runs as root."""
@@ -140,8 +143,8 @@ class WorkDirectory:
         needed, free = size_bytes + LOG_BYTES, shutil.disk_usage(self.path).free
         if free < needed:
             raise JobFailed(
-                f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB, and"
-                f" {free // _MEBIBYTE} MiB are free: make room on that disk"
+                f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB,"
+                f" but only {free // _MEBIBYTE} MiB are free: make room on that disk"
             )
 
     def keep(self, restored: str) -> None:

@@ -88,7 +88,7 @@ class OpenedTests(SynchronousTestCase):
             archive.writestr("snapshot.db", SNAPSHOT)
         with tarfile.open(fileobj=tarred, mode="w:gz") as tape:
             tape.addfile(tarfile.TarInfo("snapshot.db"))
-        self.refused(zipped.getvalue(), "it is a zip file: unpack it with unzip")
+        self.refused(zipped.getvalue(), "unzip")
         self.refused(tarred.getvalue(), "with tar -xf")
         self.refused(lzma.compress(SNAPSHOT), "with unxz")
         self.refused(bz2.compress(SNAPSHOT), "with bunzip2")
@@ -117,7 +117,7 @@ class OpenedTests(SynchronousTestCase):
             error = self.assertRaises(
                 ArchiveError, opened, sealed, OpeningKeys(original=keys)
             )
-            self.assertIn("CA's key", str(error))
+            self.assertIn("CA key", str(error))
 
     def test_original_damaged(self) -> None:
         """Each changed byte and each missing end of such a snapshot is noticed."""
@@ -136,11 +136,13 @@ class OpenedTests(SynchronousTestCase):
     def test_no_snapshot(self) -> None:
         """Other files are refused."""
         for content in [b"", b"x", b"hello" * 100, gzip.compress(b"hello" * 100)]:
-            self.refused(content, "it is no snapshot")
+            self.refused(content, "not an etcd snapshot")
 
     def test_bomb(self) -> None:
         """A small file that unpacks to a huge one is refused without much memory."""
-        self.refused(gzip.compress(gzip.compress(bytes(50_000_000))), "no snapshot")
+        self.refused(
+            gzip.compress(gzip.compress(bytes(50_000_000))), "not an etcd snapshot"
+        )
 
     def test_cut_off(self) -> None:
         """A snapshot that is cut off anywhere is refused."""
@@ -148,7 +150,7 @@ class OpenedTests(SynchronousTestCase):
             for at in range(0, len(form) - 1, 499):
                 self.refused(form[:at])
         for missing in range(1, 32):
-            self.refused(SNAPSHOT[:-missing], "cut off")
+            self.refused(SNAPSHOT[:-missing], "truncated")
 
 
 class StoredTests(SynchronousTestCase):
@@ -163,7 +165,7 @@ class StoredTests(SynchronousTestCase):
 
         self.assertEqual(whole(SNAPSHOT), SNAPSHOT)
         error = self.assertRaises(ArchiveError, whole, SNAPSHOT[:-1])
-        self.assertIn("cut off", str(error))
+        self.assertIn("truncated", str(error))
         for other in [SNAPSHOT + b"x", b"x" + SNAPSHOT[1:]]:
             error = self.assertRaises(ArchiveError, whole, other)
             self.assertIn("SHA-256", str(error))

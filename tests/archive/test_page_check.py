@@ -72,16 +72,16 @@ class PageCheckTests(SynchronousTestCase):
         """Each kind of damage is reported with its page."""
         deep = [branch(number, b"a", number + 1) for number in range(2, 40)]
         for content, words in [
-            (b"", "0 is no valid meta page"),
-            (SOUND[:SIZE], "1 is no valid meta page"),
+            (b"", "0 .*meta page"),
+            (SOUND[:SIZE], "1 .*meta page"),
             (SOUND[:-1], "6 is beyond the end"),
             (file(ROOT, leaf(3, b"a")), "4 is beyond the end"),
-            (file(ROOT, leaf(3, b"a"), b""), "4 has the number 0"),
+            (file(ROOT, leaf(3, b"a"), b""), "4 .*number 0"),
             (file(ROOT, leaf(3, b"am"), leaf(4, b"n")), "3 has keys out of order"),
             (file(ROOT, leaf(3, b"a"), leaf(4, b"b")), "4 has keys out of order"),
             (file(leaf(2, b"aa")), "2 has keys out of order"),
             (file(leaf(2, b"a", SIZE)), "2 has more content"),
-            (file(leaf(2, b"ab", 1)), "2 has a key of a wrong place"),
+            (file(leaf(2, b"ab", 1)), "2 .*position"),
             (file(branch(2, b"a", 2)), "2 is used twice"),
             (file(free(2)), "2 is neither a leaf nor a branch"),
             (file(leaf(2, b"a"), free(3, 2), freelist=3), "2 is used twice"),

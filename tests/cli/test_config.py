@@ -51,9 +51,7 @@ class ConfigTests(SynchronousTestCase):
         """Missing key files of snapshots are warnings."""
         text = "snapshot: {file: file:///x/, encryption: true, keyFiles: /nowhere/key}"
         result = self.run_config("check", "-c", "-", text=_EXPLICIT + text)
-        self.assertIn(
-            "/nowhere/key: this key of snapshots cannot be read", result.stderr
-        )
+        self.assertIn("/nowhere/key: could not read", result.stderr)
         self.assertEqual(("ok\n", 0), (result.stdout, result.exit_code))
 
     def test_errors(self) -> None:

@@ -100,18 +100,17 @@ class PeersFileTests(SynchronousTestCase):
 
     def test_missing(self) -> None:
         """A missing file is a failure."""
-        self.assertIn("there is no such file; write it", self.refusal())
+        self.assertIn("no such file", self.refusal())
 
     def test_empty(self) -> None:
         """A file without addresses is a failure."""
-        self.assertIn("list at least this node's own", self.refusal(b""))
-        self.assertIn("list at least this node's own", self.refusal(b"# soon\n"))
+        self.assertIn("no address", self.refusal(b""))
+        self.assertIn("no address", self.refusal(b"# soon\n"))
 
     def test_line(self) -> None:
         """A line that is no address is reported, and the whole file refused."""
-        self.assertEqual(
-            ":2: `n2 n3` has no port; write one address a line, such as 10.0.0.2:7980",
-            self.refusal(b"n1\nn2 n3\n"),
+        self.assertRegex(
+            self.refusal(b"n1\nn2 n3\n"), "^:2: `n2 n3` .*port.*10.0.0.2:7980"
         )
 
     def test_not_a_file(self) -> None:
@@ -128,7 +127,7 @@ class PeersFileTests(SynchronousTestCase):
         beneath = PeersFile(f"{self.path}/peers", at_once)
         looking = Deferred.fromCoroutine(beneath.discover())
         reason = self.failureResultOf(looking, DiscoveryFailed).value.reason
-        self.assertIn("Not a directory; let the user that e2d runs as", reason)
+        self.assertRegex(reason, "Not a directory.*user")
 
     def test_too_long(self) -> None:
         """A file may have 64 KiB, and not more."""

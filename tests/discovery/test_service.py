@@ -203,5 +203,5 @@ class DiscoveryServiceTests(SynchronousTestCase):
         """A source with a defect is reported, and asked again after the interval."""
         lookups = self.start(ZeroDivisionError())
         self.assertEqual(1, len(self.flushLoggedErrors(ZeroDivisionError)))
-        self.assertIn("the cloud: a defect", lookups.problem)
+        self.assertIn("the cloud: a bug", lookups.problem)
         self.assertEqual((self.next([N1]), lookups.addresses), (30, (N1,)))

@@ -85,7 +85,7 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         )
         self.successResultOf(Deferred.fromCoroutine(upload.write(b"x")))
         shutil.rmtree(self.root)
-        self.assertIn("mount what belongs there", self.failed(upload.complete))
+        self.assertIn("mount", self.failed(upload.complete))
         self.successResultOf(Deferred.fromCoroutine(upload.abort()))
         self.assertFalse(self.root.exists())
         self.root.mkdir()

@@ -139,21 +139,21 @@ class RefusedTests(FetchingTestCase):
                 path.write_bytes(whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :])
                 self.assertIn(version, self.error(version))
             path.write_bytes(whole[:-1])
-            self.assertIn("cut off", self.error(version))
+            self.assertIn("truncated", self.error(version))
             path.write_bytes(whole)
 
     def test_exchanged(self) -> None:
         """The data of another snapshot is noticed."""
         first, second = self.files(".snap")[:2]
         first.write_bytes(second.read_bytes())
-        self.assertIn("cut off", self.error(self.versions()[0]))
+        self.assertIn("truncated", self.error(self.versions()[0]))
 
     def test_set_back(self) -> None:
         """An old snapshot under the name of the newest is noticed."""
         for suffix in [".snap", ".json"]:
             old, *_, new = self.files(suffix)
             new.write_bytes(old.read_bytes())
-        self.assertIn("of another snapshot", self.error(None))
+        self.assertIn("belongs to another", self.error(None))
 
     def test_other_content(self) -> None:
         """The content is compared with the manifest, even if that is not signed."""
@@ -161,7 +161,7 @@ class RefusedTests(FetchingTestCase):
         document = json.loads(path.read_bytes())
         for key in ["revision", "snapshot_bytes"]:
             path.write_text(json.dumps({**document, key: document[key] - 1}))
-            self.assertIn("not what its manifest says", self.error(None, unsigned=True))
+            self.assertIn("match its manifest", self.error(None, unsigned=True))
 
     def test_edited(self) -> None:
         """An edited manifest is noticed by its signature."""
@@ -246,7 +246,7 @@ class FetchedTests(FetchingTestCase):
         backup = self.done(fetcher.choose(None))
         fetching = fetcher.fetch(backup, str(output), lambda _done: None)
         error = self.failureResultOf(Deferred.fromCoroutine(fetching), StoreError)
-        self.assertIn("exists already", str(error.value))
+        self.assertIn("exists", str(error.value))
         self.assertEqual(output.read_text(), "kept")
 
     def test_no_file(self) -> None:
@@ -257,8 +257,8 @@ class FetchedTests(FetchingTestCase):
         for output, why in [
             (str(self.root / "no/out"), "no such directory"),
             (str(self.original / "out"), "no such directory"),
-            (f"{self.root}/new/", "names no file"),
-            ("", "names no file"),
+            (f"{self.root}/new/", "not a file name"),
+            ("", "not a file name"),
         ]:
             fetching = fetcher.fetch(backup, output, lambda _done: None)
             error = self.failureResultOf(Deferred.fromCoroutine(fetching), StoreError)

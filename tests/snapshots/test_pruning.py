@@ -44,6 +44,10 @@ class PruningCase(SavingCase):
             self.saving.put()
             self.saving.pass_seconds(INTERVAL)
 
+    def logged_problems(self) -> list[str]:
+        """The reasons that the warnings in the log give."""
+        return [each.partition(": ")[2] for each in self.said(LogLevel.warn)]
+
     def pile_up(self, count: int) -> None:
         """Start during a pause, and take so many snapshots."""
         self.saving.may_prune = False
@@ -74,8 +78,7 @@ class PruningTests(PruningCase):
         self.take(4)
         self.assertEqual(len(self.saving.names()), 5)
         self.assertEqual(self.said(LogLevel.error), [])
-        line = "Old snapshots stay: objects are locked"
-        self.assertEqual(self.said(LogLevel.warn), [line])
+        self.assertEqual(self.logged_problems(), ["objects are locked"])
 
     def test_warning(self) -> None:
         """A failure is in the status, and leaves it also if nothing is written."""
@@ -128,7 +131,7 @@ class PruningTests(PruningCase):
         self.take(1)
         self.assertLessEqual(self.store.calls.count("remove"), 3)
         self.assertIsNone(self.service.report().prune_problem)
-        self.assertEqual(self.said(LogLevel.warn), ["Old snapshots stay: 403"])
+        self.assertEqual(self.logged_problems(), ["403"])
         self.store.refused = {}
         self.take(2)
         self.assertEqual(len(self.saving.names()), 2)
@@ -224,7 +227,7 @@ class SteadyWarningTests(PruningCase):
             self.saving.pass_seconds(INTERVAL)
             seen.add(self.service.report().prune_problem)
         self.assertEqual(seen, {problem})
-        self.assertEqual(self.said(LogLevel.warn), [f"Old snapshots stay: {problem}"])
+        self.assertEqual(self.logged_problems(), [problem])
         self.store.locked = self.store.unreadable = frozenset()
         self.take(6)
         self.assertIsNone(self.service.report().prune_problem)

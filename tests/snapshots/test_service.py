@@ -193,7 +193,8 @@ class FailureTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         report = self.service.report()
         self.assertEqual((report.taken, report.problem), (1, None))
-        self.assertEqual(self.said(LogLevel.info), ["Snapshots are taken again"])
+        (line,) = self.said(LogLevel.info)
+        self.assertIn("again", line)
 
     def test_defect(self) -> None:
         """A defect in a plugin's store counts as a failure, and is tried again."""
@@ -202,7 +203,7 @@ class FailureTests(SavingCase):
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), 1)
         report = self.service.report()
         self.assertEqual(report.failures, 1)
-        self.assertIn("defect", report.problem or "")
+        self.assertIn("bug", report.problem or "")
         self.store.refused = {}
         self.saving.pass_seconds(INTERVAL)
         self.assertEqual(self.service.report().problem, None)
@@ -286,7 +287,7 @@ class FailureTests(SavingCase):
         self.saving.pass_seconds(3 * INTERVAL)
         self.assertEqual(self.saving.ages(), [0])
         (line,) = self.said(LogLevel.warn)
-        self.assertIn("has no record of it", line)
+        self.assertIn("recorded", line)
         disarmed = self.saving.etcd.disarm(member, "NOSPACE")
         self.successResultOf(Deferred.fromCoroutine(disarmed))
         self.saving.pass_seconds(INTERVAL)

@@ -68,9 +68,7 @@ class SurveyTests(SynchronousTestCase):
         del self.content[f"{self.newest}.json"]
         answer = self.look()
         self.assertIsNone(answer.newest)
-        self.assertIn(
-            f"was {self.newest[-8:]}, and the store does not list it", answer.doubt
-        )
+        self.assertRegex(answer.doubt, f"{self.newest[-8:]}.* not list")
 
     def test_two_lineages(self):
         """

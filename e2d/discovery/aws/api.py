@@ -106,7 +106,8 @@ class QueryClient:
                 return read(root), next_token(root)
             except ValueError:
                 raise DiscoveryFailed(
-                    f"{action}: the answer is not one of AWS; check the endpoint"
+                    f"{action}: the answer is not a valid AWS response; check the"
+                    " endpoint"
                 ) from None
 
         found: list[_T] = []
@@ -119,7 +120,10 @@ class QueryClient:
             if len(found) > MAX_ITEMS or token == parameters.get("NextToken"):
                 break
             parameters = {**parameters, "NextToken": token}
-        raise DiscoveryFailed(f"{action}: too many pages; narrow discovery.matches")
+        raise DiscoveryFailed(
+            f"{action}: the answer has too many pages; make discovery.matches more"
+            " specific"
+        )
 
     async def _call(self, action: str, parameters: Mapping[str, str]) -> bytes:
         failures, has_renewed = 0, False

@@ -90,7 +90,8 @@ class CredentialChain:
                 found = await waiting.addTimeout(WAIT_SECONDS, self._context.reactor)
             except TimedOut:
                 raise DiscoveryFailed(
-                    f"credentials: their source gave no answer in {WAIT_SECONDS:g} s"
+                    f"could not get AWS credentials: no answer in {WAIT_SECONDS:g} s;"
+                    " check the instance metadata service or the AWS profile"
                 ) from None
             if isinstance(found, DiscoveryFailed):
                 call.outcome = "none"
@@ -154,7 +155,7 @@ def _explain(error: Exception) -> DiscoveryFailed:
     """Leave out botocore's text where it may quote a source, and with it a secret."""
     if isinstance(error, NoCredentialsError):
         return DiscoveryRefused(
-            "no credentials were found; give the instance a role, or set"
+            "no AWS credentials were found; give the instance a role, or set"
             " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         )
     if isinstance(error, PartialCredentialsError):
@@ -168,6 +169,6 @@ def _explain(error: Exception) -> DiscoveryFailed:
                 " and the identity that assumes it"
             )
     return DiscoveryFailed(
-        f"credentials: their source failed ({type(error).__name__}); for details run"
-        " aws sts get-caller-identity as e2d's user"
+        f"could not get AWS credentials ({type(error).__name__}); for details run aws"
+        " sts get-caller-identity as e2d's user"
     )

@@ -47,7 +47,7 @@ async def fetch_identity(session: Session, url: str | None) -> Identity:
     lifetime = {"X-aws-ec2-metadata-token-ttl-seconds": "60"}
     token = await _fetch(session, "PUT", f"{url}latest/api/token", lifetime)
     if not re.fullmatch(rb"[!-~]+", token):
-        raise DiscoveryFailed(f"{url} gives no token")
+        raise DiscoveryFailed(f"{url} returned no valid token")
     content = await _fetch(
         session,
         "GET",
@@ -58,7 +58,7 @@ async def fetch_identity(session: Session, url: str | None) -> Identity:
         document = json.loads(content)
         return Identity(document["instanceId"], document["region"])
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise DiscoveryFailed(f"{url} gives no instance identity document") from None
+        raise DiscoveryFailed(f"{url} returned no instance identity document") from None
 
 
 async def _fetch(
@@ -66,7 +66,9 @@ async def _fetch(
 ) -> bytes:
     reply = await session.request(method, url, headers, seconds=_SECONDS)
     if reply.status == HTTPStatus.FORBIDDEN:
-        raise DiscoveryRefused(f"{method} {url}: the service is turned off")
+        raise DiscoveryRefused(
+            f"{method} {url}: the instance metadata service is turned off"
+        )
     if reply.status != HTTPStatus.OK:
         raise DiscoveryFailed(f"{method} {url}: HTTP {reply.status}")
     if len(reply.body) > _MAX_BYTES:

@@ -109,7 +109,10 @@ class _Provider:
         try:
             batches = await self._batches(client)
         except DiscoveryRefused as refused:
-            return DiscoveryFailed(f"{failed.reason}; then {refused.reason}")
+            return DiscoveryFailed(
+                f"{failed.reason}; the fallback by instance id failed too:"
+                f" {refused.reason}"
+            )
         except DiscoveryFailed:
             return failed
         described: dict[str, Described] = {}
@@ -132,7 +135,7 @@ class _Provider:
         others = ids - {self._identity and self._identity.instance_id}
         return DiscoveryFailed(
             f"{failed.reason}; {len(described)} of {len(ids)} instances could be"
-            " described by id, and are only used as seeds",
+            " described by id, and e2d uses them only as seeds for finding other nodes",
             [
                 Instance(self._address(described.get(each)), each)
                 for each in sorted(others)
@@ -193,7 +196,7 @@ class AutoScalingGroup(_Provider):
         )
         if not groups:
             raise DiscoveryFailed(
-                f"{client.region.name} has no group {name}; check"
+                f"{client.region.name} has no Auto Scaling group {name}; check"
                 " discovery.matches.name and AWS_REGION"
             )
         listed, self._zones = {}, {}
@@ -219,7 +222,8 @@ class AutoScalingGroup(_Provider):
         )
         if not names:
             raise DiscoveryFailed(
-                f"{own} is in no group of {client.region.name}; attach it, or set"
+                f"this instance, {own}, is in no Auto Scaling group of"
+                f" {client.region.name}; attach it to one, or set"
                 " discovery.matches.name"
             )
         return names[0]

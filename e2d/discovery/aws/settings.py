@@ -52,9 +52,12 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         is_ipv6 = resolve_imds_endpoint_mode(session) == "ipv6"
         url, ca_file = get("ec2_metadata_service_endpoint"), get("ca_bundle")
     except BotoCoreError as error:
-        raise DiscoveryRefused(f"the settings of AWS: {error}") from None
+        raise DiscoveryRefused(
+            f"could not read the AWS settings: {error}; check the AWS_* variables and"
+            " ~/.aws/config"
+        ) from None
     if region is not None and not REGION.fullmatch(region):
-        raise DiscoveryRefused(f"{region!r} is not a region; correct AWS_REGION")
+        raise DiscoveryRefused(f"{region!r} is not an AWS region; correct AWS_REGION")
     url = url or (METADATA_BASE_URL_IPv6 if is_ipv6 else METADATA_BASE_URL)
     is_off = environment.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
     return Settings(
@@ -88,7 +91,10 @@ def find_endpoint(service: str, region: str) -> str:
                 UseDualStack=bool(get("use_dualstack_endpoint")),
             ).url
     except BotoCoreError as error:
-        raise DiscoveryRefused(f"the endpoint of {service}: {error}") from None
+        raise DiscoveryRefused(
+            f"could not determine the AWS endpoint of {service}: {error}; check"
+            " AWS_REGION and the endpoint settings"
+        ) from None
     return _checked(url, service)
 
 

@@ -60,9 +60,9 @@ class Room:
         ]:
             if free is not None and need is not None and free < need:
                 raise DrillSkipped(
-                    f"a drill needs {need // _MIB} MiB of free {what}, and there are"
-                    f" {max(0, free) // _MIB}: add {what}, or run e2d snapshot verify"
-                    " --drill on another machine"
+                    f"a restore drill needs {need // _MIB} MiB of free {what}, but"
+                    f" only {max(0, free) // _MIB} MiB are free: add {what}, or run"
+                    " e2d snapshot verify --drill on another machine"
                 )
 
 

@@ -212,9 +212,13 @@ class DrillService(Service):
             await self._client.put(DRILL, encode_drill(before), None)
         backup = await self._prove_a_snapshot(drill, report)
         version, at = backup.title, self._wall_clock()
-        self._log.info("Snapshot {version} has passed a drill", version=version)
+        self._log.info("Snapshot {version} has passed a restore drill", version=version)
         if problem := await drill.mark(backup, at):
-            self._log.warn("Its manifest does not say so: {problem}", problem=problem)
+            self._log.warn(
+                "The snapshot passed its restore drill, but the result could not be"
+                " saved in its manifest: {problem}",
+                problem=problem,
+            )
         self._passed += 1
         return DrillRecord(
             generation=before.generation, verified=version, verified_at=at
@@ -230,8 +234,8 @@ class DrillService(Service):
             if (why := result.not_compared) is None:
                 return result.backup
         raise DrillSkipped(
-            f"{_MAX_SNAPSHOTS} snapshots were restored, but their keys could not be"
-            f" compared: {why}"
+            f"{_MAX_SNAPSHOTS} snapshots were test-restored, but their keys could not"
+            f" be compared with the cluster's: {why}; e2d retries"
         )
 
     async def _skipped(
@@ -242,12 +246,12 @@ class DrillService(Service):
             age = (self._wall_clock() - before.ended_at).total_seconds()
             if abs(age) < schedule.interval:
                 return  # a write at each attempt would make an idle cluster change
-        self._log.warn("A drill was skipped: {reason}", reason=reason)
+        self._log.warn("A restore drill was skipped: {reason}", reason=reason)
         await self._conclude(evolve(before, skipped=reason))
 
     async def _failed(self, before: DrillRecord, problem: str) -> None:
         self._failures += 1
-        self._log.error("A drill failed: {problem}", problem=problem)
+        self._log.error("A restore drill failed: {problem}", problem=problem)
         await self._conclude(evolve(before, problem=problem, skipped=None))
         try:
             await self._snapshots.save()  # a restore takes the newest backup

@@ -85,8 +85,9 @@ class Drill:
         try:
             if (await self._run_in_pool(self._keys)).only_seals:
                 raise DrillSkipped(
-                    "this node has no key that opens snapshots: run e2d snapshot verify"
-                    " --drill where one is, and switch snapshot.drill.enabled off"
+                    "this node has no key that decrypts snapshots: run e2d snapshot"
+                    " verify --drill on a machine with the private key, and set"
+                    " snapshot.drill.enabled to false"
                 )
             await self._require(room_to_restore(database_bytes))
             await self._tools.check()
@@ -135,7 +136,7 @@ class Drill:
                 decode_manifest(content, ()).stored_sha256
                 != backup.manifest.stored_sha256
             ):
-                return "it was replaced during the drill"
+                return "the snapshot was replaced during the drill"
             await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
         except (ArchiveError, StoreError) as error:
             return str(error)
@@ -169,8 +170,9 @@ class Drill:
             return _WATCH_SECONDS
 
         late = JobFailed(
-            f"the drill did not end within {duration_text(self._timeout)}: check the"
-            " store and the load of this node, or raise snapshot.drill.timeout"
+            f"the restore drill did not finish within {duration_text(self._timeout)}:"
+            " check the snapshot store and the load of this node, or raise"
+            " snapshot.drill.timeout"
         )
         timer = self._clock.callLater(self._timeout, give_up, late)
         watcher = Repeater(clock=self._clock, turn=watch)

@@ -52,7 +52,8 @@ class Workspace:
                     os.mkdir(work, 0o700)
         except BlockingIOError:
             raise DrillSkipped(
-                f"{self._path}: another drill runs there: wait for its end"
+                f"{self._path}: another drill is running in this directory: wait for"
+                " it to finish"
             ) from None
         except OSError as error:
             raise DrillSkipped(explain_error(error, self._path, "use it")) from None

@@ -30,7 +30,7 @@ class DiscoverTests(DaemonTestCase):
         node.variables["DIGITALOCEAN_ACCESS_TOKEN"] = "old"
         done = node.e2d("discover", "--json")
         self.assertEqual((done.code, json.loads(done.out)["refused"]), (1, True))
-        self.assertIn("refused: the token is wrong", done.err)
+        self.assertRegex(done.err, "refused: .*token")
 
     def test_thread_hangs(self) -> None:
         """A call that blocks for ever does not keep the process from ending."""

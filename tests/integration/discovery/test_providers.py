@@ -106,7 +106,7 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
         """It is read for each lookup."""
         file = Path(self.mktemp()).absolute()
         discovery = self.make([FIRST], {**TAGGED, "tokenFile": str(file)})
-        await self.fails(discovery.discover(), "no token", DiscoveryRefused)
+        await self.fails(discovery.discover(), "no valid API token", DiscoveryRefused)
         file.write_text("old")
         await self.fails(discovery.discover(), "has expired", DiscoveryRefused)
         file.write_text(f"{TOKEN}\r\n", "utf-8-sig")
@@ -156,14 +156,14 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
         discovery = self.make()
         bomb = gzip.compress(bytes(MAX_BODY_BYTES + 1), 1)
         for self.cloud.raw, words in (
-            (response(200, b"<html>"), "not one of"),
-            (response(200, b"null"), "not one of"),
-            (response(200, b"[" * 100_000), "not one of"),
-            (response(200, b'{"droplets": [{"id": 1}]}'), "not one of"),
+            (response(200, b"<html>"), "not a valid"),
+            (response(200, b"null"), "not a valid"),
+            (response(200, b"[" * 100_000), "not a valid"),
+            (response(200, b'{"droplets": [{"id": 1}]}'), "not a valid"),
             (response(200, b'{"droplets": [], "meta": {"total": 1}}'), "changed"),
-            (response(404, b'{"id": "not_found"}'), "not one of"),
+            (response(404, b'{"id": "not_found"}'), "not a valid"),
             (response(302, b"", "Location: /"), "HTTP 302"),
-            (response(200, bomb, "Content-Encoding: gzip"), "over 16 MiB"),
+            (response(200, bomb, "Content-Encoding: gzip"), "16 MiB"),
             (response(200, b"junk", "Content-Encoding: gzip"), ""),
             (b"SSH-2.0\r\n\r\n", "GET https"),
         ):
@@ -337,7 +337,7 @@ class DNSTests(DiscoveryContract, ProviderTestCase):
     async def test_three_answers(self) -> None:
         """No record is not nobody."""
         discovery = self.make()
-        await self.fails(discovery.discover(), "knows no SRV")
+        await self.fails(discovery.discover(), "no SRV")
         self.server.records = [dns.Record_SRV(target="")]
         self.assertEqual(await discovery.discover(), [])
         self.server.code = dns.EREFUSED
@@ -407,8 +407,8 @@ class ProgramTests(DiscoveryContract, ProviderTestCase):
             "yes": "more than 1 MiB",
             "echo a; echo b c": "line 2: `b c`",
             "echo {": "not JSON",
-            """echo '{"ip": "a"}'""": "only address, id",
-            """echo '{"id": "a", "state": "dead"}'""": "another state",
+            """echo '{"ip": "a"}'""": "other keys",
+            """echo '{"id": "a", "state": "dead"}'""": "unknown state",
             """echo '{"id": "a", "self": "false"}'""": "true or false",
         }.items():
             await self.fails(self.running(script).discover(), words)

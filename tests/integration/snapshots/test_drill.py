@@ -66,7 +66,7 @@ class DrillTests(DaemonTestCase):
         manifest = json.loads(path.read_bytes())
         manifest["key_hash"]["value"] ^= 1
         path.write_text(json.dumps(manifest))
-        self.fails(node, version, "its keys have the hash")
+        self.fails(node, version, "keys have the hash")
         _damage_a_page(path)
         self.fails(node, version, "has keys out of order")
 
@@ -108,7 +108,7 @@ class DrillTests(DaemonTestCase):
             until("a drill runs", scratch.exists)
             time.sleep(chance.uniform(0, 1.1 * seconds))
             node.kill()
-            self.assertNotRegex(node.log(), "A drill (failed|was skipped)")
+            self.assertNotRegex(node.log(), "drill (failed|was skipped)")
             until("no scratch process is left", lambda: len(node.etcds()) <= 1)
             node.kill_etcd()
             left = scratch / "left"
@@ -139,7 +139,7 @@ class DrillTests(DaemonTestCase):
 
         with Load(node.client, count=1, pause=0.02).running():
             until("drills have passed", churn, 300, 0.5)
-        self.assertNotIn("A drill failed", node.log())
+        self.assertNotIn("drill failed", node.log())
 
     @long
     def test_auth_and_tls(self, etcd: EtcdLine) -> None:
@@ -195,7 +195,7 @@ class AlertTests(DaemonTestCase):
         )
         self.assertRegex(str(status["warnings"]), "drill failed: .*out of order")
         self.assertIn("e2d_drill_failed 1.0", node.get("/metrics")[1])
-        self.assertIn("A drill failed", node.log())
+        self.assertIn("drill failed", node.log())
 
 
 class ReleasedTests(DaemonTestCase):
@@ -207,7 +207,7 @@ class ReleasedTests(DaemonTestCase):
         node.configure(**unpack(node.root))
         done = node.e2d("snapshot", "verify", "--drill")
         self.assertEqual(done.code, 0, done.err)
-        self.assertIn("keys not compared: no hash was stored", done.out)
+        self.assertIn("keys not compared: no hash", done.out)
         self.assertIn("drilled at", node.e2d("snapshot", "show").out)
 
 

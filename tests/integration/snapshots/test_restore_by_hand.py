@@ -164,7 +164,7 @@ class PreviewTests(RestoreTestCase):
         self.assertEqual(json.loads(said.out)["revision"], shown["revision"])
         os.truncate(path, 8192)
         said = command(node, "snapshot", "restore", path, "--dry-run", code=1)
-        self.assertIn("cut off", said.err)
+        self.assertIn("truncated", said.err)
 
     def test_revision_goes_back(self) -> None:
         """The tool of etcd 3.4.23 cannot raise it, with a daemon or without."""

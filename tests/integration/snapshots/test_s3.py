@@ -152,7 +152,7 @@ class S3StoreTests(S3TestCase, StoreContract):
     async def test_no_bucket(self) -> None:
         """It is said that there is none, and not taken for an empty one."""
         self.bucket = "nowhere"
-        await self.refused(self.open("/"), "make the bucket")
+        await self.refused(self.open("/"), "create the bucket")
 
     @driven
     async def test_role(self) -> None:
@@ -180,7 +180,7 @@ class S3StoreTests(S3TestCase, StoreContract):
             except StoreError as error:
                 said.add(str(error))
         (line,) = said
-        self.assertIn("or have the bucket's lifecycle do it", line)
+        self.assertIn("lifecycle", line)
         self.assertEqual(len(await self.store.objects()), 2)
 
     async def refused(self, store: ISnapshotStore, words: str) -> None:

@@ -344,7 +344,7 @@ class NoticeTests(ProxiedTestCase):
         )
         await self.churn()
         (line,) = self.logged
-        self.assertIn("no conditional writes", line)
+        self.assertIn("conditional writes", line)
 
     @driven
     async def test_condition_ignored(self) -> None:
@@ -352,7 +352,7 @@ class NoticeTests(ProxiedTestCase):
         self.proxy.faults = {"write": repeat(ignore_condition)}
         await self.churn()
         (line,) = self.logged
-        self.assertIn("no conditional writes", line)
+        self.assertIn("conditional writes", line)
 
     @driven
     async def test_trial_denied(self) -> None:

@@ -113,12 +113,12 @@ class FaultTests(S3TestCase):
         """A save that can't be is told in a line, and nothing of it counts."""
         for kind, fault, words in [
             ("begin", DENIED, "s3:PutObject"),
-            ("part", BUSY, "mostly passes"),
+            ("part", BUSY, "temporary"),
             ("part", lose_answer, "onnection"),
-            ("complete", BUSY, "mostly passes"),
+            ("complete", BUSY, "temporary"),
             ("complete", spoil(self.keep_half), "kept 6000000 of the 12000000 bytes"),
             ("size", DENIED, "s3:GetObject"),
-            ("write", refuse(404, "NoSuchBucket"), "make the bucket"),
+            ("write", refuse(404, "NoSuchBucket"), "create the bucket"),
             ("write", redirect("eu-central-1"), "snapshot.s3.region"),
             ("write", refuse(507, "QuotaExceeded"), "quota"),
         ]:
@@ -170,9 +170,9 @@ class FaultTests(S3TestCase):
         """A listing that is not whole is none: an empty store has another meaning."""
         await self.save(self.sound)
         for fault, words in [
-            (PORTAL, "no store of S3"),
+            (PORTAL, "not an S3 service"),
             (cut, ""),
-            (refuse(404, "NoSuchBucket"), "make the bucket"),
+            (refuse(404, "NoSuchBucket"), "create the bucket"),
             (DENIED, "s3:ListBucket"),
         ]:
             with self.subTest(words=words):

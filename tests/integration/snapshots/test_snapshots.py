@@ -139,13 +139,13 @@ class CommandTests(DaemonTestCase):
         node = self.node()
         snapshot = {**node.keys["snapshot"], "keyFiles": None, "encryption": None}
         node.configure(snapshot={**snapshot, "passphraseFile": None})
-        self.assertIn("it opens with", self.failed(node, 1, "verify"))
+        self.assertIn("decrypting", self.failed(node, 1, "verify"))
         key = str(node.root / "ca.key")
         self.assertIn("whole", self.done(node, "verify", "--open-with", key))
         (node.root / "other").write_text("ab" * 32)
         node.configure(snapshot=snapshot)
         other = str(node.root / "other")
-        self.assertIn("it opens with", self.failed(node, 1, "verify", "--key", other))
+        self.assertIn("decrypting", self.failed(node, 1, "verify", "--key", other))
         plain = json.loads(self.done(node, "list", "--json"))["snapshots"][0]["version"]
         told = self.done(node, "verify", plain, "--key", other)
         self.assertIn("no key was tried", told)

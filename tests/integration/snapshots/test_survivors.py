@@ -198,7 +198,7 @@ class SurvivorTests(ScratchTestCase):
         """Data that is corrupt, in use, or not the reported one is not restored."""
         await self.corrupt(etcd, None)
         source = self.source()
-        with self.assertRaisesRegex(JobFailed, "this member's data corrupt"):
+        with self.assertRaisesRegex(JobFailed, "as corrupt"):
             await self.prepare(source)
         with self.assertRaisesRegex(JobFailed, "belongs to cluster"):
             await self.prepare(evolve(source, cluster_id=ClusterID(1)))

@@ -240,8 +240,8 @@ class FailureTests(DrillCase):
         self.tools.hash_error = 1
         self.run_for(65, every=1)
         (line,) = self.said(LogLevel.error)
-        self.assertEqual(line, f"A drill failed: {self.record().problem}")
-        self.assertRegex(line, "on n1: [0-9a-f]{8}: its keys have the hash")
+        self.assertIn(f"failed: {self.record().problem}", line)
+        self.assertRegex(line, "on n1: [0-9a-f]{8}: .*keys have the hash")
         self.assertEqual(self.service.report().taken, 3)
         self.assertEqual([m.verified for m in self.manifests()], ["uploaded"] * 2)
         self.tools.hash_error = 0
@@ -310,7 +310,7 @@ class SkipTests(DrillCase):
         """Without room on the disk, not even a snapshot is taken."""
         self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
         self.run_for(200)
-        self.skipped("needs 384 MiB of free disk, and there are 1")
+        self.skipped("needs 384 MiB of free disk, but only 1 ")
         self.assertEqual(self.saving.etcd.sent, 1)
 
     def test_room_again(self) -> None:
@@ -362,7 +362,7 @@ class SkipTests(DrillCase):
         """A node that can't open backups does not try."""
         self.keys = SnapshotKeys(recipients=(PublicKey(None),))
         self.run_for(20)
-        self.skipped("no key that opens")
+        self.skipped("no key")
 
     def test_never_comparable(self) -> None:
         """Snapshots are not taken again for ever."""
@@ -376,7 +376,7 @@ class SkipTests(DrillCase):
         self.addCleanup(other.close)
         work = Path(other.open())
         self.run_for(20)
-        self.skipped("another drill runs")
+        self.skipped("another drill")
         self.assertTrue(work.exists())
 
 
