@@ -38,7 +38,7 @@ class ChangedAddressTests(DaemonTestCase):
         shown = node.e2d("status")
         self.assertIn(f"at http://127.0.0.1:{old}, ", " ".join(shown.out.split()))
         self.assertIn("e2d restart", shown.out.partition("\n\n")[0])
-        self.assertIn("What to do: e2d restart", node.log())
+        self.assertRegex(node.log(), "What to do: .*e2d restart.*E2D-H12")
         self.assertTrue(is_running(before))
         done = node.e2d("restart", "--yes")
         self.assertEqual((done.code, done.err), (0, ""))
