@@ -13,8 +13,9 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 import click
-from attrs import evolve, field, frozen
+from attrs import evolve, frozen
 
+from e2d.cli.socket_candidate import SocketCandidate
 from e2d.cli.terminal import WrongUsage, run_with_reactor, warn_of_ignored
 from e2d.cli.text import printable
 
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "DaemonLocation",
-    "SocketCandidate",
     "ask_at",
     "ask_daemon",
     "daemon_options",
@@ -47,27 +47,6 @@ class DaemonLocation:
 
     config: str | None
     socket: str | None
-
-
-@frozen(kw_only=True)
-class SocketCandidate:
-    """
-    A path at which the daemon may listen.
-
-    :param private_directory: a directory that must belong to ``owner`` alone.
-    :param data_dir: the data directory that the daemon must have; None for any.
-    :param linked: whether the path comes from a link that some daemon of this user
-        made. See Note [Links to control sockets] in `e2d.api.control_socket`.
-    :param asked_for: the absolute path that was given with ``-c`` or ``--socket``; None
-        if neither was. It only changes what is said if no daemon answers.
-    """
-
-    path: str
-    private_directory: str | None = None
-    owner: int = 0
-    data_dir: str | None = None
-    linked: bool = False
-    asked_for: str | None = field(default=None, eq=False)
 
 
 def daemon_options(command: F) -> F:

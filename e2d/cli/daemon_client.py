@@ -29,8 +29,8 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 from e2d.api.control_socket import SocketRefused, check_owner
-from e2d.cli.daemon_access import SocketCandidate
 from e2d.cli.following import await_answer
+from e2d.cli.socket_candidate import SocketCandidate
 from e2d.cli.terminal import NotUnderstood, Unreachable, WrongUsage, understood
 from e2d.cli.text import printable
 from e2d.interfaces import IDaemonReactor

@@ -9,13 +9,13 @@ import click
 
 from e2d.cli.daemon_access import (
     DaemonLocation,
-    SocketCandidate,
     ask_daemon,
     daemon_options,
     socket_candidates,
 )
 from e2d.cli.decisions import decision_lines, mentions, names_of
 from e2d.cli.rendering import status_lines
+from e2d.cli.socket_candidate import SocketCandidate
 from e2d.cli.terminal import (
     Unreachable,
     print_json,

@@ -43,7 +43,7 @@ from typing import assert_never
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import LINEAGE, PREFIX, SIZE
-from e2d.cluster.membership.members import Membership, title
+from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import is_local, undecodable_members
 from e2d.cluster.recovery.generations import generation_of
@@ -57,7 +57,7 @@ from e2d.cluster.recovery.steps import (
 )
 from e2d.cluster.recovery.view import RecoveryNode
 from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,

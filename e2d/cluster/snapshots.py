@@ -16,11 +16,11 @@ from __future__ import annotations
 
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.guards import two_clusters
-from e2d.cluster.membership.members import Membership, MemberView
+from e2d.cluster.membership.members import MemberView
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.two_clusters import other_cluster
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import EtcdRole, MemberRef, Serving
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from e2d.cluster.diagnosis.quorum import newest_voter_list
-from e2d.cluster.membership.members import Membership, MemberView
-from e2d.cluster.situation import Situation
+from e2d.cluster.membership.members import MemberView
+from e2d.cluster.situation import Membership, Situation
 from e2d.model import EtcdMember, EtcdRole, GossipState, NodeStatus
 
 __all__ = ["member_serves", "safe_to_stop", "successor"]

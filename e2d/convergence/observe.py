@@ -19,7 +19,6 @@ from e2d.cluster.bootstrap.proposal import withdrawn_bootstrap
 from e2d.cluster.bootstrap.rivals import withdrawal_check
 from e2d.cluster.diagnosis.quorum import OwnVoterList, seconds_without_quorum
 from e2d.cluster.membership.changes import needs_closer_look
-from e2d.cluster.membership.members import Membership
 from e2d.cluster.memory.last_heard import (
     DataHolders,
     ForgottenHolders,
@@ -40,7 +39,7 @@ from e2d.cluster.planning import conditions
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.restarts.rules import restart_reasons
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
 from e2d.interfaces import (
     DataDirectoryError,

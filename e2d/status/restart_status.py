@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from e2d.cluster.guards import paused_anywhere
-from e2d.cluster.membership.members import Membership, title
+from e2d.cluster.membership.members import title
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restart_record
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, NodeStatus
 from e2d.status.report import RestartReport

@@ -22,12 +22,11 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.cluster.guards import forbidden
 from e2d.cluster.membership.changes import change_membership
-from e2d.cluster.membership.members import Membership
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import conditions, plan
 from e2d.cluster.policy import Policy
 from e2d.cluster.serving import two_clusters_in_ring
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.model import (
     Absent,

@@ -239,7 +239,7 @@ DISK_MUTANTS = (
 
 TWO_ACTORS = (
     (
-        "cluster.membership.members",
+        "cluster.situation",
         "        return self.coordinator == self.local_id",
         "        return True",
     ),
@@ -251,7 +251,7 @@ harmless.
 
 ALL_SHRINK = (
     (
-        "cluster.membership.members",
+        "cluster.situation",
         "        return self.coordinator == self.local_id",
         "        return self.coordinator == self.local_id or len(self.voters) > self.size",
     ),
@@ -348,7 +348,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="a clean stop keeps no seat",
-        module="cluster.membership.members",
+        module="cluster.situation",
         old="self.policy.keep_seat if leaving else self.policy.evict_after",
         new="self.policy.evict_after",
         properties={"seat"},
@@ -538,7 +538,7 @@ MUTANTS = (
     ),
     ClusterMutant(
         name="only the leader's node acts",
-        module="cluster.membership.members",
+        module="cluster.situation",
         old="        return able[0] if able else None",
         new="        return self.leader",
         properties={"repair", "convergence"},

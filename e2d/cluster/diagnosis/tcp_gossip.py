@@ -21,8 +21,8 @@ from e2d.cluster.membership.evidence import (
     others_are_stopping,
     unconfirmed_by,
 )
-from e2d.cluster.membership.members import Membership, MemberView, title
-from e2d.cluster.situation import Situation
+from e2d.cluster.membership.members import MemberView, title
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import DataKind

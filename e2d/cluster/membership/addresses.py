@@ -21,8 +21,8 @@ from collections.abc import Sequence
 
 from e2d.cluster.conditions import AddressMoved, Condition
 from e2d.cluster.diagnosis.tls import differs_in_tls, is_secure
-from e2d.cluster.membership.members import Membership, MemberView
-from e2d.cluster.situation import Situation
+from e2d.cluster.membership.members import MemberView
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import UpdatePeerURL
 
 __all__ = ["correct_peer_url", "moved_conditions"]

@@ -29,15 +29,11 @@ from e2d.cluster.membership.joining import (
     spare_learners,
     untaken_seats,
 )
-from e2d.cluster.membership.members import (
-    Membership,
-    MemberView,
-    title,
-)
+from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.membership.removal import next_removal
 from e2d.cluster.membership.size import size_to_record
 from e2d.cluster.observation import Observation
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import (
     AddMember,
     ForgetMembers,

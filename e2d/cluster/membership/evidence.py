@@ -16,12 +16,9 @@ from e2d.cluster.conditions import (
     LearnerUnreached,
     RemovalEvidence,
 )
-from e2d.cluster.membership.members import (
-    Membership,
-    MemberView,
-)
+from e2d.cluster.membership.members import MemberView
 from e2d.cluster.peers import Peer
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import RemovalReason
 from e2d.model import DataKind, EtcdRole, NodeStatus
 

@@ -37,9 +37,9 @@ from attrs import frozen
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import two_clusters
-from e2d.cluster.membership.members import Membership, added_for, title
+from e2d.cluster.membership.members import added_for, title
 from e2d.cluster.peers import Peer, may_still_bootstrap, own_lineage
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Halt
 from e2d.cluster.wording import list_names
 from e2d.model import (

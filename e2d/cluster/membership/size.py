@@ -14,8 +14,8 @@ the configured number changes.
 from __future__ import annotations
 
 from e2d.cluster.guards import paused_anywhere
-from e2d.cluster.membership.members import Membership
 from e2d.cluster.peers import own_lineage
+from e2d.cluster.situation import Membership
 from e2d.cluster.steps import RecordCluster, RecordLineage
 from e2d.model import MemberID, format_id
 

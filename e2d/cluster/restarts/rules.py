@@ -12,11 +12,11 @@ from attrs import evolve
 
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.evidence import is_close_to_leader
-from e2d.cluster.membership.members import Membership, MemberView, title
+from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
 from e2d.cluster.restarts.record import RESTART, RestartRecord
 from e2d.cluster.restarts.steps import ReleaseRestartLock, RestartReason, StopForRestart
-from e2d.cluster.situation import Situation
+from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
 from e2d.cluster.trust.reloading import wants_reload

@@ -1,0 +1,37 @@
+"""The modules of e2d do not import each other in a circle."""
+
+import ast
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+import e2d
+
+ROOT = Path(e2d.__file__).parents[1]
+
+
+def imported(path: Path) -> set[str]:
+    """What a file may import, also in functions and behind ``TYPE_CHECKING``."""
+    found = set()
+    for node in ast.walk(ast.parse(path.read_text())):
+        if isinstance(node, ast.Import):
+            found |= {each.name for each in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            found |= {node.module, *(f"{node.module}.{e.name}" for e in node.names)}
+    return found
+
+
+class ImportTests(SynchronousTestCase):
+    """import-linter checks the layers; this checks the modules within them."""
+
+    def test_no_circle(self) -> None:
+        """The modules can be sorted. If not, the error names a circle."""
+        paths = {
+            ".".join(path.relative_to(ROOT).with_suffix("").parts): path
+            for path in (ROOT / "e2d").rglob("*.py")
+        }
+        modules = {name.removesuffix(".__init__"): path for name, path in paths.items()}
+        graph = {name: imported(path) & set(modules) for name, path in modules.items()}
+        self.assertIn("e2d.cluster.situation", graph["e2d.cluster.planning"])
+        self.assertEqual(set(TopologicalSorter(graph).static_order()), set(modules))
