@@ -96,9 +96,10 @@ def check(path: str | None, *, as_json: bool) -> None:
             *tls_warnings(loaded),
             *snapshot_warnings(loaded),
         )
-        if any(each.key == "caKey" for each in errors):
+        ca_key = loaded.configuration.ca_key
+        if ca_key and (named := [each for each in errors if ca_key in each.message]):
             # Certificates and snapshots would each report the same cause again.
-            ca_key = str(loaded.configuration.ca_key)
+            errors = tuple(each for each in errors if each not in named[1:])
             warnings = tuple(each for each in warnings if ca_key not in each.message)
     if as_json:
         click.echo(_json_report(errors, warnings))
@@ -321,8 +322,12 @@ def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
         warnings[""] = f"no certificate can be issued: {error}"
     if not errors:
         yield from (_tls_problem(loaded, each, "") for each in warnings.values())
-    for each in examine_certificates(loaded.configuration, now, coming):
-        is_known = each.path in coming or os.access(each.path, os.R_OK)
+    node = loaded.configuration
+    # With both files of the CA here, this is the machine that has to issue the rest.
+    issues_here = all(os.access(e or "", os.R_OK) for e in (node.ca_cert, node.ca_key))
+    for each in examine_certificates(node, now, coming):
+        is_unissued = issues_here and "" in warnings and not os.path.lexists(each.path)
+        is_known = is_unissued or each.path in coming or os.access(each.path, os.R_OK)
         if errors == (each.stops and is_known):
             yield _tls_problem(loaded, f"{each.path} {each.problem}", each.remedy)
 

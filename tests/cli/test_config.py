@@ -177,6 +177,21 @@ class CertificateTests(SynchronousTestCase):
             self.assertEqual(("", 2), (result.stdout, result.exit_code))
             self.assertEqual(result.stderr.count(str(key)), 1, result.stderr)
 
+    def test_key_of_another_ca(self) -> None:
+        """It is a warning while the certificates work, and an error without them."""
+        other = self.directory / "other"
+        other.mkdir()
+        TestAuthority.make(other, self.now).issue("server")
+        key = other / "server.key"
+        key.chmod(0o600)
+        self.text += f"caKey: {key}\n"
+        for gone, code in (("nothing", 0), ("server.*", 2), ("[pc][el]*", 2)):
+            for each in self.directory.glob(gone):
+                each.unlink()
+            result = self.check()
+            self.assertEqual(result.exit_code, code, result.stderr)
+            self.assertEqual(result.stderr.count(str(key)), 1, result.stderr)
+
     def test_key_of_the_ca_elsewhere(self) -> None:
         """A ``caKey`` that may be on another machine is a warning."""
         self.text += f"caKey: {self.directory}/missing.key\n"
