@@ -14,6 +14,7 @@ from attrs import define, field, frozen
 
 from zope.interface import implementer
 
+from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.files import (
     RunInPool,
     explain_error,
@@ -200,6 +201,11 @@ class DirectoryStore:
                     raise StoreError(
                         f"{self._existing_directory}: there is no such directory for"
                         " snapshots: mount its file system, or create the directory"
+                    ) from None
+                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                    raise StoreError(
+                        f"{self._root}: could not {action}: {error.strerror};"
+                        f" {NO_ROOM_ADVICE}"
                     ) from None
                 raise StoreError(explain_error(error, self._root, action)) from None
 

@@ -33,6 +33,7 @@ from botocore.parsers import ResponseParserError
 from zope.interface import implementer
 
 from e2d.archive.manifest import HEARTBEAT_NAME
+from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.config.sections.snapshot import Snapshots
 from e2d.files import RunInPool
 from e2d.interfaces import (
@@ -94,7 +95,6 @@ _SERVER_TROUBLE = (
     "the S3 service has a problem, which is usually temporary; check its status if this"
     " continues"
 )
-_QUOTA = "free some space in the bucket, or raise its quota"
 
 _REMEDIES = {
     "301": _REGION,
@@ -113,7 +113,7 @@ _REMEDIES = {
     "InvalidToken": _UNKNOWN_KEY,
     "NoSuchBucket": "create the bucket, or correct snapshot.file",
     "PermanentRedirect": _REGION,
-    "QuotaExceeded": _QUOTA,
+    "QuotaExceeded": NO_ROOM_ADVICE,
     "RequestTimeTooSkewed": "correct this machine's clock",
     "ServiceUnavailable": _SERVER_TROUBLE,
     "SignatureDoesNotMatch": _CREDENTIALS,
@@ -126,7 +126,8 @@ _NETWORK = "check snapshot.s3.endpoint and the network connection to it"
 _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     (
         NoCredentialsError,
-        "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the host a role",
+        "put a key in ~/.aws/credentials of e2d's user, give the host a role, or set"
+        " AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY and restart e2d",
     ),
     (PartialCredentialsError, _CREDENTIALS),
     (NoRegionError, "set snapshot.s3.region"),

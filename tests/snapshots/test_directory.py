@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import subprocess
@@ -101,10 +102,21 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.put("a/b", b"x" * 600_000)))
         for _ in range(2):
             line = self.failed(lambda: self.store.write("a/c", b"x" * 600_000))
-            self.assertIn("the disk is full", line)
+            self.assertIn("snapshot.retention", line)
         self.successResultOf(Deferred.fromCoroutine(self.put("a/c", b"x" * 300_000)))
         names = [each.name for each in (self.root / "a").iterdir()]
         self.assertEqual(sorted(names), ["b", "c"])
+
+    def test_no_room(self) -> None:
+        """A full disk or quota names the policy, so that nobody deletes by hand."""
+        for number in (errno.ENOSPC, errno.EDQUOT):
+
+            def fail(_descriptor: int, number: int = number) -> None:
+                raise OSError(number, os.strerror(number))
+
+            self.patch(os, "fsync", fail)
+            line = self.failed(lambda: self.store.write("a/c", b"x"))
+            self.assertRegex(line, "snapshot.retention.*restart")
 
     def test_no_directory(self) -> None:
         """A file instead of a directory is an error."""

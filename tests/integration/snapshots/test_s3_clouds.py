@@ -192,7 +192,7 @@ class CredentialTests(S3TestCase):
         answers = dict(instance.answers)
         instance.answers.clear()
         store = self.open("/")
-        self.assertIn("give the host a role", await refusal(store.objects()))
+        self.assertIn(".aws/credentials", await refusal(store.objects()))
         instance.answers.update(answers)
         self.assertEqual(await store.objects(), ())
 
