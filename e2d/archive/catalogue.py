@@ -41,12 +41,14 @@ class Catalogue:
     :param snapshots: the complete backups, grouped by cluster, oldest first.
     :param unfinished: snapshots without a manifest: their upload runs or was abandoned.
     :param unknown: the names of objects that e2d did not write.
+    :param missing: manifests without a snapshot: something else than e2d removed it.
     :param claimed: the generations that e2d has restored, each behind a fence.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
     unfinished: tuple[SnapshotName, ...]
     unknown: tuple[str, ...]
+    missing: tuple[SnapshotName, ...] = ()
     claimed: frozenset[int] = frozenset()
 
     @property
@@ -149,13 +151,15 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
     :param objects: the name and the size in bytes of each object in the store.
     """
     sizes: Mapping[str, int] = dict(objects)
-    snapshots, unfinished, unknown = [], [], []
+    snapshots, unfinished, unknown, missing = [], [], [], []
     for text in sorted(sizes):
         if _is_metadata(text, sizes):
             continue
-        name = SnapshotName.parse(text.removesuffix(SNAPSHOT_SUFFIX))
-        if name is None or not text.endswith(SNAPSHOT_SUFFIX):
+        name = SnapshotName.parse(text.rpartition(".")[0])
+        if name is None or text not in {name.snapshot, name.manifest}:
             unknown.append(text)
+        elif text == name.manifest:
+            missing.append(name)
         elif name.manifest in sizes:
             snapshots.append(StoredSnapshot(name=name, stored_bytes=sizes[text]))
         else:
@@ -164,6 +168,7 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         snapshots=tuple(sorted(snapshots)),
         unfinished=tuple(unfinished),
         unknown=tuple(unknown),
+        missing=tuple(missing),
         claimed=frozenset(int(m[2]) for m in map(RESTORE_CLAIM.fullmatch, sizes) if m),
     )
 

@@ -52,6 +52,7 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
     :param original: whether there is a snapshot of the original e2d.
     """
     folder, first_unknown, unfinished, unknown = None, "", 0, 0
+    last_missing, missing = "", 0
     async for catalogue in pages:
         lines = []
         for each in catalogue.snapshots:
@@ -63,23 +64,21 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
         first_unknown = first_unknown or next(iter(catalogue.unknown), "")
         unfinished += len(catalogue.unfinished)
         unknown += len(catalogue.unknown)
+        missing += len(catalogue.missing)
+        last_missing = [last_missing, *(e.version for e in catalogue.missing)][-1]
     lines = []
     if original:
         lines.append(Line("original  the snapshot that Go e2d wrote"))
     elif folder is None:
         lines.append(Line("there are no snapshots"))
-    if unfinished:
-        begun = format_count(unfinished, "snapshot")
-        lines.append(
-            Line(
-                f"{begun} incomplete: still being written, or interrupted", Tone.CAUTION
-            )
-        )
-    if unknown:
-        others, first = format_count(unknown, "object"), printable(first_unknown)
-        lines.append(
-            Line(f"{others} that e2d did not write, such as {first}", Tone.CAUTION)
-        )
+    lost, foreign = f"such as {last_missing}", f"such as {printable(first_unknown)}"
+    for count, noun, what in (
+        (unfinished, "snapshot", "incomplete: still being written, or interrupted"),
+        (missing, "snapshot", f"missing, {lost}: only the manifest (.json) is left"),
+        (unknown, "object", f"that e2d did not write, {foreign}"),
+    ):
+        if count:
+            lines.append(Line(f"{format_count(count, noun)} {what}", Tone.CAUTION))
     print_lines(lines)
 
 

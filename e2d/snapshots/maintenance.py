@@ -17,10 +17,10 @@ from contextlib import suppress
 
 from attrs import define, evolve, field, frozen
 
-from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.catalogue import StoredSnapshot
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest, decode_manifest, encode_manifest
-from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
+from e2d.archive.names import SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
 from e2d.snapshots.documents import read_document
@@ -179,7 +179,8 @@ class Pruner:
         known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
         listed = (*sweep.kept, *page.snapshots)
         known |= {each.name: each for each in listed if each.name <= newest}
-        page = evolve(page, snapshots=tuple(known.values()), unfinished=_halves(page))
+        halves = (*page.unfinished, *page.missing)
+        page = evolve(page, snapshots=tuple(known.values()), unfinished=halves)
         old = {each.name for each in expired_snapshots(page, folder, self._policy)}
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
@@ -208,16 +209,6 @@ class Pruner:
         for each in (name.manifest, name.snapshot):
             with suppress(ObjectMissing):
                 await self._store.remove(each)
-
-
-def _halves(page: Catalogue) -> tuple[SnapshotName, ...]:
-    """The snapshots without a manifest, and the manifests without a snapshot."""
-    manifests = (
-        SnapshotName.parse(each.removesuffix(MANIFEST_SUFFIX))
-        for each in page.unknown
-        if each.endswith(MANIFEST_SUFFIX)
-    )
-    return (*page.unfinished, *filter(None, manifests))
 
 
 async def _exists(store: ISnapshotStore, name: str) -> bool:
