@@ -53,7 +53,7 @@ START_GRACE_SECONDS = 60.0
 """How long etcd may be unavailable before that is a failure: it may be electing."""
 
 HANG_SECONDS = 300.0
-"""A snapshot without progress for so long counts as a failure."""
+"""A snapshot counts as a failure each time that it makes no progress for so long."""
 
 STOP_SECONDS = 5.0
 """How long stopping may take, since a store may hang."""
@@ -93,6 +93,7 @@ class SnapshotService(Service):
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _work: Deferred[Any] | None = field(default=None, init=False)
     _hang_timer: IDelayedCall | None = field(default=None, init=False)
+    _progress_at: float = field(default=0.0, init=False)
     _unready_since: float | None = field(default=None, init=False)
     _taking: bool = field(default=False, init=False)
     _problem: str | None = field(default=None, init=False)
@@ -160,7 +161,7 @@ class SnapshotService(Service):
             last is None
             or state.changed
             or state.unfound is not None
-            or not await self._taker.is_stored(last, state)
+            or not await self._is_stored(last, state)
         ):
             return (await self._take(state)).record, True
         return last, False
@@ -194,8 +195,8 @@ class SnapshotService(Service):
         async with self._lock:
             if not self.running:
                 raise SnapshotFailed(_STOPPED)
-            hanging = self._clock.callLater(HANG_SECONDS, self._report_hang)
-            self._hang_timer = hanging
+            self._progress_at = self._clock.seconds()
+            self._hang_timer = self._clock.callLater(HANG_SECONDS, self._report_hang)
             working = Deferred.fromCoroutine(work())
             self._work = working
             try:
@@ -206,8 +207,8 @@ class SnapshotService(Service):
                 raise SnapshotFailed(_STOPPED) from None
             finally:
                 self._work = None
-                if hanging.active():
-                    hanging.cancel()
+                if self._hang_timer.active():
+                    self._hang_timer.cancel()
 
     async def _turn(self) -> float:
         if not self._is_responsible():
@@ -274,9 +275,21 @@ class SnapshotService(Service):
             return 0.0
         if age < self._interval:
             return min(self._interval, MAX_AGE_SECONDS) - age
-        if state.changed or not await self._taker.is_stored(last, state):
+        if state.changed or not await self._is_stored(last, state):
             return 0.0
         return min(self._interval, MAX_AGE_SECONDS - age)
+
+    async def _is_stored(self, last: LastSnapshot, state: ClusterState) -> bool:
+        """Whether the store still has the last snapshot. Warns once if it is gone."""
+        is_stored = await self._taker.is_stored(last, state)
+        if not is_stored and state.unfound is None and self._repeats.is_new("missing"):
+            self._log.warn(
+                "Snapshot {version} is missing from {url} or incomplete, so a new one"
+                " is taken. Check whether something else deletes files there",
+                version=last.version,
+                url=self._url,
+            )
+        return is_stored
 
     async def _take(self, state: ClusterState) -> TakenSnapshot:
         stalls = self._taker.stalls
@@ -298,13 +311,17 @@ class SnapshotService(Service):
         return taken
 
     def _on_progress(self, _done: int) -> None:
+        self._progress_at = self._clock.seconds()
         if self._hang_timer is not None and self._hang_timer.active():
             self._hang_timer.reset(HANG_SECONDS)
 
     def _report_hang(self) -> None:
         # A thread that hangs can't be stopped. The failure makes other nodes take over.
+        if self.running:  # again and again: an alert waits for failures that go on
+            self._hang_timer = self._clock.callLater(HANG_SECONDS, self._report_hang)
+        seconds = self._clock.seconds() - self._progress_at
         self._failed(
-            f"the snapshot store {self._url} has not answered for {HANG_SECONDS:.0f}"
+            f"the snapshot store {self._url} has not answered for {seconds:.0f}"
             " s: check the store and the network"
         )
 

@@ -19,6 +19,7 @@ would avoid them, but could fill the disk that etcd needs.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from math import inf
 from typing import TypeVar
 
 from attrs import define, field, frozen
@@ -27,7 +28,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from e2d.interfaces import IUpload
+from e2d.interfaces import IUpload, StoreError
 from e2d.snapshots.repeats import RepeatFilter
 
 __all__ = ["StallWatch", "WatchedUpload"]
@@ -40,6 +41,9 @@ _MAX_LIMIT_SECONDS = 320.0
 """Enough for 16 MiB at 55 kB a second, where a proxy or a plugin hides the progress."""
 
 _POLL_SECONDS = 1.0
+
+_MAX_GAP_SECONDS = 120.0
+"""Stalled calls count as one hang up to this gap: twice the wait after a failure."""
 
 
 @define(eq=False)
@@ -60,6 +64,8 @@ class StallWatch:
     stalled_seconds: float = field(default=0.0, init=False)
     _has_warned: bool = field(default=False, init=False)
     _stalled_since: list[float] = field(factory=list, init=False)
+    _unanswered_since: float = field(default=inf, init=False)
+    _given_up_at: float = field(default=-inf, init=False)
     _repeats: RepeatFilter = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -70,7 +76,8 @@ class StallWatch:
         """A line for the status while a call has stalled; otherwise None."""
         if not self._stalled_since:
             return None
-        seconds = self._clock.seconds() - min(self._stalled_since)
+        since = min(self._unanswered_since, *self._stalled_since)
+        seconds = self._clock.seconds() - since
         return (
             f"{self._url} hangs: it has not answered for {seconds:.0f} s; check the"
             " snapshot store and the network"
@@ -88,7 +95,14 @@ class StallWatch:
         :param on_stall: called when it has made no progress for `limit` seconds.
         :param progress: returns a number that changes while the call gets on.
         """
-        result = await self.time(call, on_stall, progress)
+        began = self._clock.seconds()
+        try:
+            result = await self.time(call, on_stall, progress)
+        except StoreError:
+            if self._clock.seconds() - began < self.limit:  # a refusal, not a timeout
+                self._unanswered_since = inf
+            raise
+        self._unanswered_since = inf
         if self._has_warned and not self._stalled_since:
             self._has_warned = False
             self._log.info("The snapshot store {url} answers again", url=self._url)
@@ -102,13 +116,15 @@ class StallWatch:
     ) -> _T:
         """Like `wait`, for a call that also returns if the store did not answer."""
         began, seen = self._clock.seconds(), progress()
+        if began - self._given_up_at > _MAX_GAP_SECONDS:
+            self._unanswered_since = inf
         timer: IDelayedCall
 
         def check() -> None:
             nonlocal began, seen, timer
             now = self._clock.seconds()
             if progress() != seen:
-                began, seen = now, progress()
+                began, seen, self._unanswered_since = now, progress(), inf
             if (left := began + self.limit - now) > 0:
                 timer = self._clock.callLater(min(left, _POLL_SECONDS), check)
                 return
@@ -126,6 +142,8 @@ class StallWatch:
                 timer.cancel()
             else:
                 self._stalled_since.remove(began)
+                self._unanswered_since = min(self._unanswered_since, began)
+                self._given_up_at = self._clock.seconds()
                 self.stalled_seconds += self._clock.seconds() - began
 
     def extend(self) -> bool:

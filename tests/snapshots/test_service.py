@@ -120,6 +120,19 @@ class ScheduleTests(SavingCase):
                 self.saving.pass_seconds(INTERVAL)
                 self.assertEqual(self.service.report().taken, number)
 
+    def test_lost_is_logged(self) -> None:
+        """A snapshot that vanished gets one warning, also if its replacement fails."""
+        self.start()
+        (first,) = self.saving.names()
+        self.saving.pass_seconds(2 * INTERVAL)
+        del self.store.content[first.snapshot]
+        self.store.refused = {"upload": StoreError("the disk is full")}
+        self.saving.pass_seconds(3 * INTERVAL)
+        self.store.refused = {}
+        self.saving.pass_seconds(3 * INTERVAL)
+        (line,) = self.said(LogLevel.warn)
+        self.assertRegex(line, f"{first.version}.*missing")
+
     def test_torn(self) -> None:
         """If a stored snapshot has the wrong size, another is taken."""
         self.start()

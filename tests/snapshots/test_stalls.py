@@ -87,6 +87,20 @@ class StallTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         self.assertEqual(self.service.report().taken, 2)
 
+    def test_failures_go_on(self) -> None:
+        """A call that never ends keeps counting as failed, which the alert needs."""
+        self.hang("append")
+        self.saving.pass_seconds(1800)
+        self.assertEqual(self.service.report().failures, 6)
+        self.assertEqual(len(self.said(LogLevel.error)), 1)
+
+    def test_age_after_a_hang(self) -> None:
+        """A snapshot has the time at which its attempt began, so never too young."""
+        held = self.hang("upload")
+        self.saving.pass_seconds(70)
+        held.callback(None)
+        self.assertEqual(self.saving.ages(), [0, INTERVAL])
+
     def test_slow(self) -> None:
         """A slow store gets its snapshots, each at the third attempt."""
         self.slow_down(50)
@@ -166,6 +180,50 @@ class StallTests(SavingCase):
             self.store.refusal = StoreError(f"could not write {number}.snap: full")
             self.saving.pass_seconds(INTERVAL)
         self.assertEqual(len(self.said(LogLevel.error)), 2)
+
+
+class DurationTests(SynchronousTestCase):
+    """For how long the status says that the store hangs."""
+
+    def setUp(self) -> None:
+        """A call has hung for 200 seconds, and timed out."""
+        self.clock = Clock()
+        self.watch = StallWatch(self.clock, "memory://", 5)
+        self.call(200).errback(StoreError("timed out"))
+
+    def call(self, seconds: int) -> Deferred[None]:
+        """A call that has had no answer for so long."""
+        held: Deferred[None] = Deferred()
+        waiting = Deferred.fromCoroutine(self.watch.wait(held))
+        waiting.addErrback(lambda failure: failure.trap(StoreError))
+        self.clock.pump([1] * seconds)
+        return held
+
+    def assert_next_hangs_for(self, seconds: int) -> None:
+        """What the status says ten seconds into another call."""
+        self.call(10)
+        self.assertIn(f" {seconds} s", self.watch.problem or "")
+
+    def test_attempts_add_up(self) -> None:
+        """The count goes on through later attempts."""
+        self.clock.advance(60)
+        self.call(100).errback(StoreError("timed out"))
+        self.assert_next_hangs_for(370)
+
+    def test_answer(self) -> None:
+        """It begins again after an answer, even a slow one."""
+        self.call(10).callback(None)
+        self.assert_next_hangs_for(10)
+
+    def test_refusal(self) -> None:
+        """A prompt refusal is an answer."""
+        self.call(1).errback(StoreError("access denied"))
+        self.assert_next_hangs_for(10)
+
+    def test_not_asked(self) -> None:
+        """It begins again if this node has not asked for a while."""
+        self.clock.advance(3600)
+        self.assert_next_hangs_for(10)
 
 
 class SlowNetworkTests(SynchronousTestCase):
