@@ -134,12 +134,15 @@ class ConfigurationTests(AdviceTestCase):
         return node
 
     def test_a_seed_that_is_gone(self) -> None:
-        """E2D-W14: it is taken out of ``discovery``."""
-        own, gone = free_ports(2)
-        node = self.waiting(
-            "E2D-W14",
-            gossipAddr=f"127.0.0.1:{own}",
-            discovery={"initialPeers": [f"127.0.0.1:{gone}"]},
+        """E2D-W14: it is taken out with SIGHUP; the last one needs a restart."""
+        own, gone, last = (f"127.0.0.1:{port}" for port in free_ports(3))
+        seeds = {"initialPeers": [gone, last]}
+        node = self.waiting("E2D-W14", gossipAddr=own, discovery=seeds)
+        node.wait_status("both seeds", lambda status: gone in status["plan"]["reason"])
+        node.configure(discovery={"initialPeers": [last]})
+        node.send(signal.SIGHUP)
+        node.wait_status(
+            "one seed", lambda status: gone not in status["plan"]["reason"]
         )
         self.changed(node, discovery=None)
 
