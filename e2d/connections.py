@@ -28,14 +28,6 @@ from twisted.web.client import (  # type: ignore[attr-defined]  # RequestNotSent
 )
 from twisted.web.http import PotentialDataLoss
 
-__all__ = [
-    "REQUEST_ERRORS",
-    "LimitedConnection",
-    "connect_limited",
-    "error_text",
-    "is_cancellation",
-]
-
 REQUEST_ERRORS = (
     ConnectError,
     ConnectingCancelledError,

@@ -15,26 +15,6 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, TypeVar
 
-__all__ = [
-    "Fields",
-    "InvalidDocument",
-    "Mismatch",
-    "aware_time",
-    "boolean",
-    "converted",
-    "etcd_id",
-    "integer",
-    "line",
-    "list_of",
-    "matching",
-    "nullable",
-    "number",
-    "parse_json",
-    "string",
-    "typed",
-    "utc_time",
-]
-
 _T = TypeVar("_T")
 _U = TypeVar("_U")
 _Check = Callable[[object], _T]

@@ -10,19 +10,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Protocol, TypeVar
 
-__all__ = [
-    "RunInPool",
-    "explain_error",
-    "hand_over",
-    "make_directory",
-    "read_file",
-    "read_json",
-    "remove_file",
-    "set_aside",
-    "sync_directory",
-    "write_file",
-]
-
 _T = TypeVar("_T")
 
 _NOT_A_DIRECTORY = (

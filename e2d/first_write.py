@@ -28,8 +28,6 @@ from e2d.interfaces import (
 )
 from e2d.model import RestoreProposal
 
-__all__ = ["mark_restored"]
-
 
 async def mark_restored(
     client: IEtcdClient, proposal: RestoreProposal, now_at: datetime

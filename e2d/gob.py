@@ -22,23 +22,6 @@ from enum import Enum, IntEnum
 
 from attrs import define, field, frozen
 
-__all__ = [
-    "FieldType",
-    "GobError",
-    "Kind",
-    "Limits",
-    "ListType",
-    "MapType",
-    "OpaqueType",
-    "Stream",
-    "StructType",
-    "Structure",
-    "Type",
-    "decode",
-    "decode_stream",
-    "encode",
-]
-
 _NUMBER_BYTES = 8
 _MULTIBYTE_FLAG = 0x80
 

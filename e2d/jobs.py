@@ -21,8 +21,6 @@ from twisted.python.failure import Failure
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import Job, JobKind, JobProgress
 
-__all__ = ["JobRunner", "Work"]
-
 Work = Callable[[ReportProgress], Coroutine[Any, Any, object]]
 """Does a job and returns its result, or raises `JobFailed`."""
 

@@ -17,16 +17,6 @@ from twisted.python.failure import Failure
 from e2d.interfaces import IEtcdServer
 from e2d.model import Absent
 
-__all__ = [
-    "Backoff",
-    "DelayedStart",
-    "OrderedServices",
-    "Repeater",
-    "ResourceService",
-    "finish_first",
-    "shielded",
-]
-
 _T = TypeVar("_T")
 
 ETCD_START_SECONDS = 0.5

@@ -9,8 +9,6 @@ from attrs import frozen
 
 from e2d.api.documents import Document
 
-__all__ = ["Answer", "error_answer", "json_answer", "text_answer"]
-
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"
 

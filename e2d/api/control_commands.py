@@ -43,17 +43,6 @@ from e2d.interfaces import (
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
 
-__all__ = [
-    "key_commands",
-    "member_commands",
-    "node_commands",
-    "recovery_commands",
-    "reexec_commands",
-    "restart_commands",
-    "rotation_commands",
-    "snapshot_commands",
-]
-
 
 def node_commands(
     node: IDaemonControl, wall_clock: Callable[[], datetime]

@@ -37,17 +37,6 @@ from e2d.api.retrying_port import CannotListen, listen_error_text
 from e2d.interfaces import IDaemonReactor
 from e2d.services import Repeater
 
-__all__ = [
-    "ControlSocket",
-    "SocketLink",
-    "SocketRefused",
-    "check_owner",
-    "link_directories",
-    "linked_sockets",
-    "make_socket_directory",
-    "remove_stale_socket",
-]
-
 BACKLOG = 50
 """How many connections may wait to be accepted."""
 

@@ -32,17 +32,6 @@ from twisted.web.server import Request, Site
 
 from e2d.api.answers import error_answer
 
-__all__ = [
-    "BODY_LIMIT_BYTES",
-    "CLOSE_SECONDS",
-    "CONNECTION_LIMIT",
-    "IDLE_SECONDS",
-    "ApiSite",
-    "BoundedConnections",
-    "Peer",
-    "peer_of",
-]
-
 BODY_LIMIT_BYTES = 64 * 1024
 """The longest body of a request; a command has a few hundred bytes."""
 

@@ -18,16 +18,6 @@ from attrs import frozen
 
 from e2d.model import Address
 
-__all__ = [
-    "MAX_SOCKET_PATH_BYTES",
-    "PACKAGED_SOCKET",
-    "SocketLocation",
-    "SocketPathTooLong",
-    "default_socket_locations",
-    "exposure_warning",
-    "socket_location",
-]
-
 MAX_SOCKET_PATH_BYTES = 107
 """The size of ``sun_path`` in Linux, without the final zero."""
 

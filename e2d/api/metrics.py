@@ -37,14 +37,6 @@ from e2d.status.document import pause_in_force
 from e2d.status.report import Report
 from e2d.status.ring_report import RingReport
 
-__all__ = [
-    "CHILD_STATES",
-    "ReportCollector",
-    "exposition",
-    "make_registry",
-    "ring_metrics",
-]
-
 CHILD_STATES = (
     "absent",
     "starting",

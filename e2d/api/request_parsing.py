@@ -27,25 +27,6 @@ from e2d.interfaces import ORIGINAL
 from e2d.model import GIVEN_FILE, KeyName, Pause, SnapshotSource, is_lineage
 from e2d.model.trust import Stage
 
-__all__ = [
-    "DEFAULT_PAUSE_SECONDS",
-    "MAX_MEMBER_LENGTH",
-    "MAX_PAUSE_SECONDS",
-    "MAX_REASON_LENGTH",
-    "BadRequest",
-    "parse_empty",
-    "parse_given_order",
-    "parse_key",
-    "parse_key_name",
-    "parse_member",
-    "parse_pause",
-    "parse_recovery",
-    "parse_restart_order",
-    "parse_size",
-    "parse_stage",
-    "parse_time",
-]
-
 DEFAULT_PAUSE_SECONDS = 3600.0
 """A pause always ends, so that a forgotten one does not disable e2d for ever."""
 

@@ -34,17 +34,6 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 
-__all__ = [
-    "CommandPage",
-    "Page",
-    "PathResource",
-    "ReadHandler",
-    "ReadHandlers",
-    "ReadPage",
-    "command_pages",
-    "read_pages",
-]
-
 ReadHandler = Callable[[str], Answer]
 """Answers a GET request, given its ``Accept``."""
 

@@ -13,8 +13,6 @@ from twisted.internet.interfaces import IDelayedCall, IListeningPort, IReactorTi
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-__all__ = ["CannotListen", "RetryingPort", "listen_error_text"]
-
 LISTEN_AGAIN_SECONDS = 5.0
 """Soon enough for a person who waits, and little work otherwise."""
 

@@ -38,8 +38,6 @@ from e2d.interfaces import (
 )
 from e2d.model import Address
 
-__all__ = ["ApiService", "ApiSettings"]
-
 
 @frozen(kw_only=True)
 class ApiSettings:

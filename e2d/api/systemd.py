@@ -18,8 +18,6 @@ from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
 
-__all__ = ["NotifySocket", "SystemdNotifier", "status_line"]
-
 NOTIFY_SECONDS = 1.0
 """Seconds between two notifications; a short watchdog is fed twice in its time."""
 

@@ -15,25 +15,6 @@ import struct
 
 from attrs import frozen
 
-__all__ = [
-    "BRANCH_ELEMENT",
-    "BRANCH_PAGE",
-    "BUCKET",
-    "BUCKET_VALUE",
-    "FREELIST_PAGE",
-    "LEAF_ELEMENT",
-    "LEAF_PAGE",
-    "MAGIC",
-    "META",
-    "META_BYTES",
-    "META_PAGE",
-    "NO_FREELIST",
-    "PAGE",
-    "PAGE_SIZES",
-    "Meta",
-    "parse_meta",
-]
-
 PAGE = struct.Struct("<QHHI")
 """A page's header: its number, flags, count of elements, and overflow pages."""
 

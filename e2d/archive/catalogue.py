@@ -18,8 +18,6 @@ from e2d.archive.names import (
 )
 from e2d.model import Revision
 
-__all__ = ["Catalogue", "StoredSnapshot", "catalogue_of"]
-
 
 @frozen(kw_only=True, order=True)
 class StoredSnapshot:

@@ -41,14 +41,6 @@ from e2d.archive.bbolt_layout import (
 )
 from e2d.model import Revision
 
-__all__ = [
-    "CHECKSUM_BYTES",
-    "HEAD_BYTES",
-    "RevisionFinder",
-    "SnapshotChecksum",
-    "is_database",
-]
-
 CHECKSUM_BYTES = hashlib.sha256().digest_size
 """The SHA-256 of the database, which follows it in a snapshot."""
 

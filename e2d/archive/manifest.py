@@ -33,23 +33,6 @@ from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
 from e2d.model.instances import read_instance_id
 
-__all__ = [
-    "HEARTBEAT_NAME",
-    "MAX_MANIFEST_BYTES",
-    "ClusterHeartbeat",
-    "KeyHash",
-    "Manifest",
-    "check_signature",
-    "decode_heartbeat",
-    "decode_manifest",
-    "encode_heartbeat",
-    "encode_manifest",
-    "encode_signed",
-    "heartbeat_path",
-    "mark_drilled",
-    "parse_document",
-]
-
 _SIGNATURE = "signature"
 _SIGNED_BY = "signed_by"
 

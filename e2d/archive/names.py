@@ -20,17 +20,6 @@ from attrs import frozen
 
 from e2d.model import ClusterID, Revision
 
-__all__ = [
-    "FOUNDING_CLAIM",
-    "MANIFEST_SUFFIX",
-    "RESTORE_CLAIM",
-    "SNAPSHOT_SUFFIX",
-    "ClusterFolder",
-    "SnapshotName",
-    "is_snapshot_file",
-    "skippable_prefix",
-]
-
 SNAPSHOT_SUFFIX = ".snap"
 MANIFEST_SUFFIX = ".json"
 

@@ -41,16 +41,6 @@ from e2d.archive.sealing import (
 )
 from e2d.model import Revision
 
-__all__ = [
-    "OpenedSnapshot",
-    "OpeningKeys",
-    "PackingStage",
-    "SnapshotPacker",
-    "check_stored",
-    "gzip",
-    "zstd",
-]
-
 _ZSTD_LEVEL = 1
 """
 Takes half the time of zstd's default, level 3, for at most a tenth more bytes.

@@ -32,8 +32,6 @@ from e2d.archive.bbolt_layout import (
 )
 from e2d.archive.errors import ArchiveError
 
-__all__ = ["PageCheck"]
-
 _MAX_DEPTH = 32
 """Of a bucket's tree and those above it. Each has about five levels."""
 

@@ -52,17 +52,6 @@ from cryptography.hazmat.primitives.serialization import (
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
 
-__all__ = [
-    "BadKey",
-    "Key",
-    "Passphrase",
-    "PrivateKey",
-    "PublicKey",
-    "Secret",
-    "parse_key",
-    "unwrap_key",
-]
-
 _OAEP = OAEP(mgf=MGF1(SHA256()), algorithm=SHA256(), label=None)
 _PSS = PSS(mgf=MGF1(SHA256()), salt_length=SHA256.digest_size)
 _MIN_RSA_BITS = 2048

@@ -10,13 +10,6 @@ from attrs import frozen
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.names import ClusterFolder, SnapshotName
 
-__all__ = [
-    "NO_ROOM_ADVICE",
-    "RetentionPolicy",
-    "abandoned_uploads",
-    "expired_snapshots",
-]
-
 NO_ROOM_ADVICE = (
     "give the snapshot store more space, or lower snapshot.retention and restart e2d;"
     " do not delete snapshots by hand"

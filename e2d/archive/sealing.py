@@ -55,17 +55,6 @@ from cryptography.hazmat.primitives.hmac import HMAC
 from e2d.archive.database import HEAD_BYTES, is_database
 from e2d.archive.errors import ArchiveError
 
-__all__ = [
-    "KEY_BYTES",
-    "MAGIC",
-    "ORIGINAL_MAGIC",
-    "ByteReader",
-    "Sealer",
-    "WrappedKey",
-    "unseal",
-    "unseal_original",
-]
-
 
 @define(eq=False)
 class ByteReader:

@@ -17,8 +17,6 @@ from collections.abc import Iterable, Sequence
 from e2d.archive.recipients import Key
 from e2d.model import ClusterID
 
-__all__ = ["MAX_SIGNATURES", "is_replacement_signed", "sign_replacement"]
-
 MAX_SIGNATURES = 16
 """In one claim: more than a node has keys. Of RSA-4096 they take 12 kB."""
 

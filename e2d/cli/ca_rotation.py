@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 
-__all__ = ["rotate"]
 
 POLL_SECONDS = 0.5
 

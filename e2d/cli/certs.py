@@ -44,8 +44,6 @@ from e2d.pki.issuing import (
 from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, belongs_to, key_pem, key_type_of
 from e2d.pki.renewal import USAGE_WORDS, usages_of
 
-__all__ = ["certs"]
-
 _DAYS = click.IntRange(1, 36500)
 
 _directory_option = click.option(

@@ -38,17 +38,6 @@ if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf
     from e2d.pki.renewal import Renewal
 
-__all__ = [
-    "config",
-    "file_option",
-    "file_or_packaged",
-    "json_option",
-    "load",
-    "load_or_refuse",
-    "snapshot_warnings",
-    "tls_errors",
-    "tls_warnings",
-]
 
 _WRONG_CONFIGURATION = 2
 

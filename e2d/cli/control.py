@@ -28,7 +28,6 @@ from e2d.status.json_form import Document, to_json
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
 
-__all__ = ["pause", "restart", "resume"]
 
 SERVE_TIMEOUT_SECONDS = 60.0
 """How long etcd may take to serve again; it reads a large database for a while."""

@@ -23,14 +23,6 @@ if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
     from e2d.interfaces import IDaemonReactor
 
-__all__ = [
-    "DaemonLocation",
-    "ask_at",
-    "ask_daemon",
-    "daemon_options",
-    "save_snapshot_first",
-    "socket_candidates",
-]
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")

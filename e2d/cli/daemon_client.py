@@ -37,8 +37,6 @@ from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
 from e2d.status.json_form import Document
 
-__all__ = ["DaemonClient", "find_daemon"]
-
 ANSWER_LIMIT_BYTES = 4 * 1024 * 1024
 """The longest answer that is read: ten times that of a hundred decisions."""
 

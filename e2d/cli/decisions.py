@@ -11,8 +11,6 @@ from e2d.status.document import Status
 from e2d.status.json_form import to_json
 from e2d.status.report import Decision
 
-__all__ = ["decision_lines", "mentions", "names_of"]
-
 INDENT = 13
 
 

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.interfaces import IDaemonReactor
 
-__all__ = ["discover"]
-
 
 @click.command()
 @file_option

@@ -24,8 +24,6 @@ from e2d.tap.etcd import wall_clock
 from e2d.tap.stores import make_store, store_of_file
 from e2d.tap.threads import SnapshotThreads
 
-__all__ = ["drill_by_hand"]
-
 
 async def drill_by_hand(
     configuration: Configuration,

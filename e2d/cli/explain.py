@@ -12,8 +12,6 @@ import click
 from e2d.cli.terminal import WrongUsage
 from e2d.cli.text import paragraph, printable
 
-__all__ = ["explain", "page_text", "read_pages", "title_of"]
-
 LIST_ITEM = re.compile(r"(\*|#\.) +(.*)", re.DOTALL)
 HEADING = re.compile(r"(.*)\n(?:=+|-+)")
 MARKUP = re.compile(r"``(?P<code>[^`]+)``|:doc:`(?P<page>[^`]+)`|\*\*(?P<bold>.+?)\*\*")

@@ -29,15 +29,6 @@ if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
     from e2d.status.document import Status
 
-__all__ = [
-    "Interrupted",
-    "NoProgress",
-    "Pending",
-    "Progress",
-    "await_answer",
-    "follow_order",
-    "poll_status",
-]
 
 _T = TypeVar("_T")
 _R = TypeVar("_R")

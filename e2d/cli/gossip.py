@@ -27,8 +27,6 @@ from e2d.cli.terminal import (
 from e2d.cli.text import printable
 from e2d.status.json_form import Document
 
-__all__ = ["gossip", "keys"]
-
 KEY_BYTES = 32
 FILE_BYTES = 4096
 

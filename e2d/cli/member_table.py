@@ -7,8 +7,6 @@ from e2d.cluster.wording import duration_text
 from e2d.status.document import Cluster, Member
 from e2d.status.headline import voters_text
 
-__all__ = ["member_rows"]
-
 NAME_WIDTH = 24
 """Longer names are cut; ``--json`` has them whole."""
 

@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
     from e2d.status.json_form import Document
 
-__all__ = ["member", "scale"]
-
 
 @click.group()
 def member() -> None:

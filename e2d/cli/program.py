@@ -16,8 +16,6 @@ from attrs import frozen
 
 from e2d import __version__
 
-__all__ = ["COMMANDS", "Command", "LazyGroup", "program"]
-
 
 @frozen
 class Command:

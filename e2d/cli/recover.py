@@ -28,12 +28,6 @@ if TYPE_CHECKING:
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 
-__all__ = [
-    "RecoveryOptions",
-    "order_recovery",
-    "recover",
-    "recovery_options",
-]
 
 _POLL_SECONDS = 0.25
 

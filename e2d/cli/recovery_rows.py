@@ -7,8 +7,6 @@ from e2d.cluster.wording import duration_text
 from e2d.status.document import Status
 from e2d.status.report import JobReport
 
-__all__ = ["job_row", "recovery_rows"]
-
 
 def recovery_rows(status: Status) -> list[str]:
     """Nothing for a cluster that was never restored."""

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 
-__all__ = ["reexec"]
 
 POLL_SECONDS = 0.25
 TAKEOVER_TIMEOUT_SECONDS = 60.0

@@ -33,8 +33,6 @@ from e2d.status.headline import (
 from e2d.status.json_form import to_json
 from e2d.status.report import ChildReport, PlanReport, RestartReport
 
-__all__ = ["pause_end", "plan_text", "status_lines", "steps_of"]
-
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""
 

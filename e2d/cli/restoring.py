@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from e2d.config.loading import Loaded
     from e2d.interfaces import IDaemonReactor
 
-__all__ = ["RestoreByHand"]
 
 SERVICE_STATE_DIRECTORIES = ("/var/lib/e2d-host", "/var/lib/e2d")
 """

@@ -13,8 +13,6 @@ from e2d.cluster.wording import duration_text
 from e2d.model import GossipState
 from e2d.status.ring_report import RingMemberReport, RingReport
 
-__all__ = ["NAME_WIDTH", "node_name", "ring_lines", "ring_remarks", "ring_summary"]
-
 NAME_WIDTH = 32
 """Enough for host names, and for the names that e2d makes up."""
 

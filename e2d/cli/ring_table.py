@@ -10,8 +10,6 @@ from e2d.cluster.wording import duration_text
 from e2d.model import GossipState
 from e2d.status.ring_report import RingMemberReport, RingReport
 
-__all__ = ["member_lines"]
-
 VERSION_WIDTH = 16
 REASON_WIDTH = 60
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 
-__all__ = ["follow_restarts", "restart_all"]
 
 MEMBER_TIMEOUT_SECONDS = 120.0
 """For one member to stop, read its database, and catch up."""

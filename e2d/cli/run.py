@@ -10,8 +10,6 @@ import click
 
 from e2d.config.original_flags import FLAGS
 
-__all__ = ["run"]
-
 _SHORT = {"required-cluster-size": ["-n"]}
 _SWITCH = {"is_flag": False, "flag_value": "true"}
 _SWITCHES = {"snapshot-compression": _SWITCH, "snapshot-encryption": _SWITCH}

@@ -25,7 +25,6 @@ from e2d.tap.threads import SnapshotThreads
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
 
-__all__ = ["Origin", "find_origin"]
 
 _STORE_SECONDS = 5.0
 """A file is restored without the store, which may be what is broken."""

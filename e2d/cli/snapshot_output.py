@@ -19,15 +19,6 @@ from e2d.cli.text import Line, Tone, format_count, format_size, format_time, pri
 from e2d.model import format_id
 from e2d.snapshots.fetching import Backup
 
-__all__ = [
-    "manifest_document",
-    "manifest_lines",
-    "print_catalogues",
-    "print_catalogues_as_json",
-    "progress_bar",
-    "snapshot_document",
-]
-
 Document = dict[str, Any]
 
 

@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from e2d.snapshots.taking import TakenSnapshot
     from e2d.tap.threads import SnapshotThreads
 
-__all__ = ["snapshot"]
 
 _T = TypeVar("_T")
 

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
     from e2d.interfaces import IDaemonReactor
 
-__all__ = ["status", "why"]
 
 WATCH_SECONDS = 1.0
 

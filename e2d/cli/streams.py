@@ -22,7 +22,6 @@ import click
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
 
-__all__ = ["ErrorStream", "OutputFailed", "OutputStream", "replace_standard_streams"]
 
 _NULL_FLAGS = (os.O_RDONLY, os.O_RDONLY, os.O_WRONLY)
 """How /dev/null replaces closed streams: writes to standard output must fail."""

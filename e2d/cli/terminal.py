@@ -17,21 +17,6 @@ from e2d.status.json_form import from_json
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
 
-__all__ = [
-    "Failed",
-    "NotUnderstood",
-    "Unreachable",
-    "WrongUsage",
-    "confirm",
-    "confirm_with_reactor",
-    "format_lines",
-    "print_json",
-    "print_lines",
-    "require_terminal",
-    "run_with_reactor",
-    "understood",
-    "warn_of_ignored",
-]
 
 T = TypeVar("T")
 

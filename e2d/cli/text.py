@@ -16,22 +16,6 @@ from e2d.cluster.wording import duration_text
 if TYPE_CHECKING:
     from datetime import datetime
 
-__all__ = [
-    "WIDTH",
-    "Line",
-    "Tone",
-    "aligned",
-    "format_count",
-    "format_days_left",
-    "format_list",
-    "format_size",
-    "format_time",
-    "paragraph",
-    "printable",
-    "section",
-    "truncated",
-    "with_config",
-]
 
 WIDTH = 80
 """In columns; every terminal has that many."""

@@ -14,8 +14,6 @@ from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
 from e2d.status.json_form import Document
 
-__all__ = ["migration", "migration_document"]
-
 _UNSIGNED = (
     "backups are now signed with caKey, and the older, unsigned ones can only be"
     " restored with --unsigned: run e2d snapshot save once to get a signed one"

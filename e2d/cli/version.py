@@ -14,8 +14,6 @@ from e2d import __version__
 from e2d.cli.terminal import print_json
 from e2d.cli.text import printable
 
-__all__ = ["version"]
-
 ETCD_TIMEOUT_SECONDS = 5.0
 """For ``etcd --version``, which only has to print a few lines."""
 

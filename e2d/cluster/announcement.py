@@ -31,14 +31,6 @@ from e2d.model import (
     VoterList,
 )
 
-__all__ = [
-    "NOT_ANSWERING_SECONDS",
-    "announcement",
-    "farewell",
-    "health_conditions",
-    "own_state",
-]
-
 NOT_ANSWERING_SECONDS = 30.0
 """
 For how long etcd may run without an answer before it counts as failed: a process that

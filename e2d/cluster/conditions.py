@@ -12,32 +12,6 @@ from attrs import frozen
 from e2d.cluster.steps import RemovalReason
 from e2d.model import Address, MemberID, NodeID
 
-__all__ = [
-    "AddressMoved",
-    "AwaitsNextSeat",
-    "BoundTo",
-    "CaughtUp",
-    "Condition",
-    "DeathUnconfirmed",
-    "DiscoveryFails",
-    "EtcdNotAnswering",
-    "LeaderUnreached",
-    "LearnerUnreached",
-    "LogOlder",
-    "NoQuorum",
-    "NoTCPGossip",
-    "PeerSilent",
-    "PeersUnheard",
-    "PromisesAwaited",
-    "ProposerSilent",
-    "QuorumUnheard",
-    "RemovalEvidence",
-    "SameCandidates",
-    "SeedUnreached",
-    "SuccessorRuns",
-    "VoterUnheard",
-]
-
 
 @frozen
 class RemovalEvidence:

@@ -46,8 +46,6 @@ from e2d.cluster.steps import (
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapPhase, BootstrapRecord, format_id
 
-__all__ = ["describe", "plan_of"]
-
 
 def plan_of(step: Step, look_again: float) -> Plan:
     """A plan of one step."""

@@ -10,8 +10,6 @@ from e2d.cluster.etcd_keys import ClusterKeys, DrillRecord, LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.model import EtcdRole
 
-__all__ = ["DrillSchedule", "DrillView", "drill_view", "drill_warnings"]
-
 _FIRST_RETRY_SECONDS = 60.0
 _MAX_RETRY_SECONDS = 3600.0
 _MAX_DOUBLINGS = 10

@@ -30,41 +30,6 @@ from e2d.model import (
     is_lineage,
 )
 
-__all__ = [
-    "CHANGE",
-    "DRILL",
-    "JOINING",
-    "LINEAGE",
-    "MAX_SIZE",
-    "PREFIX",
-    "RANGE_END",
-    "RESTORED",
-    "SIZE",
-    "SNAPSHOT",
-    "VOLATILE",
-    "VOLATILE_END",
-    "VOLATILE_MARKER",
-    "ClusterKeys",
-    "DrillRecord",
-    "JoiningRecord",
-    "LastSnapshot",
-    "RemovalRequest",
-    "SizeInForce",
-    "departed_key",
-    "encode_change",
-    "encode_drill",
-    "encode_joining",
-    "encode_lineage",
-    "encode_removal_request",
-    "encode_restored",
-    "encode_size",
-    "encode_snapshot",
-    "leaving_key",
-    "read_keys",
-    "read_size",
-    "removal_request_key",
-]
-
 PREFIX = b"/.e2d/"
 RANGE_END = b"/.e2d0"
 """The end of the range that holds all of them."""

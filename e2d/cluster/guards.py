@@ -94,16 +94,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = [
-    "forbidden",
-    "hearing_conditions",
-    "must_not_run",
-    "paused_anywhere",
-    "recovery_forbidden",
-    "two_clusters",
-    "undecodable_keys",
-]
-
 
 def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
     step: Step, situation: Situation

@@ -19,8 +19,6 @@ from attrs import frozen
 
 from e2d.model import Address, ClusterID, MemberID, MemberRef, NodeID
 
-__all__ = ["InstanceView", "Placement"]
-
 
 @frozen(kw_only=True)
 class Placement:

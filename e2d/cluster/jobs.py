@@ -8,8 +8,6 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.steps import CompareKeys, DiscardRestore, JobRequest, StartJob
 from e2d.model import FoundingClaim, Job, JobKind, RestoreClaim, RestoreRequest
 
-__all__ = ["job_for", "kind_of", "start_when_due"]
-
 RETRY_SECONDS = 5.0
 """After the first failure; twice as long after each further one."""
 

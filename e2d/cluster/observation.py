@@ -41,8 +41,6 @@ from e2d.model import (
 )
 from e2d.model.trust import CAFile
 
-__all__ = ["LastHeard", "Observation"]
-
 
 @frozen(kw_only=True)
 class LastHeard:

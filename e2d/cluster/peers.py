@@ -38,23 +38,6 @@ from e2d.model import (
     mark_cluster,
 )
 
-__all__ = [
-    "DATA_GONE",
-    "UNCLEAR",
-    "Peer",
-    "bootstrap_records",
-    "copies_of_this_disk",
-    "gone_or_decodable",
-    "is_local",
-    "may_still_bootstrap",
-    "own_addresses",
-    "own_data",
-    "own_lineage",
-    "peers_of",
-    "undecodable_members",
-    "unidentified_nodes",
-]
-
 DATA_GONE = (DataKind.LOST, DataKind.LONG_MISSING)
 """The node held data once, and it is gone."""
 

@@ -70,8 +70,6 @@ from e2d.cluster.steps import Plan, Step
 from e2d.cluster.trust.reloading import reload_without_lock
 from e2d.model import Absent, ChildFailed, ChildState, Serving, Starting, Stopping
 
-__all__ = ["conditions", "plan"]
-
 Rule = Callable[[Situation], Step | Plan | None]
 """
 Returns None if it has nothing to decide. A rule returns a whole plan if the usual pace

@@ -8,8 +8,6 @@ from attrs import field, frozen
 
 from e2d.model import Pause, mark_cluster
 
-__all__ = ["Policy", "pause_in_force"]
-
 
 @frozen(kw_only=True)
 class Policy:

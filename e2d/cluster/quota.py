@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["DEFAULT_QUOTA_BYTES", "is_full", "why_too_large"]
-
 DEFAULT_QUOTA_BYTES = 2 * 1024**3
 """``DefaultQuotaBytes`` in etcd's ``server/storage/quota.go``."""
 

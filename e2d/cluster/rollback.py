@@ -45,8 +45,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["rollback_conditions", "set_aside_old_data"]
-
 _FRESH_SECONDS = 30.0
 """For so long after its start etcd can hardly have answered other nodes."""
 

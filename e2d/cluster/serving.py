@@ -33,21 +33,6 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import ClearLeaving, Halt, Plan, RecordMember, Step, Wait
 from e2d.model import Alarm, EtcdRole, EtcdStatus, Serving, format_id
 
-__all__ = [
-    "CLOSE_LOOK_SECONDS",
-    "alarm_raised",
-    "change_cluster",
-    "clear_leaving",
-    "data_vanished",
-    "learner_waits",
-    "look_again_after",
-    "not_answering",
-    "record_member",
-    "requests_denied",
-    "two_clusters_in_ring",
-    "wait_for_majority",
-]
-
 CLOSE_LOOK_SECONDS = 1.0
 """Between two turns while something is going on: evidence is counted in seconds."""
 

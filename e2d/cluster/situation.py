@@ -28,8 +28,6 @@ from e2d.model import (
     Serving,
 )
 
-__all__ = ["Membership", "Situation"]
-
 
 @frozen(eq=False)
 class Situation:

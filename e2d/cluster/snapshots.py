@@ -24,14 +24,6 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import EtcdRole, MemberRef, Serving
 
-__all__ = [
-    "heartbeat_content",
-    "may_prune",
-    "member_instances",
-    "should_take_snapshots",
-    "snapshots_are_late",
-]
-
 _LATE_SECONDS = 600.0
 """No warning comes sooner: a store may be unreachable for some minutes."""
 

@@ -59,21 +59,6 @@ from e2d.model import (
     Unreadable,
 )
 
-__all__ = [
-    "adopted_etcd_hangs",
-    "back_off",
-    "clients_elsewhere",
-    "data_not_read",
-    "finish_join",
-    "finish_swap",
-    "never_start",
-    "restart_member",
-    "set_aside_removed",
-    "take_seat",
-    "wait_for_start",
-    "wait_for_stop",
-]
-
 # -- etcd starts, or stops --------------------------------------------------------
 
 

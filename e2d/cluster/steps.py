@@ -32,35 +32,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = [
-    "AbandonBootstrap",
-    "AddMember",
-    "ClearLeaving",
-    "EndDaemon",
-    "FinishSwap",
-    "ForgetMembers",
-    "Halt",
-    "JoinCluster",
-    "MembershipChange",
-    "MoveLeader",
-    "Plan",
-    "PromoteLearner",
-    "RecordBootstrap",
-    "RecordCluster",
-    "RecordLineage",
-    "RecordMember",
-    "RemovalReason",
-    "RemoveMember",
-    "RestartMember",
-    "Rollback",
-    "SetAside",
-    "StartCluster",
-    "Step",
-    "UpdatePeerURL",
-    "Wait",
-    "describe_change",
-]
-
 
 @frozen(kw_only=True)
 class AddMember:

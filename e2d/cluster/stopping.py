@@ -7,8 +7,6 @@ from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.model import EtcdMember, EtcdRole, GossipState, NodeStatus
 
-__all__ = ["member_serves", "safe_to_stop", "successor"]
-
 _ENDS = frozenset({NodeStatus.STOPPING, NodeStatus.FAILED})
 
 

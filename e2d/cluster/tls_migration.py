@@ -19,8 +19,6 @@ from e2d.cluster.wording import list_names
 from e2d.model import EtcdMember, MemberID
 from e2d.model.tls_stage import TLSStage
 
-__all__ = ["MemberStage", "next_action", "stage_of", "stage_refusal"]
-
 _SETTINGS = {
     TLSStage.PLAINTEXT: "remove caCert, caKey and certs",
     TLSStage.ACCEPT: "set caCert, caKey and certs.migration: accept",

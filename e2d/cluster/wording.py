@@ -7,8 +7,6 @@ from collections.abc import Iterable
 from e2d.cluster.peers import Peer
 from e2d.model import DataKind, GossipMember
 
-__all__ = ["MAX_NAMES", "data_text", "duration_text", "list_names", "list_with_states"]
-
 MAX_NAMES = 8
 """Names in one message: a line that a person can read."""
 

@@ -32,8 +32,6 @@ from e2d.config.sections.snapshot import (
 from e2d.config.settings import Settings
 from e2d.model import Address
 
-__all__ = ["HostFacts", "build"]
-
 T = TypeVar("T")
 
 _LOOPBACK = "127.0.0.1"

@@ -27,9 +27,6 @@ from e2d.config.sections.snapshot import ROLE_SESSION_NAME, ServerEncryption
 from e2d.config.settings import Settings
 from e2d.model import Address
 
-__all__ = ["check"]
-
-
 _MAXIMUM_SOCKET_BYTES = 107
 
 

@@ -33,8 +33,6 @@ from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
 from e2d.model.tls_stage import TLSStage
 
-__all__ = ["KEYS", "SECTIONS", "Api", "Configuration"]
-
 
 @frozen(kw_only=True)
 class Api:

@@ -28,18 +28,6 @@ from yaml.scanner import Scanner
 
 from e2d.config.problems import Findings, Place, quoted
 
-__all__ = [
-    "MAXIMUM_BYTES",
-    "Entry",
-    "ListNode",
-    "MapNode",
-    "Node",
-    "PlainScalars",
-    "Scalar",
-    "encoding_of",
-    "parse",
-]
-
 MAXIMUM_BYTES = 1 << 20
 """No configuration is larger than 1 MiB."""
 

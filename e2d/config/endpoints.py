@@ -19,24 +19,6 @@ from e2d.config.kinds import Kind, Written, shown
 from e2d.config.problems import Findings, Place, quoted, suggestion_for
 from e2d.model import Address
 
-__all__ = [
-    "ANY_HOST",
-    "CLIENT_PORT",
-    "GOSSIP_PORT",
-    "PEER_PORT",
-    "Endpoint",
-    "EndpointKind",
-    "PeerAddress",
-    "WrittenEndpoint",
-    "is_docker_bridge",
-    "is_ip",
-    "is_link_local",
-    "is_loopback",
-    "is_unspecified",
-    "read_peer",
-    "split_host_port",
-]
-
 CLIENT_PORT, PEER_PORT, GOSSIP_PORT = 2379, 2380, 7980
 """Where etcd and e2d listen unless a file says otherwise."""
 

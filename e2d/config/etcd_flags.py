@@ -18,17 +18,6 @@ from e2d.config.document import ListNode, MapNode, Node, Scalar
 from e2d.config.kinds import Kind, Written, shown
 from e2d.config.problems import Findings, Place, quoted
 
-__all__ = [
-    "EXPERIMENTAL",
-    "GATES",
-    "GRADUATED",
-    "OWNED_FLAGS",
-    "FlagArguments",
-    "environment_refusal",
-    "flag_refusal",
-    "known_as",
-]
-
 _DECIDES = "e2d sets it when it creates or joins a cluster"
 _DISCOVERY = "use e2d's `discovery`"
 _CERTIFICATES = "use `caCert` and `certs`"

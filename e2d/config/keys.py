@@ -36,19 +36,6 @@ from attrs import evolve, field, fields, frozen, has
 
 from e2d.config.kinds import Kind
 
-__all__ = [
-    "ALPHA",
-    "API_GROUP",
-    "BETA",
-    "KIND",
-    "Key",
-    "Same",
-    "derived_key",
-    "key",
-    "keys_of",
-    "sections_of",
-]
-
 P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)

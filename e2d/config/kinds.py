@@ -18,21 +18,6 @@ from e2d.config.document import ListNode, MapNode, Node, Scalar
 from e2d.config.problems import Findings, nearest, quoted, suggestion_for
 from e2d.config.secret import MASK, Secret
 
-__all__ = [
-    "PATH",
-    "Boolean",
-    "Choice",
-    "Integer",
-    "Kind",
-    "Level",
-    "ListOf",
-    "SecretText",
-    "StringMap",
-    "Text",
-    "Written",
-    "shown",
-]
-
 T_co = TypeVar("T_co", covariant=True)
 
 Written = str | int | bool | Secret | list["Written"] | dict[str, "Written"]

@@ -24,15 +24,6 @@ from e2d.config.settings import Given, Settings, read_settings
 from e2d.config.writing import in_one_line
 from e2d.model import Address
 
-__all__ = [
-    "DEFAULT_FILE",
-    "STANDARD_INPUT",
-    "Loaded",
-    "default",
-    "load",
-    "read_configuration",
-]
-
 DEFAULT_FILE = "config.yaml"
 """Looked for in the working directory when no file is named."""
 

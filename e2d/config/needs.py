@@ -15,21 +15,6 @@ from e2d.config.configuration import KEYS, SECTIONS
 from e2d.config.problems import Problem
 from e2d.config.settings import ALIASES
 
-__all__ = [
-    "CA",
-    "CERTIFICATES",
-    "DAEMON",
-    "DISCOVER",
-    "DRILL",
-    "EVERYTHING",
-    "LIST",
-    "OPEN",
-    "PRUNE",
-    "REKEY",
-    "SAVE",
-    "Needs",
-]
-
 _ALWAYS = ("apiVersion", "kind")
 _ADDRESSES = ("clientAddr", "peerAddr", "gossipAddr", "metrics.addr")
 

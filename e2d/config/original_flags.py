@@ -30,8 +30,6 @@ from e2d.config.endpoints import (
 from e2d.config.problems import Findings, Place, nearest, quoted, suggestion_for
 from e2d.config.settings import Given
 
-__all__ = ["FLAGS", "NO_FLAGS", "OriginalFlags", "given_settings"]
-
 _Value = str | list[str] | dict[str, str]
 
 _PREFIX = "E2D_"

@@ -7,16 +7,6 @@ from difflib import SequenceMatcher
 
 from attrs import define, evolve, field, frozen
 
-__all__ = [
-    "ConfigurationError",
-    "Findings",
-    "Place",
-    "Problem",
-    "nearest",
-    "quoted",
-    "suggestion_for",
-]
-
 _SHOWN_LENGTH = 80
 """Messages show this many characters of a value, so that they stay short."""
 

@@ -11,16 +11,6 @@ from e2d.config.document import Node, Scalar
 from e2d.config.kinds import Kind, Written, shown
 from e2d.config.problems import Findings
 
-__all__ = [
-    "DAY",
-    "Duration",
-    "Size",
-    "format_duration",
-    "format_size",
-    "parse_duration",
-    "parse_size",
-]
-
 DAY = 86400.0
 """In seconds."""
 

@@ -16,8 +16,6 @@ from e2d.config.kinds import Written
 from e2d.config.secret import Secret
 from e2d.config.settings import ALIASES
 
-__all__ = ["reference", "schema", "written_default"]
-
 _INTRODUCTION = """\
 Configuration
 =============

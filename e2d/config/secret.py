@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Self
 
-__all__ = ["MASK", "Secret"]
-
 MASK = "***"
 """Shown in place of a secret."""
 

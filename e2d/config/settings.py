@@ -12,8 +12,6 @@ from e2d.config.keys import ALPHA, API_GROUP, BETA, KIND, Key
 from e2d.config.kinds import Integer, shown
 from e2d.config.problems import Findings, Place, nearest, quoted
 
-__all__ = ["ALIASES", "Given", "Settings", "read_settings"]
-
 ALIASES = {
     f"{key.parent}.{key.alias}".lstrip("."): key for key in KEYS.values() if key.alias
 }

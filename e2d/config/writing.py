@@ -13,8 +13,6 @@ from e2d.config.keys import ALPHA, BETA, KIND, Key, keys_of
 from e2d.config.kinds import Written
 from e2d.config.secret import MASK, Secret
 
-__all__ = ["as_document", "changed_keys", "in_one_line", "show"]
-
 
 def show(configuration: Configuration) -> str:
     """

@@ -76,8 +76,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["DONE", "NOTHING_TO_DO", "StepFailed", "StepRunner"]
-
 DONE = "done"
 NOTHING_TO_DO = "nothing to do"
 

@@ -23,8 +23,6 @@ from e2d.interfaces import (
 )
 from e2d.model import LeaseID, NodeID
 
-__all__ = ["ChangeLock", "key_absent", "key_equal"]
-
 
 class ChangeLock:
     """

@@ -42,15 +42,6 @@ from e2d.cluster.wording import duration_text
 from e2d.status.node_status import facts
 from e2d.status.report import Decision, PlanReport
 
-__all__ = [
-    "LINES_AT_ONCE",
-    "REFILL_SECONDS",
-    "Cause",
-    "DecisionLog",
-    "PlanLog",
-    "cause_of",
-]
-
 DECISIONS_KEPT = 100
 """Enough for a night of trouble, and a few hundred kilobytes at the worst."""
 

@@ -40,8 +40,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["Answers", "EtcdQueries"]
-
 _T = TypeVar("_T")
 
 STATUS_SECONDS = 2.0

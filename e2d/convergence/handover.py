@@ -21,8 +21,6 @@ from e2d.cluster.stopping import successor
 from e2d.interfaces import EtcdError, IEtcdClient
 from e2d.model import EtcdMember, MemberID
 
-__all__ = ["Handover"]
-
 _SECONDS = 3.0
 """For both together. The whole daemon has fifteen seconds to stop."""
 

@@ -25,15 +25,6 @@ from e2d.services import Repeater
 from e2d.status.node_status import stuck_report
 from e2d.status.report import LoopReport, PlanReport
 
-__all__ = [
-    "FAILING_LIMIT",
-    "LATE_LIMIT",
-    "TURN_LIMIT",
-    "LoopHealth",
-    "LoopMonitor",
-    "describe_error",
-]
-
 TURN_LIMIT = 60.0
 """Seconds a turn may last: every query in it has a shorter limit of its own."""
 

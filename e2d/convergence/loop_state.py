@@ -16,8 +16,6 @@ from e2d.convergence.decision_log import DecisionLog, PlanLog
 from e2d.convergence.loop_health import LoopHealth, LoopMonitor
 from e2d.interfaces import ILoop
 
-__all__ = ["LoopState"]
-
 _LOG = Logger(namespace="e2d.convergence.service")
 """Plans are logged in the name of the service that makes them."""
 

@@ -80,8 +80,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["MembershipChanger", "StepRefused"]
-
 
 class StepRefused(Exception):
     """A step was not carried out: what it expects no longer holds. Decide again."""

@@ -16,8 +16,6 @@ from e2d.convergence.observe import Observer
 from e2d.interfaces import IDaemonControl, IEtcdDataDirectory, IEtcdServer
 from e2d.model import Pause
 
-__all__ = ["NodeControl"]
-
 
 @implementer(IDaemonControl)
 @define(eq=False, kw_only=True)

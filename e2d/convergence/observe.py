@@ -76,8 +76,6 @@ from e2d.model import (
 )
 from e2d.model.trust import CAFile
 
-__all__ = ["Observer"]
-
 _PROPOSAL_ID_BYTES = 16
 
 UNSERVED_SECONDS = 30.0

@@ -41,8 +41,6 @@ from e2d.model import EtcdMember, EtcdRole
 from e2d.status.node_status import cluster_report
 from e2d.status.report import ClusterReport
 
-__all__ = ["OperatorRequests"]
-
 _T = TypeVar("_T")
 
 

@@ -19,8 +19,6 @@ from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.interfaces import ClusterChangeRefused, IRecoveryControl, JobFailed
 from e2d.model import OrderKind
 
-__all__ = ["RecoveryOrders"]
-
 _ATTEMPTS = 8
 """A restore writes its record a few times on its way to the commit."""
 

@@ -51,8 +51,6 @@ from e2d.model import (
     RestoreRequest,
 )
 
-__all__ = ["RecoveryRunner"]
-
 
 @define(eq=False, kw_only=True)
 class RecoveryRunner:

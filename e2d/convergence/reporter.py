@@ -37,8 +37,6 @@ from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 
-__all__ = ["Reporter"]
-
 
 @implementer(IDaemonView)
 @frozen(kw_only=True)

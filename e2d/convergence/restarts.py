@@ -41,8 +41,6 @@ from e2d.interfaces import (
 )
 from e2d.model import NodeID
 
-__all__ = ["RestartOrders", "RestartRunner"]
-
 CHANGE_LEASE_SECONDS = 60
 """By default etcd is killed 24 s after it was told to stop, and then has to start."""
 

@@ -45,8 +45,6 @@ from e2d.status.node_status import (
     refused_report,
 )
 
-__all__ = ["ConvergenceService"]
-
 RING_INTERVAL_SECONDS = 1.0
 """Seconds between turns for a ring that changes all the time."""
 

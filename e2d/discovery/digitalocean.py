@@ -32,8 +32,6 @@ from e2d.files import read_file
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 
-__all__ = ["TaggedDroplets"]
-
 API_URL = "https://api.digitalocean.com"
 METADATA_URL = "http://169.254.169.254"
 METADATA_SECONDS = 2.0

@@ -46,8 +46,6 @@ from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance
 
-__all__ = ["DNSRecords"]
-
 QUERY_SECONDS = 3.0
 """Three queries to each of three servers fit into the time of a lookup."""
 

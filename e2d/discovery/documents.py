@@ -5,8 +5,6 @@ from __future__ import annotations
 from e2d.config.endpoints import read_peer
 from e2d.model import Instance, InstanceState
 
-__all__ = ["instance_document", "read_instance"]
-
 
 def instance_document(instance: Instance) -> dict[str, object]:
     """What `read_instance` reads."""

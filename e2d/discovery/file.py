@@ -25,8 +25,6 @@ from e2d.files import RunInPool, read_file
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance
 
-__all__ = ["GOSSIP_PORT", "PeersFile", "peers_file"]
-
 GOSSIP_PORT = 7980
 """The port of addresses without one: the default of ``gossipAddr``."""
 

@@ -7,13 +7,6 @@ from ipaddress import ip_address
 
 import ifaddr
 
-__all__ = [
-    "available_addresses",
-    "choose_address",
-    "host_address",
-    "interface_addresses",
-]
-
 
 def interface_addresses() -> list[str]:
     """The addresses of all interfaces, in the system's order, without zones."""

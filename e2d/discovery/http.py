@@ -49,8 +49,6 @@ from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed
 from e2d.pki.certificates import certificates_in
 
-__all__ = ["Reply", "Session", "Web", "base_url"]
-
 REQUEST_SECONDS = 10.0
 
 MAX_BODY_BYTES = 16 * 1024 * 1024

@@ -15,8 +15,6 @@ from e2d.discovery.documents import instance_document, read_instance
 from e2d.files import explain_error, read_json, write_file
 from e2d.model import Instance
 
-__all__ = ["LastAnswerFile"]
-
 _MAX_BYTES = 4 * 1024 * 1024
 
 

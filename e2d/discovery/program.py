@@ -30,8 +30,6 @@ from e2d.discovery.documents import read_instance
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Instance
 
-__all__ = ["PeersProgram"]
-
 MAX_OUTPUT_BYTES = 1024 * 1024
 """A kilobyte for each of the most machines that are read."""
 

@@ -7,8 +7,6 @@ from pkgutil import resolve_name
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, IDiscovery, IDiscoveryPlugin
 
-__all__ = ["make_provider", "plugins"]
-
 _OWN = {
     "aws/autoscaling-group": "e2d.discovery.aws.providers:AutoScalingGroup",
     "aws/tags": "e2d.discovery.aws.providers:TaggedInstances",

@@ -35,8 +35,6 @@ from e2d.model import Address, Instance, InstanceState
 from e2d.services import Backoff, Repeater
 from e2d.status.report import DiscoveryReport
 
-__all__ = ["MAX_INSTANCES", "DiscoveryService", "look_up"]
-
 LOOKUP_TIMEOUT_SECONDS = 30.0
 """A program or a cloud's API that takes longer is unlikely to answer at all."""
 

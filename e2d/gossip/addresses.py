@@ -15,8 +15,6 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from e2d.model import Address
 from e2d.swim.messages import PeerAddress
 
-__all__ = ["address_of", "peer_address", "source_address", "udp_host"]
-
 
 def peer_address(host: str, port: int) -> PeerAddress:
     """

@@ -50,8 +50,6 @@ from e2d.swim.messages import (
 from e2d.swim.packets import pack, unpack
 from e2d.swim.protocol import Swim
 
-__all__ = ["Driver", "ExchangeCallback"]
-
 _REACHES_ITSELF = (
     "the address leads back to this node: list the nodes behind a load balancer"
     " individually, and leave out other addresses of this node"

@@ -26,8 +26,6 @@ from e2d.swim.effects import (
 from e2d.swim.errors import Fault
 from e2d.swim.messages import MemberState
 
-__all__ = ["RateLimitedWarnings", "log_event"]
-
 REPEAT_SECONDS = 600.0
 """
 A warning is repeated after this time, so that a person who reads the log later sees it.

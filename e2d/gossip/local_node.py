@@ -17,8 +17,6 @@ from e2d.model import (
 )
 from e2d.swim.settings import Settings
 
-__all__ = ["LocalNode", "RingSettings"]
-
 
 @frozen(kw_only=True)
 class RingSettings:

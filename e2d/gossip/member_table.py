@@ -40,8 +40,6 @@ from e2d.swim.effects import (
     StateMerged,
 )
 
-__all__ = ["CLASH_SECONDS", "MemberTable", "name_of"]
-
 CLASH_SECONDS = 300.0
 """
 How long a name clash is shown. While both nodes live, each push/pull reports it again.

@@ -54,8 +54,6 @@ from e2d.model import (
     UndecodableMeta,
 )
 
-__all__ = ["GossipMeta", "Payloads"]
-
 GossipMeta = NodeMeta | OriginalMeta | UndecodableMeta
 
 _MAX_ID = (1 << 64) - 1

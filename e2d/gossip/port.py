@@ -29,8 +29,6 @@ from e2d.model import Address
 from e2d.swim.errors import WireError
 from e2d.swim.messages import ErrorReply, Message, PeerAddress
 
-__all__ = ["RingPort", "StreamServer"]
-
 MAX_CONNECTIONS = 128
 """The limit of memberlist since 0.5: more than a ring of e2d has peers."""
 

@@ -30,8 +30,6 @@ from e2d.gossip.streams import StreamFailed
 from e2d.model import NodeID, PeerReport
 from e2d.swim.messages import PeerAddress, UserMessage
 
-__all__ = ["ReportSync", "ReportTarget"]
-
 MAX_TARGETS = 32
 """Far more nodes than a cluster has. Others get the report by push/pull."""
 

@@ -22,14 +22,6 @@ from e2d.gossip.codec.direct_messages import pack_sent_query
 from e2d.gossip.streams import StreamFailed
 from e2d.swim.messages import Ack, Message, PeerAddress, UserMessage
 
-__all__ = [
-    "MAX_NODES",
-    "MAX_QUERIES",
-    "MAX_REQUESTS",
-    "REQUEST_WINDOW_SECONDS",
-    "SenderVerifier",
-]
-
 MAX_REQUESTS = 16
 REQUEST_WINDOW_SECONDS = 10.0
 """

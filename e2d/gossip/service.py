@@ -54,8 +54,6 @@ from e2d.swim.encryption import Keyring
 from e2d.swim.messages import Message, PeerAddress
 from e2d.swim.packets import Framing
 
-__all__ = ["GossipService", "UnreachedPeers"]
-
 _BACKOFF = Backoff(initial=1.0, maximum=15.0)
 
 

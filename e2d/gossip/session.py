@@ -69,8 +69,6 @@ from e2d.swim.identity import Identity
 from e2d.swim.messages import Ack, MemberState, Message, PeerAddress, UserMessage
 from e2d.swim.protocol import Swim
 
-__all__ = ["RingSession", "SessionContext"]
-
 
 @frozen(kw_only=True)
 class SessionContext:

@@ -44,15 +44,6 @@ from e2d.swim.messages import ErrorReply, Message, PeerAddress
 from e2d.swim.packets import Framing
 from e2d.swim.streams import StreamReader, encode_stream
 
-__all__ = [
-    "STREAM_LIMITS",
-    "NodeStopping",
-    "StreamClient",
-    "StreamConnection",
-    "StreamFailed",
-    "StreamOptions",
-]
-
 _MIB = 1024 * 1024
 
 STREAM_LIMITS = Limits(

@@ -8,8 +8,6 @@ from attrs import define, field
 
 from e2d.model import RingTraffic
 
-__all__ = ["Traffic"]
-
 
 @define(eq=False)
 class Traffic:

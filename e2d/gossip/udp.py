@@ -12,8 +12,6 @@ from e2d.gossip.addresses import peer_address, udp_host
 from e2d.gossip.traffic import Traffic
 from e2d.swim.messages import PeerAddress
 
-__all__ = ["SendFailed", "UDPProtocol"]
-
 _MAX_DATAGRAM_BYTES = 65_536
 """No datagram is larger, so none is truncated."""
 

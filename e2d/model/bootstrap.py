@@ -9,21 +9,6 @@ from attrs import field, frozen
 
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
-__all__ = [
-    "MAX_INITIAL_MEMBERS",
-    "MAX_WITHDRAWN",
-    "BootstrapPhase",
-    "BootstrapProposal",
-    "BootstrapRecord",
-    "InitialMember",
-    "Invitation",
-    "Joining",
-    "is_initial_peer",
-    "is_lineage",
-    "is_proposal_id",
-    "proposal_problem",
-]
-
 MAX_INITIAL_MEMBERS = 9
 """How many members a cluster may begin with."""
 

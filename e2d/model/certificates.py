@@ -6,8 +6,6 @@ from datetime import datetime
 
 from attrs import frozen
 
-__all__ = ["CertificateExpiry", "CertificateFinding"]
-
 
 @frozen(kw_only=True)
 class CertificateFinding:

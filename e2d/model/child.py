@@ -6,18 +6,6 @@ from enum import Enum
 
 from attrs import frozen
 
-__all__ = [
-    "Absent",
-    "AddressDrift",
-    "ChildFailed",
-    "ChildProblem",
-    "ChildState",
-    "ProblemKind",
-    "Serving",
-    "Starting",
-    "Stopping",
-]
-
 
 class ProblemKind(Enum):
     """Why etcd is not running, as far as e2d recognises it."""

@@ -10,18 +10,6 @@ from e2d.model.bootstrap import BootstrapProposal, Joining
 from e2d.model.etcd import EtcdMember, LogPosition
 from e2d.model.identities import ClusterID, MemberID, NodeName
 
-__all__ = [
-    "DataState",
-    "Empty",
-    "HoldsMember",
-    "Lost",
-    "Missing",
-    "NeverWritten",
-    "Pause",
-    "Swapping",
-    "Unreadable",
-]
-
 
 @frozen
 class Empty:

@@ -8,17 +8,6 @@ from attrs import frozen
 
 from e2d.model.identities import ClusterID, MemberID, NodeName, Revision
 
-__all__ = [
-    "Alarm",
-    "EtcdMember",
-    "EtcdRole",
-    "EtcdStart",
-    "EtcdStatus",
-    "EtcdVersion",
-    "InitialState",
-    "LogPosition",
-]
-
 
 @frozen(order=True)
 class EtcdVersion:

@@ -10,18 +10,6 @@ from attrs import frozen
 from e2d.model.etcd import EtcdVersion
 from e2d.model.identities import Address, ClusterID, MemberID, NodeID, NodeName
 
-__all__ = [
-    "ClusterMark",
-    "GossipMember",
-    "GossipState",
-    "MemberRef",
-    "NodeMeta",
-    "NodeStatus",
-    "OriginalMeta",
-    "UndecodableMeta",
-    "mark_cluster",
-]
-
 _MARK_BYTES = 8
 
 

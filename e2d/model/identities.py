@@ -6,17 +6,6 @@ from typing import NewType
 
 from attrs import frozen
 
-__all__ = [
-    "Address",
-    "ClusterID",
-    "LeaseID",
-    "MemberID",
-    "NodeID",
-    "NodeName",
-    "Revision",
-    "format_id",
-]
-
 NodeName = NewType("NodeName", str)
 """The name of a member in etcd and of its node in gossip. It identifies neither."""
 

@@ -10,8 +10,6 @@ from attrs.validators import instance_of, matches_re, optional
 
 from e2d.model.identities import Address
 
-__all__ = ["INSTANCE_ID", "Instance", "InstanceState", "read_instance_id"]
-
 INSTANCE_ID = r"[!-~]{1,64}"
 """The form of an id: it is gossiped, stored and printed."""
 

@@ -6,8 +6,6 @@ from enum import Enum
 
 from attrs import frozen
 
-__all__ = ["Job", "JobKind", "JobProgress"]
-
 
 class JobKind(Enum):
     """What a job does. A node runs one job of each kind at most."""

@@ -13,15 +13,6 @@ from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 from e2d.model.recovery import RecoveryState
 from e2d.model.trust import TrustReport
 
-__all__ = [
-    "DataKind",
-    "PeerReport",
-    "PeerState",
-    "SeenPosition",
-    "Voter",
-    "VoterList",
-]
-
 
 class DataKind(Enum):
     """What is in a node's data directory, in one word."""

@@ -11,20 +11,6 @@ from e2d.model.bootstrap import InitialMember
 from e2d.model.etcd import EtcdMember, LogPosition
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 
-__all__ = [
-    "GIVEN_FILE",
-    "OrderKind",
-    "RecoveryOrder",
-    "RecoveryRecord",
-    "RecoveryState",
-    "RestorePhase",
-    "RestoreProposal",
-    "RestoreRequest",
-    "RestoredData",
-    "SnapshotSource",
-    "SurvivorSource",
-]
-
 GIVEN_FILE = "file"
 """The name of the snapshot that a command has put into the data directory."""
 

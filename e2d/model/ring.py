@@ -11,8 +11,6 @@ from e2d.model.gossip import GossipMember, MemberRef, NodeStatus
 from e2d.model.identities import Address, NodeID, NodeName
 from e2d.model.peer_state import PeerReport, PeerState
 
-__all__ = ["Announcement", "NameClash", "RingTraffic", "RingView"]
-
 
 @frozen(kw_only=True)
 class Announcement:

@@ -11,8 +11,6 @@ from attrs import frozen
 
 from e2d.model.identities import NodeName
 
-__all__ = ["KeyChange", "KeyName", "KeySurvey", "NodeKeys", "name_key"]
-
 KeyName = NewType("KeyName", str)
 """8 hex digits that identify a key without revealing it."""
 

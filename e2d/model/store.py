@@ -11,15 +11,6 @@ from e2d.model.etcd import EtcdMember
 from e2d.model.identities import ClusterID, MemberID
 from e2d.model.recovery import RestoreProposal, SnapshotSource
 
-__all__ = [
-    "FoundingClaim",
-    "NewestBackup",
-    "RestoreClaim",
-    "StoreAnswer",
-    "StoreState",
-    "StoredCluster",
-]
-
 
 class StoreState(Enum):
     """Whether there is anything to restore."""

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-__all__ = ["TLSStage"]
-
 
 class TLSStage(IntEnum):
     """How far a node is. Nodes reach each other if they are at most one stage apart."""

@@ -12,15 +12,6 @@ from enum import IntEnum
 
 from attrs import frozen
 
-__all__ = [
-    "CAFile",
-    "RotationOrder",
-    "Stage",
-    "TrustReport",
-    "TrustedCAs",
-    "read_ca_id",
-]
-
 TrustedCAs = Mapping[str, int]
 """The CAs of a file, in its order, each with its end in seconds since 1970."""
 

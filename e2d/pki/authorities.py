@@ -13,8 +13,6 @@ from e2d.model.trust import TrustedCAs
 from e2d.pki.chains import is_signed_by
 from e2d.pki.keys import PrivateKey
 
-__all__ = ["ca_id", "issuer_of", "trusted_in"]
-
 
 def ca_id(ca: x509.Certificate | PrivateKey) -> str:
     """The beginning of the SHA-256 of its public key, as backups name that too."""

@@ -25,17 +25,6 @@ from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, 
 from e2d.pki.chains import Chain, allows_use, chain_faults, find_chains
 from e2d.pki.keys import belongs_to, load_key
 
-__all__ = [
-    "CLIENT",
-    "SERVER",
-    "CertificateFile",
-    "NodeCertificate",
-    "RequiredHost",
-    "RequiredUse",
-    "check_certificates",
-    "warning_time",
-]
-
 NAMES_SHOWN = 8
 CHARACTERS_SHOWN = 500
 

@@ -12,14 +12,6 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from cryptography import x509
 from cryptography.utils import CryptographyDeprecationWarning
 
-__all__ = [
-    "EXTENSION_ERRORS",
-    "certificates_in",
-    "expected_server_name",
-    "names_host",
-    "names_of",
-]
-
 EXTENSION_ERRORS = (
     ValueError,
     x509.DuplicateExtension,

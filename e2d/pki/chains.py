@@ -19,19 +19,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.hashes import MD5, SHA1
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-__all__ = [
-    "Chain",
-    "allows_use",
-    "alt_names_of",
-    "chain_faults",
-    "fault_of",
-    "find_chains",
-    "is_signed_by",
-    "issuers_of",
-    "may_certify",
-    "may_sign",
-]
-
 Chain = tuple[x509.Certificate, ...]
 """Each certificate is followed by the one that has signed it."""
 

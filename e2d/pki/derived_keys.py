@@ -20,8 +20,6 @@ from cryptography.hazmat.primitives.hashes import SHA256, SHA512_256, Hash
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-__all__ = ["CAKeyError", "KeyUse", "derive_key", "derive_original_key"]
-
 _KEY_BYTES = 32
 _FIRST_BLOCK = re.compile(rb"-----BEGIN ([^-]+)-----\s(.*?)-----END ", re.DOTALL)
 _PKCS1 = b"RSA PRIVATE KEY"

@@ -18,23 +18,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from e2d.pki.chains import Chain, alt_names_of, may_certify
 from e2d.pki.keys import PrivateKey
 
-__all__ = [
-    "CLIENT_AUTH",
-    "SERVER_AUTH",
-    "Authority",
-    "LeafKind",
-    "LeafRequest",
-    "alt_name",
-    "certificate_pem",
-    "common_name",
-    "extend_authority",
-    "fingerprint",
-    "is_own",
-    "issue",
-    "looks_own",
-    "make_authority",
-]
-
 SERVER_AUTH = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT_AUTH = ExtendedKeyUsageOID.CLIENT_AUTH
 

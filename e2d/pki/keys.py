@@ -9,16 +9,6 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-__all__ = [
-    "DEFAULT_KEY_TYPE",
-    "KEY_TYPES",
-    "PrivateKey",
-    "belongs_to",
-    "key_pem",
-    "key_type_of",
-    "load_key",
-]
-
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
 KEY_TYPES: Mapping[str, Callable[[], PrivateKey]] = {

@@ -20,16 +20,6 @@ from e2d.pki.issuing import (
     looks_own,
 )
 
-__all__ = [
-    "USAGE_WORDS",
-    "LeafNeeds",
-    "Renewal",
-    "renewal_due",
-    "renews_at",
-    "request_for",
-    "usages_of",
-]
-
 USAGE_WORDS = {SERVER_AUTH: "server", CLIENT_AUTH: "client"}
 
 MAX_NAMES = 100

@@ -30,8 +30,6 @@ from e2d.rpc.errors import CallError
 from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
-__all__ = ["SINGLE_THREADED_STREAMS", "GrpcChannel", "GrpcStream", "open_channel"]
-
 _MEBIBYTE = 1024 * 1024
 _OPTIONS = [
     # A page of 10,000 keys of a few hundred bytes; a snapshot's chunk is 32 KiB.

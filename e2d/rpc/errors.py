@@ -19,19 +19,6 @@ from __future__ import annotations
 
 import re
 
-__all__ = [
-    "CallError",
-    "is_auth_disabled",
-    "is_denial",
-    "is_from_etcd",
-    "is_learner_refusal",
-    "is_refusal",
-    "is_token_refusal",
-    "one_line",
-    "split_status",
-    "tls_error_in",
-]
-
 _UNKNOWN_OUTCOME = frozenset(
     {"UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "ABORTED"}
 )

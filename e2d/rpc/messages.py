@@ -22,8 +22,6 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from e2d.rpc.methods import Reply
 
-__all__ = ["message_class"]
-
 _PACKAGE = "e2d.etcd"
 _TYPES = {
     "bool": FieldDescriptorProto.TYPE_BOOL,

@@ -10,8 +10,6 @@ from typing import Any, TypeAlias
 
 from attrs import field, frozen
 
-__all__ = ["Fields", "Metadata", "Method", "Reply"]
-
 Reply: TypeAlias = Any
 """A protobuf message that etcd sent; its fields are those of etcd's ``rpc.proto``."""
 

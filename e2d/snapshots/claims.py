@@ -35,13 +35,6 @@ from e2d.model import GIVEN_FILE, FoundingClaim, RestoreClaim, SnapshotSource
 from e2d.snapshots.fetching import read_document
 from e2d.snapshots.keys import SnapshotKeys
 
-__all__ = [
-    "StoreClaims",
-    "decode_founding_claim",
-    "decode_restore_claim",
-    "mark_as_used",
-]
-
 FORMAT = 1
 
 LONGEST_GAP = 4

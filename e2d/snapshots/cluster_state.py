@@ -12,8 +12,6 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import ClusterKeys, LastSnapshot
 from e2d.model import EtcdMember, EtcdStatus, Revision
 
-__all__ = ["ClusterState", "digest_of_members"]
-
 
 @frozen(kw_only=True)
 class ClusterState:

@@ -13,8 +13,6 @@ from e2d.archive.packing import SnapshotPacker
 from e2d.files import RunInPool
 from e2d.interfaces import EtcdError, IByteSource, IEtcdClient, IUpload
 
-__all__ = ["StreamCopy"]
-
 
 @define(eq=False)
 class StreamCopy:

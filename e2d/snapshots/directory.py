@@ -36,8 +36,6 @@ from e2d.snapshots.directory_names import TEMPORARY_SUFFIX, DirectoryNames
 from e2d.snapshots.listing import all_objects
 from e2d.snapshots.thread_reading import read_in_pool
 
-__all__ = ["DirectoryStore"]
-
 _T = TypeVar("_T")
 
 _LOST_AND_FOUND = "lost+found/"

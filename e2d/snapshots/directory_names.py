@@ -25,8 +25,6 @@ from threading import Lock
 
 from attrs import define, field
 
-__all__ = ["TEMPORARY_SUFFIX", "DirectoryNames"]
-
 TEMPORARY_SUFFIX = ".tmp"
 
 _EDGE = 2000

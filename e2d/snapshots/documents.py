@@ -5,8 +5,6 @@ from __future__ import annotations
 from e2d.archive.manifest import MAX_MANIFEST_BYTES
 from e2d.interfaces import BlockingReader, ISnapshotStore
 
-__all__ = ["read_document"]
-
 
 async def read_document(store: ISnapshotStore, name: str) -> bytes:
     """

@@ -14,8 +14,6 @@ from e2d.cluster.snapshots import (
 from e2d.interfaces import ILoop
 from e2d.model import MemberRef
 
-__all__ = ["SnapshotDuties"]
-
 
 @frozen
 class SnapshotDuties:

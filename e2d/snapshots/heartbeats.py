@@ -26,8 +26,6 @@ from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.stalls import StallWatch
 from e2d.snapshots.taking import NotReady
 
-__all__ = ["HeartbeatService", "HeartbeatWriter", "heartbeat_interval"]
-
 MAX_INTERVAL_SECONDS = 60.0
 """A restore watches for several heartbeats, so rare snapshots must not delay it."""
 

@@ -7,8 +7,6 @@ from e2d.archive.manifest import KeyHash, Manifest
 from e2d.interfaces import EtcdRefused, IEtcdClient
 from e2d.model import Revision
 
-__all__ = ["compare_keys", "hash_keys"]
-
 _COMPACTED = "required revision has been compacted"
 """The end of the message of etcd's ``ErrCompacted``."""
 

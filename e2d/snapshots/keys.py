@@ -28,8 +28,6 @@ from e2d.pki.derived_keys import (
     derive_original_key,
 )
 
-__all__ = ["SnapshotKeys", "load_keys"]
-
 _MAX_FILE_BYTES = 64 * 1024
 _SALT_BYTES = 16
 

@@ -29,16 +29,6 @@ from e2d.archive.names import (
 from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectPage, StoredObject
 from e2d.snapshots.documents import read_document
 
-__all__ = [
-    "Outline",
-    "all_catalogues",
-    "all_objects",
-    "backups_after",
-    "catalogue_in",
-    "named_by_heartbeat",
-    "outline_of",
-]
-
 PAGE = 1000
 """The most that S3 lists at once (``MaxKeys`` in its reference of ListObjectsV2)."""
 

@@ -28,8 +28,6 @@ from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import all_catalogues, backups_after, named_by_heartbeat
 
-__all__ = ["Pruner", "Pruning", "PruningTrouble", "Rekeyer", "remove_unfinished"]
-
 _MAX_FAILURES = 3
 """Failures after which the rest of a page waits for the next time."""
 

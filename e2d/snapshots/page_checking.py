@@ -12,8 +12,6 @@ from twisted.internet.task import deferLater
 from e2d.archive.page_check import PageCheck
 from e2d.files import RunInPool
 
-__all__ = ["check_pages"]
-
 _PAGES_AT_ONCE = 2000
 """Some hundredths of a second of work. A rest of the same length follows."""
 

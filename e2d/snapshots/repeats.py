@@ -8,8 +8,6 @@ from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
 
-__all__ = ["RepeatFilter", "problem_kind"]
-
 _REMINDER_SECONDS = 3600.0
 
 

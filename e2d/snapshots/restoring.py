@@ -55,8 +55,6 @@ from e2d.snapshots.page_checking import check_pages
 from e2d.snapshots.thread_calls import ThreadCalls
 from e2d.snapshots.work_directory import WorkDirectory
 
-__all__ = ["Restorer"]
-
 
 @implementer(IRestorer)
 @frozen(kw_only=True)

@@ -61,8 +61,6 @@ from e2d.snapshots.s3_listing import list_page, location_in_use
 from e2d.snapshots.s3_notices import BucketNotices
 from e2d.snapshots.thread_reading import read_in_pool
 
-__all__ = ["S3Store", "as_store_error", "open_s3_store"]
-
 _MISSING = {"NoSuchKey", "404", "NotFound"}
 
 _MISSING_RIGHTS = {

@@ -22,17 +22,6 @@ from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, StoreError
 from e2d.snapshots.s3_session import open_session
 
-__all__ = [
-    "Client",
-    "MultipartUpload",
-    "S3Call",
-    "S3Location",
-    "S3Timeouts",
-    "connect",
-    "content_md5",
-    "part_bytes",
-]
-
 Client: TypeAlias = Any
 """Untyped, because ``boto3`` makes the classes of its clients at run time."""
 

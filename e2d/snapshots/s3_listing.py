@@ -9,8 +9,6 @@ from botocore.exceptions import ClientError
 from e2d.interfaces import ObjectPage, StoredObject, StoreError
 from e2d.snapshots.s3_client import Client, S3Location
 
-__all__ = ["list_page", "location_in_use"]
-
 _REFUSED = {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}
 
 

@@ -9,8 +9,6 @@ from attrs import define, field
 
 from twisted.logger import Logger
 
-__all__ = ["BucketNotices"]
-
 
 @define(eq=False)
 class BucketNotices:

@@ -20,8 +20,6 @@ from botocore.utils import BadIMDSRequestError, IMDSRegionProvider
 
 from e2d.config.sections.snapshot import Snapshots
 
-__all__ = ["open_session"]
-
 Session: TypeAlias = Any
 
 _REGION_OF_ZONE = re.compile(r"[a-z]{2,8}(-[a-z]{1,16}){1,3}-[0-9]{1,2}")

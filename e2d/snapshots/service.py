@@ -36,8 +36,6 @@ from e2d.snapshots.taking import (
 )
 from e2d.status.report import SnapshotReport
 
-__all__ = ["SnapshotService"]
-
 _T = TypeVar("_T")
 
 POLL_SECONDS = 1.0

@@ -31,8 +31,6 @@ from zope.interface import implementer
 from e2d.interfaces import IUpload, StoreError
 from e2d.snapshots.repeats import RepeatFilter
 
-__all__ = ["StallWatch", "WatchedUpload"]
-
 _T = TypeVar("_T")
 
 _GROWTH = 4

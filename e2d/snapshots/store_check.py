@@ -18,8 +18,6 @@ from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.survey import Heartbeats, StoreSurvey
 
-__all__ = ["StoreCheck"]
-
 CHECK_SECONDS = 10.0
 """Seconds between two checks."""
 

@@ -22,8 +22,6 @@ from e2d.interfaces import (
     StoreError,
 )
 
-__all__ = ["LazyStore", "RateLimitedUpload"]
-
 _T = TypeVar("_T")
 
 

@@ -35,8 +35,6 @@ from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import Outline, outline_of
 
-__all__ = ["Heartbeats", "StoreSurvey"]
-
 MAX_READ = 8
 """How many heartbeats and claims are read: those of the latest generations."""
 

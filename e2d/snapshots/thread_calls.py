@@ -12,8 +12,6 @@ from twisted.python.failure import Failure
 
 from e2d.files import RunInPool
 
-__all__ = ["ThreadCalls"]
-
 _T = TypeVar("_T")
 
 

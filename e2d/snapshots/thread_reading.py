@@ -10,8 +10,6 @@ from attrs import define, field
 from e2d.files import RunInPool
 from e2d.interfaces import BlockingReader, StoreError
 
-__all__ = ["read_in_pool"]
-
 _T = TypeVar("_T")
 
 

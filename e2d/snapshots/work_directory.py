@@ -15,8 +15,6 @@ from attrs import define, field
 from e2d.files import explain_error, make_directory, remove_file, sync_directory
 from e2d.interfaces import JobFailed
 
-__all__ = ["WorkDirectory"]
-
 _MEBIBYTE = 1024 * 1024
 _MAX_SIGNATURES_BYTES = 32 * 1024
 

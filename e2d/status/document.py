@@ -37,18 +37,6 @@ from e2d.status.report import (
 )
 from e2d.status.ring_report import RingReport
 
-__all__ = [
-    "Cluster",
-    "Decisions",
-    "Drill",
-    "Member",
-    "Paused",
-    "Snapshot",
-    "Status",
-    "pause_in_force",
-    "status_of",
-]
-
 
 @frozen(kw_only=True)
 class LocalMember:

@@ -15,15 +15,6 @@ from __future__ import annotations
 
 from e2d.status.document import Cluster, Member, Status
 
-__all__ = [
-    "CHILD_WORDS",
-    "headline",
-    "health",
-    "lacks_voters",
-    "voters_down",
-    "voters_text",
-]
-
 CHILD_WORDS = {
     "absent": "not running",
     "starting": "starting",

@@ -11,8 +11,6 @@ from typing import Any, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from attrs import fields, has
 
-__all__ = ["Document", "from_json", "to_json"]
-
 Document = dict[str, Any]
 """A JSON object."""
 

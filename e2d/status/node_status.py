@@ -38,19 +38,6 @@ from e2d.model import (
 )
 from e2d.status.report import ChildReport, ClusterReport, PlanReport
 
-__all__ = [
-    "EtcdIdentity",
-    "abandoned_report",
-    "child_report",
-    "cluster_report",
-    "describe_data",
-    "facts",
-    "failed_report",
-    "plan_report",
-    "refused_report",
-    "stuck_report",
-]
-
 MAX_RING_FACTS = 16
 """Nodes of the ring that a decision names: more than a cluster has."""
 

@@ -14,8 +14,6 @@ from e2d.model import Job, JobKind
 from e2d.status.report import JobReport, RecoveryReport
 from e2d.status.warnings import StatusWarning, WarningCode
 
-__all__ = ["job_reports", "recovery_report", "recovery_warnings"]
-
 
 def job_reports(jobs: Iterable[Job], now: float) -> tuple[JobReport, ...]:
     """Report the jobs that run."""

@@ -23,23 +23,6 @@ from e2d.model import Alarm, CertificateExpiry, EtcdMember, EtcdStatus, MemberID
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
 
-__all__ = [
-    "ChildReport",
-    "ClusterReport",
-    "Decision",
-    "DiscoveryReport",
-    "DrillReport",
-    "JobReport",
-    "LoopReport",
-    "NodeReport",
-    "PlanReport",
-    "RecoveryReport",
-    "Report",
-    "RestartReport",
-    "RotationReport",
-    "SnapshotReport",
-]
-
 
 @frozen(kw_only=True)
 class NodeReport:

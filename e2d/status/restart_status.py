@@ -11,8 +11,6 @@ from e2d.cluster.wording import list_names
 from e2d.model import MemberID, NodeStatus
 from e2d.status.report import RestartReport
 
-__all__ = ["restart_report"]
-
 
 def restart_report(situation: Situation) -> RestartReport | None:
     """The last rolling restart; None if there was none, or that is not known."""

@@ -8,8 +8,6 @@ from attrs import frozen
 
 from e2d.model import GossipState, RingTraffic
 
-__all__ = ["RingClash", "RingMemberReport", "RingReport"]
-
 
 @frozen(kw_only=True)
 class RingMemberReport:

@@ -23,8 +23,6 @@ from e2d.model import (
 )
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
 
-__all__ = ["MEMBERS_REPORTED", "ring_report", "ring_warnings", "same_cluster"]
-
 MEMBERS_REPORTED = 512
 """More nodes than a cluster has. A flooded ring doesn't flood the status as well."""
 

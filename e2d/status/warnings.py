@@ -13,8 +13,6 @@ from attrs import frozen
 
 from e2d.cluster.codes import Code
 
-__all__ = ["StatusWarning", "WarningCode", "coded"]
-
 
 class WarningCode(Enum):
     """The codes that no plan has. They share their numbers with `Code`."""

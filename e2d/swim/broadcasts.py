@@ -38,14 +38,6 @@ from e2d.swim.packets import MAX_PARTS
 from e2d.swim.settings import Settings, retransmit_limit
 from e2d.swim.timers import FixedIntervals, GossipDue, Timers
 
-__all__ = [
-    "PART_OVERHEAD",
-    "Broadcast",
-    "BroadcastQueue",
-    "GossipSender",
-    "understands_checksums",
-]
-
 PART_OVERHEAD = 2
 """
 The bytes that a compound packet needs for each part besides the part itself: its

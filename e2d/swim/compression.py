@@ -7,8 +7,6 @@ from e2d.swim.errors import Fault, WireError
 from e2d.swim.fields import UINT8, pack_fields, read_bytes, read_fields, read_number
 from e2d.swim.messages import COMPRESS
 
-__all__ = ["compress_message", "decompress_message"]
-
 _LZW = 0
 _NAMES = (b"Algo", b"Buf")
 

@@ -12,34 +12,6 @@ from attrs import frozen
 
 from e2d.swim.messages import MemberState, PeerAddress, Ping, PushPull, Versions
 
-__all__ = [
-    "Action",
-    "BroadcastDone",
-    "BroadcastSubject",
-    "Effect",
-    "Event",
-    "ExchangeState",
-    "Ignored",
-    "IgnoredReason",
-    "MergeRefused",
-    "NameConflict",
-    "PauseDetected",
-    "Peer",
-    "PeerCleared",
-    "PeerForgotten",
-    "PeerJoined",
-    "PeerLeft",
-    "PeerSuspected",
-    "PeerUpdated",
-    "PingByStream",
-    "PingCompleted",
-    "ReachedByStream",
-    "Refuted",
-    "SendPacket",
-    "StateMerged",
-    "UserMessageReceived",
-]
-
 
 @frozen(kw_only=True)
 class Peer:

@@ -15,8 +15,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from e2d.swim.errors import Fault, WireError
 
-__all__ = ["KEY_BYTES", "Keyring", "KeyringError"]
-
 KEY_BYTES = (16, 24, 32)
 """The possible lengths of a key: AES-128, AES-192, AES-256."""
 

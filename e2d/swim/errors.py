@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-__all__ = ["Fault", "WireError"]
-
 
 class Fault(StrEnum):
     """What is wrong, as a word for metrics."""

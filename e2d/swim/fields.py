@@ -17,21 +17,6 @@ import msgpack
 from e2d.swim.errors import Fault, WireError
 from e2d.swim.messages import PeerAddress, Versions
 
-__all__ = [
-    "UINT8",
-    "UINT16",
-    "UINT32",
-    "Fields",
-    "pack_fields",
-    "pack_versions",
-    "read_address",
-    "read_bytes",
-    "read_fields",
-    "read_flag",
-    "read_number",
-    "read_versions",
-]
-
 Fields = Mapping[bytes, object]
 """The fields of a structure by name, not checked yet."""
 

@@ -9,8 +9,6 @@ from attrs.validators import min_len
 
 from e2d.swim.messages import Alive, PeerAddress, PushPullEntry, Source, Versions
 
-__all__ = ["DEFAULT_VERSIONS", "Identity", "Vetoes"]
-
 DEFAULT_VERSIONS = Versions(protocol_min=1, protocol_max=5, protocol=2)
 """What a current memberlist speaks and understands, and so does this implementation."""
 

@@ -12,8 +12,6 @@ from math import floor, log
 
 from e2d.swim.settings import SuspicionTimeouts
 
-__all__ = ["Awareness", "Suspicion"]
-
 
 class Awareness:
     """

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from attrs import frozen
 
-__all__ = ["DEFAULT_LIMITS", "Limits"]
-
 _KIB = 1024
 _MIB = 1024 * _KIB
 

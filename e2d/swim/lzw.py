@@ -16,8 +16,6 @@ from __future__ import annotations
 
 from e2d.swim.errors import Fault, WireError
 
-__all__ = ["compress", "decompress"]
-
 _CLEAR = 256
 _END = 257
 _MIN_WIDTH = 9

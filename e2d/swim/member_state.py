@@ -36,8 +36,6 @@ from e2d.swim.messages import Alive, Dead, MemberState, PushPullEntry, Suspect, 
 from e2d.swim.settings import Settings, suspicion_timeouts
 from e2d.swim.timers import SuspicionEnds, Timers
 
-__all__ = ["StateUpdates"]
-
 _HIGHEST_INCARNATION = 0xFFFF_FFFF
 
 

@@ -15,7 +15,6 @@ from e2d.swim.messages import MemberState, PeerAddress, PushPullEntry, Versions
 if TYPE_CHECKING:
     from random import Random
 
-__all__ = ["MemberList", "MemberRecord"]
 
 _GONE = frozenset({MemberState.DEAD, MemberState.LEFT})
 

@@ -11,42 +11,6 @@ from enum import IntEnum
 
 from attrs import frozen
 
-__all__ = [
-    "ACK",
-    "ALIVE",
-    "CHECKSUM",
-    "COMPOUND",
-    "COMPRESS",
-    "DEAD",
-    "ENCRYPT",
-    "ERROR",
-    "INDIRECT_PING",
-    "LABEL",
-    "NACK",
-    "PING",
-    "PUSH_PULL",
-    "SUSPECT",
-    "USER",
-    "WRAPPERS",
-    "Ack",
-    "Alive",
-    "Dead",
-    "ErrorReply",
-    "IndirectPing",
-    "MemberState",
-    "Message",
-    "Nack",
-    "PeerAddress",
-    "Ping",
-    "PushPull",
-    "PushPullEntry",
-    "Source",
-    "Suspect",
-    "UnknownMessage",
-    "UserMessage",
-    "Versions",
-]
-
 PING = 0
 INDIRECT_PING = 1
 ACK = 2

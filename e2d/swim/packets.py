@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     # A ring without keys need not load what encrypts.
     from e2d.swim.encryption import Keyring
 
-__all__ = ["MAX_PARTS", "Framing", "Unpacked", "pack", "unpack"]
 
 MAX_PARTS = 127
 """The limit for a compound: peers before memberlist 0.2.4 misread larger ones."""

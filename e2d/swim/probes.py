@@ -46,8 +46,6 @@ from e2d.swim.timers import (
     Timers,
 )
 
-__all__ = ["PingResponder", "Prober", "SequenceNumbers"]
-
 _MAX_SEQUENCE = 0xFFFF_FFFF
 
 

@@ -74,8 +74,6 @@ from e2d.swim.timers import (
 if TYPE_CHECKING:
     from random import Random
 
-__all__ = ["Swim"]
-
 
 class Swim:
     """

@@ -32,7 +32,6 @@ from e2d.swim.timers import PushPullDue, Timers
 if TYPE_CHECKING:
     from random import Random
 
-__all__ = ["PushPullSync", "version_conflict"]
 
 _NO_VERSIONS = Versions(protocol_min=0, protocol_max=0, protocol=0)
 """

@@ -13,17 +13,6 @@ from math import ceil, floor, log2, log10
 from attrs import evolve, field, frozen
 from attrs.validators import ge, gt
 
-__all__ = [
-    "LAN",
-    "LOCAL",
-    "WAN",
-    "Settings",
-    "SuspicionTimeouts",
-    "retransmit_limit",
-    "scaled_push_pull_interval",
-    "suspicion_timeouts",
-]
-
 
 def _seconds(default: float) -> float:
     return field(default=default, validator=gt(0))

@@ -12,8 +12,6 @@ from typing import TypeVar
 
 from e2d.swim.errors import Fault, WireError
 
-__all__ = ["Incremental", "StreamBuffer", "ValueEndFinder"]
-
 _MAX_VALUES = 4096
 """
 The limit for one value, nested ones included: a decoded value takes far more memory

@@ -35,8 +35,6 @@ from e2d.swim.packets import Framing
 from e2d.swim.stream_buffer import Incremental, StreamBuffer
 from e2d.swim.wire import pack_user, read_push_pull, read_user
 
-__all__ = ["StreamReader", "encode_stream"]
-
 _FRAME = struct.Struct(">BI")
 _REQUESTS = frozenset({PING, PUSH_PULL, USER})
 _REPLIES = frozenset({ACK, PUSH_PULL, ERROR})

@@ -13,19 +13,6 @@ from math import floor
 
 from attrs import frozen
 
-__all__ = [
-    "Deadline",
-    "FixedIntervals",
-    "GossipDue",
-    "IndirectPingEnds",
-    "ProbeDue",
-    "ProbeEnds",
-    "ProbeUnanswered",
-    "PushPullDue",
-    "SuspicionEnds",
-    "Timers",
-]
-
 
 @frozen
 class ProbeDue:

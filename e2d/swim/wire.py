@@ -60,15 +60,6 @@ from e2d.swim.messages import (
 )
 from e2d.swim.stream_buffer import Incremental, StreamBuffer
 
-__all__ = [
-    "decode",
-    "encode",
-    "pack_push_pull",
-    "pack_user",
-    "read_push_pull",
-    "read_user",
-]
-
 _INT64 = (1 << 63) - 1
 
 # In the order of their declaration in Go.

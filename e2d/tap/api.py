@@ -28,8 +28,6 @@ from e2d.tap.feature import Feature
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
 
-__all__ = ["ApiParts", "socket_of"]
-
 
 def socket_of(configuration: Configuration) -> SocketLocation:
     """:raises SocketPathTooLong: there is no place for the control socket."""

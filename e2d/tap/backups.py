@@ -42,8 +42,6 @@ from e2d.tap.feature import Feature
 from e2d.tap.stores import load_library, make_store
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
-__all__ = ["BackupParts", "backup_parts", "make_client", "make_pruner", "make_taker"]
-
 _CANNOT_RESTORE = (
     "snapshots are encrypted to public keys only, so this node cannot read them: a"
     " restore needs the private key (--key)"

@@ -23,8 +23,6 @@ from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-__all__ = ["TOLERATED_DELAY_SECONDS", "RunningTimeClock", "boottime"]
-
 TICK_SECONDS = 1.0
 
 TOLERATED_DELAY_SECONDS = 2.0

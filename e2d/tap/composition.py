@@ -51,8 +51,6 @@ if TYPE_CHECKING:
     from e2d.tap.ring import RingParts
     from e2d.tap.rotation import RotationParts
 
-__all__ = ["Composition", "CompositionError", "DaemonParts", "default_name"]
-
 
 class CompositionError(Exception):
     """The configuration can't be carried out. The message says why, in one line."""

@@ -16,15 +16,6 @@ from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.model import Address, NodeKeys, NodeName, name_key
 
-__all__ = [
-    "etcd_url",
-    "name_from_host",
-    "policy_of",
-    "with_reloadable_changes",
-    "with_ring_keys",
-    "with_seeds",
-]
-
 MAX_LABEL_LENGTH = 63
 """The length limit of a DNS label, since a member's name may be used as one."""
 

@@ -20,8 +20,6 @@ from e2d.services import ResourceService
 from e2d.tap.etcd import wall_clock
 from e2d.tap.threads import DaemonThreadPool
 
-__all__ = ["discovery_parts", "provider_context"]
-
 
 def provider_context(
     reactor: IDaemonReactor, configuration: Configuration

@@ -18,8 +18,6 @@ from e2d.tap.threads import SnapshotThreads
 if TYPE_CHECKING:
     from e2d.snapshots.drill.trial import Drill
 
-__all__ = ["drill_directory", "drill_schedule", "make_drill"]
-
 
 def drill_directory(configuration: Configuration) -> str:
     """Where the drills of a node run."""

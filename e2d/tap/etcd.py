@@ -48,7 +48,6 @@ from e2d.tap.feature import Feature
 if TYPE_CHECKING:
     from e2d.etcd.certs.renewer import CertificateRenewer
 
-__all__ = ["EtcdParts", "etcd_parts", "neighbouring_etcds", "released", "wall_clock"]
 
 _T = TypeVar("_T")
 

@@ -13,8 +13,6 @@ from e2d.interfaces import Command, IFeature
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 
-__all__ = ["Feature"]
-
 
 @implementer(IFeature)
 @frozen

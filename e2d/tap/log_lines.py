@@ -18,8 +18,6 @@ from twisted.logger import (
     formatEvent,
 )
 
-__all__ = ["json_line", "line_observer", "text_line"]
-
 LINE_LIMIT = 16_384
 """Characters of a value: an event may quote etcd or a peer, without any limit."""
 

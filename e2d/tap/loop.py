@@ -28,8 +28,6 @@ from e2d.tap.configuration import policy_of
 from e2d.tap.etcd import EtcdParts, released, wall_clock
 from e2d.tap.feature import Feature
 
-__all__ = ["LoopParts", "loop_parts"]
-
 
 @frozen
 class LoopParts(Feature):

@@ -15,8 +15,6 @@ from __future__ import annotations
 import ctypes
 import os
 
-__all__ = ["share_one_arena"]
-
 _M_ARENA_MAX = -8
 """From ``<malloc.h>``; see ``man 3 mallopt``."""
 

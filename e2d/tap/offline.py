@@ -29,8 +29,6 @@ from e2d.services import OrderedServices, finish_first
 from e2d.tap.composition import Composition, DaemonParts, default_name
 from e2d.tap.configuration import policy_of
 
-__all__ = ["OfflineNode", "offline_node"]
-
 _LOOK_SECONDS = 0.1
 _STORE_SECONDS = 30.0
 

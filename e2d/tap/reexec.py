@@ -20,8 +20,6 @@ from twisted.logger import Logger
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import Job, JobKind
 
-__all__ = ["Reexec", "own_program"]
-
 DELAY_SECONDS = 1.0
 """
 For the answer to reach the command, and between two looks at running jobs. The command

@@ -27,8 +27,6 @@ from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.work_directory import WorkDirectory
 from e2d.tap.threads import SnapshotThreads
 
-__all__ = ["LazyRestorer", "make_restorer", "make_tools"]
-
 
 def make_restorer(
     reactor: IDaemonReactor, configuration: Configuration

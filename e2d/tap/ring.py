@@ -52,8 +52,6 @@ from e2d.tap.discovery import discovery_parts
 from e2d.tap.etcd import wall_clock
 from e2d.tap.feature import Feature
 
-__all__ = ["RingParts", "check_metadata_length", "ring_parts", "ring_settings"]
-
 _T = TypeVar("_T")
 
 MAX_THREADS = 2

@@ -19,8 +19,6 @@ from e2d.tap.feature import Feature
 if TYPE_CHECKING:
     from e2d.tap.ring import RingParts
 
-__all__ = ["RotationParts", "rotation_parts"]
-
 
 @frozen
 class RotationParts(Feature):

@@ -15,8 +15,6 @@ from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.store_wrappers import LazyStore
 
-__all__ = ["load_library", "make_store", "store_of_file"]
-
 
 def make_store(
     configuration: Configuration, run_in_pool: RunInPool, *, for_ticks: bool = False

@@ -11,8 +11,6 @@ from twisted.python.threadpool import ThreadPool
 
 from e2d.interfaces import IDaemonReactor
 
-__all__ = ["DaemonThreadPool", "SnapshotThreads", "StoreThreads"]
-
 _T = TypeVar("_T")
 
 MAX_THREADS = 12

@@ -126,7 +126,8 @@ class DocumentedNamesTests(SynchronousTestCase):
         reads = set(ReadHandlers(daemon).by_path())
         acts = {
             f"POST {path}"
-            for make in map(vars(control_commands).get, control_commands.__all__)
+            for name, make in vars(control_commands).items()
+            if name.endswith("_commands")
             for path in make(*[None] * len(signature(make).parameters))
         }
         self.assertEqual([], sorted((reads | acts) - LITERALS))

@@ -40,8 +40,6 @@ from attrs import evolve, frozen
 
 from e2d.model import BootstrapPhase, BootstrapProposal, BootstrapRecord, NodeID
 
-__all__ = ["BootstrapRecords", "BootstrapRules"]
-
 BootstrapRecords = Mapping[NodeID, BootstrapRecord]
 """What the other nodes last reported as their own records."""
 

@@ -46,15 +46,6 @@ from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import data_text, list_names, list_with_states
 from e2d.model import DataKind, NodeID, NodeStatus
 
-__all__ = [
-    "END_THE_COPY",
-    "bootstrap_forbidden",
-    "duplicate_nodes",
-    "listening_conditions",
-    "no_free_seat",
-    "restore_forbidden",
-]
-
 _UNCLEAR = UNCLEAR | {DataKind.LOST}
 
 

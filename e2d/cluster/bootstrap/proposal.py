@@ -66,13 +66,6 @@ from e2d.model import (
     NodeID,
 )
 
-__all__ = [
-    "abandon_withdrawn",
-    "bootstrap",
-    "bootstrap_conditions",
-    "withdrawn_bootstrap",
-]
-
 _DOUBLINGS = 5
 """Of a proposer's patience: up to eight minutes."""
 

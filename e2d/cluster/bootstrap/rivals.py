@@ -39,17 +39,6 @@ from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, BootstrapRecord, DataKind, NodeID, NodeName
 
-__all__ = [
-    "IsWithdrawn",
-    "cluster_exists",
-    "committed_proposal",
-    "proposal_to_withdraw_from",
-    "proposer_conditions",
-    "proposer_is_silent",
-    "rival_proposal",
-    "withdrawal_check",
-]
-
 IsWithdrawn = Callable[[BootstrapProposal], bool]
 """Whether a proposal is known to be over: it can never have a quorum."""
 

@@ -18,8 +18,6 @@ from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import BootstrapProposal, FoundingClaim, StoreState
 
-__all__ = ["claim_store", "has_claim", "snapshots_forbid"]
-
 
 def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
     """

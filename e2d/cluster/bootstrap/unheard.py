@@ -35,14 +35,6 @@ from e2d.cluster.steps import Halt, Wait
 from e2d.cluster.wording import data_text, list_names
 from e2d.model import BootstrapProposal, DataKind, NodeName
 
-__all__ = [
-    "has_waited_enough",
-    "peers_awaited",
-    "peers_given_up",
-    "silence_conditions",
-    "silent_peers",
-]
-
 
 def silent_peers(situation: Situation) -> Halt | Wait | None:
     """

@@ -24,8 +24,6 @@ from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import StoredCluster, format_id
 
-__all__ = ["RECONNECT", "cut_off_conditions", "explain_cut_off", "serves_elsewhere"]
-
 RECONNECT = (
     "repair the network between this node and those members (routes, firewalls,"
     " addresses), and e2d continues automatically. Do not restore here: that would"

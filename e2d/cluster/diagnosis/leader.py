@@ -26,8 +26,6 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.model import NodeStatus
 
-__all__ = ["LEADER_SECONDS", "leader_conditions", "leader_unreached"]
-
 LEADER_SECONDS = 30.0
 """
 How long this lasts before it is reported: a restart of etcd takes a few seconds, and

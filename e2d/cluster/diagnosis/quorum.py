@@ -52,18 +52,6 @@ from e2d.model import (
     VoterList,
 )
 
-__all__ = [
-    "REPORTED_AFTER",
-    "OwnVoterList",
-    "local_member_id",
-    "missing_voters",
-    "newest_voter_list",
-    "no_quorum",
-    "own_peer_url",
-    "quorum_conditions",
-    "seconds_without_quorum",
-]
-
 _UNKNOWN = LogPosition(term=0, index=0)
 
 

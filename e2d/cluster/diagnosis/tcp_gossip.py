@@ -27,13 +27,6 @@ from e2d.cluster.steps import Wait
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import DataKind
 
-__all__ = [
-    "REPORTED_SECONDS",
-    "death_not_confirmed",
-    "tcp_gossip_conditions",
-    "unknown_disks",
-]
-
 REPORTED_SECONDS = 45.0
 """
 After this time a silent node is no newcomer: nodes exchange all they know every 30 s.

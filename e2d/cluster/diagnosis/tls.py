@@ -28,15 +28,6 @@ from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import ChildFailed, ProblemKind
 
-__all__ = [
-    "certificate_warnings",
-    "differs_in_tls",
-    "explain_by_tls",
-    "is_secure",
-    "mixed_tls",
-    "remedy_of",
-]
-
 _SECURE = "https://"
 
 

@@ -25,8 +25,6 @@ from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import UpdatePeerURL
 
-__all__ = ["correct_peer_url", "moved_conditions"]
-
 
 def moved_conditions(situation: Situation) -> Sequence[Condition]:
     """The members that are at another peer URL than etcd has, with that URL."""

@@ -46,9 +46,6 @@ from e2d.cluster.steps import (
 from e2d.cluster.wording import list_names
 from e2d.model import NodeStatus, format_id
 
-__all__ = ["change_membership", "needs_closer_look", "new_peer_url"]
-
-
 CLASH_SECONDS = 45.0
 """Nodes exchange all they know every 30 s, so each hears of a name clash that often."""
 

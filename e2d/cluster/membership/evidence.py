@@ -22,13 +22,6 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import RemovalReason
 from e2d.model import DataKind, EtcdRole, NodeStatus
 
-__all__ = [
-    "is_close_to_leader",
-    "others_are_stopping",
-    "removal_conditions",
-    "unconfirmed_by",
-]
-
 
 def removal_conditions(situation: Situation) -> Sequence[Condition]:
     """The timed conditions of all members."""

@@ -53,23 +53,6 @@ from e2d.model import (
     is_lineage,
 )
 
-__all__ = [
-    "WHY_NOT_INVITED",
-    "Offer",
-    "acceptable_offer",
-    "accepts_learners",
-    "can_add_learner",
-    "candidate_in_backoff",
-    "candidates",
-    "invitation",
-    "joining_conditions",
-    "pending_offer",
-    "refused_candidate",
-    "spare_learners",
-    "spares_warning",
-    "untaken_seats",
-]
-
 WHY_NOT_INVITED = (
     "if this lasts, run e2d status on a serving member to see why this node is not"
     " invited"

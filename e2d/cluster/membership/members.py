@@ -19,16 +19,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = [
-    "MemberReport",
-    "MemberView",
-    "added_for",
-    "may_be_held",
-    "member_views",
-    "replacement_of",
-    "title",
-]
-
 
 @frozen(kw_only=True)
 class MemberView:

@@ -35,8 +35,6 @@ from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wai
 from e2d.cluster.wording import data_text
 from e2d.model import DataKind, MemberID, NodeID
 
-__all__ = ["next_removal"]
-
 _REQUESTED = frozenset({RemovalReason.SURPLUS, RemovalReason.ASKED})
 
 _START_SECONDS = 30.0

@@ -22,14 +22,6 @@ from e2d.cluster.membership.members import MemberReport
 from e2d.cluster.wording import list_names
 from e2d.model import EtcdMember, EtcdRole, MemberID, format_id
 
-__all__ = [
-    "Refusal",
-    "find_member",
-    "members_to_remove",
-    "size_problem",
-    "size_refusal",
-]
-
 _MAX_NAMED = 9
 """Members that a message names: as many as a cluster may have."""
 

@@ -19,8 +19,6 @@ from e2d.cluster.situation import Membership
 from e2d.cluster.steps import RecordCluster, RecordLineage
 from e2d.model import MemberID, format_id
 
-__all__ = ["removal_order", "size_to_record", "size_warning"]
-
 
 def removal_order(membership: Membership) -> tuple[MemberID, ...]:
     """

@@ -53,15 +53,6 @@ from e2d.model import (
     NodeName,
 )
 
-__all__ = [
-    "MAX_REMEMBERED",
-    "DataHolders",
-    "ForgottenHolders",
-    "LastHeardPeers",
-    "PeersHeard",
-    "SharedAddresses",
-]
-
 _NONE = (DataKind.EMPTY, DataKind.LOST)
 
 MAX_REMEMBERED = 64

@@ -12,8 +12,6 @@ from e2d.cluster.peers import Peer
 from e2d.cluster.situation import Situation
 from e2d.model import Instance, InstanceState, MemberRef, NodeID
 
-__all__ = ["Placements", "silent_instances"]
-
 _MAX_NODES = 1024
 """As many as discovery may list."""
 

@@ -31,8 +31,6 @@ from e2d.model import (
     SeenPosition,
 )
 
-__all__ = ["LINGER_SECONDS", "LogPositions", "RaftTraffic"]
-
 LINGER_SECONDS = 60.0
 """Far more than a node needs after its start to hear the reports of others."""
 

@@ -18,8 +18,6 @@ from attrs import define, field
 
 from e2d.cluster.conditions import Condition
 
-__all__ = ["ConditionTimers"]
-
 
 @define(eq=False)
 class ConditionTimers:

@@ -36,8 +36,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["Choice", "choose", "describe_source", "key_advice", "not_by_itself"]
-
 
 @frozen
 class Choice:

@@ -48,8 +48,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["RecoveryCommand", "RecoveryPreview", "preview"]
-
 
 @frozen(kw_only=True)
 class RecoveryCommand:

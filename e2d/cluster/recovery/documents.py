@@ -30,18 +30,6 @@ from e2d.model import (
 )
 from e2d.model.instances import read_instance_id
 
-__all__ = [
-    "MAX_ITEMS",
-    "MAX_TEXT",
-    "as_text",
-    "proposal_from_json",
-    "proposal_to_json",
-    "record_from_json",
-    "record_to_json",
-    "state_from_json",
-    "state_to_json",
-]
-
 MAX_ITEMS = 32
 """Of each list: more than a cluster has nodes."""
 

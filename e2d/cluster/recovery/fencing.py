@@ -43,20 +43,6 @@ from e2d.model import (
     Voter,
 )
 
-__all__ = [
-    "PROVED",
-    "Account",
-    "Fence",
-    "OldVoter",
-    "describe_fences",
-    "fence_by_data",
-    "fences",
-    "fencing_conditions",
-    "is_assumed",
-    "seconds_to_watch",
-    "unaccounted",
-]
-
 WATCHED_INTERVALS = 3.0
 """One heartbeat may fail, and one may be late."""
 

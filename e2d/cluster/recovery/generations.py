@@ -8,8 +8,6 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import ClusterID, format_id
 
-__all__ = ["Generation", "generation_of"]
-
 
 @frozen(kw_only=True)
 class Generation:

@@ -14,8 +14,6 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import ClusterID, OrderKind, RecoveryOrder, StoreState, format_id
 
-__all__ = ["keep_beside", "keep_unreachable", "stops_serving", "why_not_stop"]
-
 
 def keep_unreachable(
     situation: Situation, word: str, order: RecoveryOrder

@@ -11,8 +11,6 @@ from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.model import RestorePhase, Serving, Starting
 
-__all__ = ["awaits_learner", "restart_stalled_learner"]
-
 WATCH_SECONDS = 5.0
 """Later a restart gains nothing: by default etcd publishes again after 7 seconds."""
 

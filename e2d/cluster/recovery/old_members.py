@@ -40,8 +40,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = ["old_member_conditions", "set_aside_replaced", "stop_etcd", "why_stopped"]
-
 
 def why_stopped(situation: Situation) -> Wait | Halt | None:
     """Why this node's member does not run; None if it may."""

@@ -24,8 +24,6 @@ from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
 
-__all__ = ["broken_premise", "give_up", "new_order", "update_order"]
-
 ORDER_LIFETIME = timedelta(hours=1)
 """A node that was down for longer must not restore a cluster when it comes back."""
 

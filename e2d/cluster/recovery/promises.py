@@ -21,16 +21,6 @@ from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, RecoveryRecord, RestoreProposal
 
-__all__ = [
-    "CAN_PROMISE",
-    "learn_outcome",
-    "may_promise",
-    "promise",
-    "record_promise",
-    "with_commit",
-    "without",
-]
-
 CAN_PROMISE = (DataKind.EMPTY, DataKind.HOLDS, DataKind.LOST, DataKind.NEVER_WRITTEN)
 """On a disk that is missing or unreadable, a promise would not be with the data."""
 

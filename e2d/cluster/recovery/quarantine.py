@@ -29,15 +29,6 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Step, Wait
 from e2d.model import Alarm, DataKind, RestorePhase, Serving, Starting
 
-__all__ = [
-    "end_quarantine",
-    "finish_restore",
-    "install",
-    "is_quarantined",
-    "needs_quarantine",
-    "tell_quarantine",
-]
-
 
 def install(situation: Situation) -> Step | None:
     """Put committed data in its place; or note that it was lost since."""

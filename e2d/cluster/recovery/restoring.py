@@ -60,8 +60,6 @@ from e2d.model import (
     SurvivorSource,
 )
 
-__all__ = ["claim_late", "restore"]
-
 CLAIM_SECONDS = 8.0
 """
 Between claim and commit, if old voters only count as gone. One that came back just

@@ -28,14 +28,6 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
 
-__all__ = [
-    "advance_recovery",
-    "recovery_conditions",
-    "store_check_seconds",
-    "wait_for_recovery",
-    "what_recovery_awaits",
-]
-
 _ACTIONS = (
     learn_outcome,
     update_order,

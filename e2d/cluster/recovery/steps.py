@@ -17,20 +17,6 @@ from e2d.model import (
     SnapshotSource,
 )
 
-__all__ = [
-    "ClearVolatile",
-    "CompareKeys",
-    "DiscardRestore",
-    "InstallRestored",
-    "JobRequest",
-    "RaiseNoSpace",
-    "RecordRecovery",
-    "RecoveryStep",
-    "StartJob",
-    "StopEtcd",
-    "describe_recovery",
-]
-
 
 @frozen
 class DiscardRestore:

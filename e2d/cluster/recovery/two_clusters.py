@@ -27,8 +27,6 @@ from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.cluster.wording import list_names
 from e2d.model import ClusterID, Serving, StoredCluster, format_id
 
-__all__ = ["RESTING_SECONDS", "other_cluster", "report_other_cluster"]
-
 LATE_SECONDS = 10.0
 """The last heartbeat of a cluster that was stopped for a restore may arrive so late."""
 

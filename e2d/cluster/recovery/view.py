@@ -34,8 +34,6 @@ from e2d.model import (
     VoterList,
 )
 
-__all__ = ["RecoveryNode", "RecoveryView"]
-
 _NOTHING = RecoveryState()
 _NO_ANSWER = StoreAnswer(StoreState.UNCLEAR, "the store has not answered yet")
 

@@ -21,8 +21,6 @@ from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.situation import Situation
 from e2d.model import OrderKind, SurvivorSource
 
-__all__ = ["GivenOrder", "Withdrawal", "withdraw"]
-
 
 @frozen(kw_only=True)
 class GivenOrder:

@@ -12,8 +12,6 @@ from e2d.cluster.restarts.rules import UNDECODABLE, restart_record
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import list_names
 
-__all__ = ["with_order", "without_order"]
-
 _NOT_KNOWN = Refusal(
     "this node cannot read the member list from etcd at the moment: see e2d status"
 )

@@ -10,8 +10,6 @@ from attrs import evolve, frozen
 from e2d.fields import Fields, converted, list_of, nullable, number, string
 from e2d.model import MemberID, format_id
 
-__all__ = ["RESTART", "RestartRecord", "encode_restart", "read_restart"]
-
 RESTART = b"/.e2d/restart"
 
 MAX_RECORD_BYTES = 8192

@@ -23,16 +23,6 @@ from e2d.cluster.trust.reloading import wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Serving
 
-__all__ = [
-    "UNDECODABLE",
-    "next_to_restart",
-    "restart_obstacle",
-    "restart_reasons",
-    "restart_record",
-    "restart_under_way",
-    "rolling_restart",
-]
-
 SETTLE_SECONDS = 3.0
 """
 For how long a restarted etcd serves before the next one stops. Clients connect again

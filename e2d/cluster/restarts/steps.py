@@ -9,8 +9,6 @@ from attrs import frozen
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.model import EtcdMember, MemberID
 
-__all__ = ["ReleaseRestartLock", "RestartReason", "StopForRestart", "describe_restart"]
-
 
 class RestartReason(Enum):
     """Why an etcd that serves wants a restart. The values are for people."""

@@ -8,13 +8,6 @@ from e2d.cluster.situation import Situation
 from e2d.model import EtcdRole, Serving, Starting
 from e2d.model.trust import CAFile
 
-__all__ = [
-    "NO_QUORUM_SECONDS",
-    "reload_warnings",
-    "reload_without_lock",
-    "wants_reload",
-]
-
 NO_QUORUM_SECONDS = 10.0
 """Longer than an election, or one request that times out."""
 

@@ -29,8 +29,6 @@ from e2d.cluster.trust.reloading import NO_QUORUM_SECONDS
 from e2d.model import Starting
 from e2d.model.trust import RotationOrder, Stage, TrustReport
 
-__all__ = ["Rotation", "rotation_of"]
-
 
 @frozen(kw_only=True)
 class Rotation:

@@ -11,14 +11,6 @@ from e2d.config.keys import key
 from e2d.config.kinds import PATH, Boolean, Choice, ListOf, Text
 from e2d.config.quantities import DAY, Duration
 
-__all__ = [
-    "ASIDE_DIRECTORY",
-    "NEXT_DIRECTORY",
-    "CertificatePair",
-    "Certificates",
-    "Migration",
-]
-
 
 class Migration(Enum):
     """The stages between plaintext and TLS: see `e2d.model.tls_stage.TLSStage`."""

@@ -10,8 +10,6 @@ from e2d.config.kinds import PATH, ListOf, StringMap, Text
 from e2d.config.quantities import Duration
 from e2d.model import Address
 
-__all__ = ["DISCOVERY_TYPES", "NEEDED_BY_TYPE", "Discovery"]
-
 DISCOVERY_TYPES = (
     "aws/autoscaling-group",
     "aws/tags",

@@ -22,8 +22,6 @@ from e2d.config.kinds import (
 from e2d.config.quantities import Duration, Size
 from e2d.config.secret import Secret
 
-__all__ = ["EtcdAuth", "EtcdOptions", "Metrics", "MetricsDetail"]
-
 
 class MetricsDetail(Enum):
     """etcd's ``--metrics``."""

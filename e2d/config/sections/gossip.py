@@ -14,15 +14,6 @@ from e2d.config.kinds import PATH, Boolean, Choice, ListOf, SecretText, Text
 from e2d.config.quantities import DAY, Duration
 from e2d.config.secret import Secret
 
-__all__ = [
-    "MAXIMUM_KEYS",
-    "Gossip",
-    "GossipCompatibility",
-    "GossipProfile",
-    "parse_ring_key",
-    "parse_ring_keys",
-]
-
 MAXIMUM_KEYS = 16
 """A packet is tried with each key; a rotation needs two."""
 

@@ -10,8 +10,6 @@ from e2d.config.keys import derived_key, key
 from e2d.config.kinds import Boolean, Choice, Integer
 from e2d.config.quantities import Duration
 
-__all__ = ["MOST_SPARES", "Eviction", "Membership"]
-
 MOST_SPARES = 8
 """The leader sends a copy of all data to each learner."""
 

@@ -10,8 +10,6 @@ from e2d.config.keys import key
 from e2d.config.kinds import Boolean, Choice
 from e2d.config.quantities import Duration
 
-__all__ = ["Recovery", "RecoveryMode", "ServeWhen"]
-
 
 class RecoveryMode(Enum):
     """What e2d may do by itself when a cluster is lost."""

@@ -25,20 +25,6 @@ from e2d.config.problems import Findings, Place, quoted
 from e2d.config.quantities import Duration, Size
 from e2d.config.secret import Secret
 
-__all__ = [
-    "ROLE_SESSION_NAME",
-    "Compression",
-    "Drills",
-    "Retention",
-    "S3Options",
-    "ServerEncryption",
-    "Snapshots",
-    "StoreUrl",
-    "other_scheme",
-    "refuse_url",
-    "url_problem",
-]
-
 ROLE_SESSION_NAME = "RoleSessionName"
 """The only name in ``snapshot.extraArgs`` that means anything."""
 

@@ -17,22 +17,6 @@ from xml.parsers import expat
 from attrs import field, frozen
 from attrs.validators import matches_re
 
-__all__ = [
-    "EC2_ID",
-    "ERROR_CODE",
-    "Described",
-    "Member",
-    "error_code",
-    "group_names",
-    "groups",
-    "instances",
-    "is_throttled",
-    "is_transient",
-    "next_token",
-    "parse",
-    "tagged_ids",
-]
-
 EC2_ID = re.compile(r"i-[0-9a-f]{8,32}")
 ERROR_CODE = re.compile(r"[A-Za-z.]{1,64}")
 

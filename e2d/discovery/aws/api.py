@@ -29,8 +29,6 @@ from e2d.discovery.http import Reply, Session
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.services import Backoff
 
-__all__ = ["QueryClient", "Region"]
-
 _T = TypeVar("_T")
 
 _VERSIONS = {"ec2": "2016-11-15", "autoscaling": "2011-01-01"}

@@ -28,8 +28,6 @@ from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 
-__all__ = ["CredentialChain", "sign"]
-
 WAIT_SECONDS = 15.0
 """Half of what a lookup may take. What comes later serves the next lookup."""
 

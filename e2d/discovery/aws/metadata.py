@@ -18,8 +18,6 @@ from e2d.discovery.aws.settings import REGION
 from e2d.discovery.http import Session
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 
-__all__ = ["Identity", "fetch_identity"]
-
 _SECONDS = 2.0
 """The service is on the same host. Outside of EC2 nobody answers."""
 

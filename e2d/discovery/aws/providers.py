@@ -32,8 +32,6 @@ from e2d.discovery.http import Session, Web
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 
-__all__ = ["AutoScalingGroup", "TaggedInstances"]
-
 _MAX_FILTER_VALUES = 200
 """https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/Using_Filtering.html"""
 

@@ -19,8 +19,6 @@ from botocore.utils import (
 from e2d.discovery.http import base_url
 from e2d.interfaces import DiscoveryRefused
 
-__all__ = ["REGION", "Settings", "find_endpoint", "read_settings"]
-
 REGION = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 """It becomes a part of a host name."""
 

@@ -39,8 +39,6 @@ from e2d.pki.derived_keys import CAKeyError, derive_original_key
 from e2d.pki.issuing import LeafKind, certificate_pem
 from e2d.pki.keys import belongs_to
 
-__all__ = ["CADirectory", "first_defect"]
-
 RECORD = "rotation.json"
 
 

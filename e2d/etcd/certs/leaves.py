@@ -43,8 +43,6 @@ from e2d.pki.issuing import (
 from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, PrivateKey, belongs_to, key_pem
 from e2d.pki.renewal import LeafNeeds, Renewal, renewal_due, request_for
 
-__all__ = ["Leaf", "leaves_of"]
-
 _EVERYWHERE = {"0.0.0.0", "::"}  # noqa: S104 - compared, not bound
 
 _NO_USER = x509.Name([x509.NameAttribute(x509.OID_ORGANIZATION_NAME, "etcd-client")])

@@ -22,20 +22,6 @@ from e2d.pki.chains import allows_use, find_chains, issuers_of, may_sign
 from e2d.pki.issuing import CLIENT_AUTH, Authority
 from e2d.pki.keys import PrivateKey, belongs_to, load_key
 
-__all__ = [
-    "CertificateError",
-    "copy_of",
-    "load_authority",
-    "locked",
-    "may_be_client",
-    "read_certificates",
-    "read_content",
-    "read_key",
-    "read_pem",
-    "read_trusted",
-    "replace_files",
-]
-
 _MAX_FILE_BYTES = 1024 * 1024
 """A bundle of all public CAs has a quarter of this."""
 

@@ -24,8 +24,6 @@ from e2d.files import RunInPool
 from e2d.pki.issuing import Authority
 from e2d.services import Repeater
 
-__all__ = ["CertificateRenewer"]
-
 MAX_INTERVAL_SECONDS = 60.0
 
 

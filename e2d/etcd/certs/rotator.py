@@ -34,8 +34,6 @@ from e2d.services import Repeater
 from e2d.status.report import RotationReport
 from e2d.status.warnings import StatusWarning, coded
 
-__all__ = ["CARotator"]
-
 _T = TypeVar("_T")
 
 BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0

@@ -11,14 +11,6 @@ from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.session import Login
 from e2d.model import Address
 
-__all__ = [
-    "client_tls",
-    "etcd_login",
-    "own_etcd_address",
-    "own_etcd_tls",
-    "password_file_warnings",
-]
-
 
 def own_etcd_address(configuration: Configuration) -> Address:
     """

@@ -15,8 +15,6 @@ from e2d.config.configuration import Configuration
 from e2d.files import RunInPool
 from e2d.model import CertificateExpiry, CertificateFinding
 
-__all__ = ["CertificateMonitor"]
-
 EXAMINATION_INTERVAL = timedelta(minutes=1)
 """Certificates expire without a change of their files."""
 

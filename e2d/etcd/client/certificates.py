@@ -33,13 +33,6 @@ from e2d.pki.certificate_checks import (
 from e2d.pki.chains import Chain, is_signed_by
 from e2d.pki.keys import key_type_of
 
-__all__ = [
-    "certificate_expiries",
-    "certificate_paths",
-    "examine_certificates",
-    "tls_error_findings",
-]
-
 
 def examine_certificates(
     configuration: Configuration,

@@ -69,14 +69,6 @@ from e2d.rpc.methods import Fields, Metadata, Method, Reply
 if TYPE_CHECKING:
     from e2d.rpc.channel import GrpcChannel, GrpcStream
 
-__all__ = [
-    "NO_CREDENTIALS",
-    "ClientTLS",
-    "Connection",
-    "Redirect",
-    "Timeouts",
-    "no_redirect",
-]
 
 _T = TypeVar("_T")
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from e2d.interfaces import EtcdDenied, EtcdError, EtcdRefused, EtcdUnavailable
 from e2d.rpc.errors import is_denial, is_refusal, one_line
 
-__all__ = ["UnreadableMetrics", "error_of"]
-
 
 class UnreadableMetrics(Exception):
     """The metrics are incomplete or invalid; the message is one line."""

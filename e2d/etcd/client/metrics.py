@@ -34,13 +34,6 @@ from e2d.model import Address, MemberID
 if TYPE_CHECKING:
     from e2d.etcd.client.scrape import Scrape
 
-__all__ = [
-    "METRICS_TIMEOUT_SECONDS",
-    "AuthRevision",
-    "MetricsParser",
-    "ReceivedBytes",
-    "read_metrics",
-]
 
 METRICS_TIMEOUT_SECONDS = 3.0
 """The time limit for a request, which usually takes a few milliseconds."""

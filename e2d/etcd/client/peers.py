@@ -30,8 +30,6 @@ from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor, IEtcdClient, IEtcdPeers
 from e2d.model import Address, MemberID
 
-__all__ = ["MAX_CLIENTS", "EtcdPeers", "OwnEtcd", "usable_address"]
-
 MAX_CLIENTS = 32
 """The most open clients: more than a cluster has members, old ones included."""
 

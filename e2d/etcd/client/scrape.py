@@ -64,8 +64,6 @@ from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
 
-__all__ = ["LIMIT_BYTES", "Scrape", "tls_options"]
-
 LIMIT_BYTES = 4 * 1024 * 1024
 """The most bytes that are received. Etcd's metrics usually have 160 KiB."""
 

@@ -51,15 +51,6 @@ from e2d.interfaces import EtcdError, EtcdRefused
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 
-__all__ = [
-    "SHARED_TOKEN_SECONDS",
-    "TOKEN_REQUEST_SECONDS",
-    "ClusterSessions",
-    "Login",
-    "Session",
-    "SingleFlight",
-]
-
 SHARED_TOKEN_SECONDS = 10.0
 """The greatest age of a token that another session may use."""
 

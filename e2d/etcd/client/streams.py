@@ -31,7 +31,6 @@ from e2d.rpc.methods import Reply
 if TYPE_CHECKING:
     from e2d.rpc.channel import GrpcStream
 
-__all__ = ["PullStream", "SnapshotStream", "Watch", "read_snapshot_piece"]
 
 _PIECE_BYTES = 1024 * 1024
 """A piece of a snapshot has at least this many bytes, except the last one."""

@@ -22,16 +22,6 @@ from e2d.model import (
 )
 from e2d.rpc.methods import Fields, Reply
 
-__all__ = [
-    "ALARMS",
-    "compare_fields",
-    "event_of",
-    "key_value_of",
-    "member_of",
-    "operation_fields",
-    "status_of",
-]
-
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 """Etcd's alarms by their numbers. ``etcd3`` has a name only for the first."""
 

@@ -29,9 +29,6 @@ from e2d.archive.bbolt_layout import (
     parse_meta,
 )
 
-__all__ = ["BboltError", "Database", "open_database"]
-
-
 _FIRST_PAGE = 2  # after the two meta pages
 
 _MAXIMUM_DEPTH = 16

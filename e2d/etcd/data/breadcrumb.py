@@ -31,8 +31,6 @@ from e2d.fields import Fields, integer, string
 from e2d.files import hand_over, make_directory, read_file, write_file
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
 
-__all__ = ["Breadcrumb", "find_breadcrumb", "write_breadcrumb"]
-
 _LIMIT_BYTES = 4096
 
 

@@ -33,16 +33,6 @@ from e2d.etcd.data.membership import (
 from e2d.etcd.data.wal import WalError
 from e2d.model import EtcdMember, EtcdRole, MemberID
 
-__all__ = [
-    "DataFormat",
-    "DatabaseSummary",
-    "MinorVersion",
-    "members_in_database",
-    "open_unused_database",
-    "read_data_format",
-    "summarize_database",
-]
-
 _READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
 """With O_NONBLOCK, opening a named pipe does not wait."""
 

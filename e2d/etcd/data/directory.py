@@ -72,8 +72,6 @@ from e2d.model import (
     Unreadable,
 )
 
-__all__ = ["DataDirectory"]
-
 _log = Logger()
 
 _PAUSE = "pause"

@@ -7,8 +7,6 @@ import os
 from e2d.files import explain_error
 from e2d.interfaces import DataDirectoryError
 
-__all__ = ["disk_error", "is_disk_full"]
-
 _MINIMUM_FREE_BYTES = 64 * 1024
 """More than the last log lines of an etcd that crashes, with the traces of Go."""
 

@@ -72,8 +72,6 @@ from e2d.model import (
     Unreadable,
 )
 
-__all__ = ["DirectoryExaminer"]
-
 _REMEDY = (
     "repair the data directory, or move it away to start this node without its data"
 )

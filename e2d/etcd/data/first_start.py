@@ -51,13 +51,6 @@ from e2d.model import (
     format_id,
 )
 
-__all__ = [
-    "abandon_bootstrap",
-    "check_can_abandon_bootstrap",
-    "record_bootstrap",
-    "record_joining",
-]
-
 _MARK_BYTES = 4096
 
 

@@ -10,8 +10,6 @@ from e2d.etcd.data.disk import disk_error
 from e2d.files import make_directory
 from e2d.interfaces import DataDirectoryError
 
-__all__ = ["DataDirectoryLock", "make_private"]
-
 _PRIVATE = 0o700
 _PID_BYTES = 20
 

@@ -26,17 +26,6 @@ from e2d.etcd.data.wal import HEAD_BYTES, WalError, WalHead, newest_log_file, re
 from e2d.files import read_file
 from e2d.model import EtcdMember, EtcdRole, MemberID
 
-__all__ = [
-    "E2D_FILES",
-    "START_MARK",
-    "WAL",
-    "WAL_TMP",
-    "MemberFiles",
-    "published_in_snapshot",
-    "read_member_files",
-    "read_wal_head",
-]
-
 START_MARK = "e2d-founding"
 """
 The file of the start mark in ``member/``: etcd was started and has not served yet.

@@ -50,15 +50,6 @@ from e2d.etcd.data.wal import (
 from e2d.files import read_file
 from e2d.model import EtcdMember, EtcdRole, MemberID
 
-__all__ = [
-    "SnapshotMembership",
-    "attributes_of",
-    "has_v2_requests",
-    "newest_snapshot_membership",
-    "read_membership",
-    "urls_of",
-]
-
 _MAXIMUM_MEMBERS = 1000
 
 _MAXIMUM_CHANGES = 10_000

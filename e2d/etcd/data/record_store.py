@@ -16,14 +16,6 @@ from e2d.fields import Fields, InvalidDocument, parse_json
 from e2d.files import RunInPool, make_directory, read_file, remove_file, write_file
 from e2d.interfaces import DataDirectoryError
 
-__all__ = [
-    "RecordStore",
-    "fields_of",
-    "read_record",
-    "remove_record",
-    "write_record",
-]
-
 _LIMIT_BYTES = 64 * 1024
 """A record is a few names and numbers: a longer file is not one."""
 

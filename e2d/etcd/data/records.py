@@ -45,31 +45,6 @@ from e2d.model import (
     proposal_problem,
 )
 
-__all__ = [
-    "BOOTSTRAP",
-    "JOINING",
-    "MEMBER",
-    "NAME",
-    "NODE",
-    "LastStart",
-    "MemberIdentity",
-    "bootstrap_record_from_json",
-    "bootstrap_record_to_json",
-    "joining_from_json",
-    "joining_to_json",
-    "member_identity_from_json",
-    "member_identity_to_json",
-    "pause_from_json",
-    "pause_to_json",
-    "read_bootstrap_record",
-    "read_joining",
-    "read_last_start",
-    "read_lineage",
-    "read_member_identity",
-    "read_node_id",
-    "start_mark",
-]
-
 BOOTSTRAP = "founding"
 """The name of the bootstrap record."""
 

@@ -31,13 +31,6 @@ from e2d.files import remove_file, sync_directory
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Joining, MemberID, RecoveryRecord, RestoreProposal
 
-__all__ = [
-    "has_restore_files",
-    "install_restored",
-    "read_recovery_record",
-    "write_recovery_record",
-]
-
 _RECOVERY = "recovery"
 _RESTORING = "restoring"
 _GIVEN_SNAPSHOT = "given-snapshot.db"

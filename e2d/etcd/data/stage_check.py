@@ -10,8 +10,6 @@ from e2d.etcd.data.membership import read_membership
 from e2d.etcd.data.wal import WalError
 from e2d.model.tls_stage import TLSStage
 
-__all__ = ["skipped_stage"]
-
 
 def skipped_stage(data_dir: str, wanted: TLSStage) -> str | None:
     """

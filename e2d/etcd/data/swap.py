@@ -26,15 +26,6 @@ from e2d.fields import typed
 from e2d.files import make_directory, sync_directory
 from e2d.interfaces import DataDirectoryError
 
-__all__ = [
-    "MAXIMUM_ASIDE",
-    "check_can_set_aside",
-    "finish_swap",
-    "last_set_aside",
-    "set_aside",
-    "unfinished_swap",
-]
-
 MAXIMUM_ASIDE = 8
 """
 How many directories may be set aside.

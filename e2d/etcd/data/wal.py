@@ -25,37 +25,6 @@ from attrs import define, field, frozen
 
 from e2d.model import ClusterID, MemberID
 
-__all__ = [
-    "BLOCK_BYTES",
-    "CHECKSUM_RECORD",
-    "ENTRY_RECORD",
-    "HEAD_BYTES",
-    "MARGIN_BYTES",
-    "MAXIMUM_RECORD_BYTES",
-    "SNAPSHOT_RECORD",
-    "STATE_RECORD",
-    "Block",
-    "CachedLogReader",
-    "Record",
-    "RecordTooLarge",
-    "WalError",
-    "WalHead",
-    "bytes_value",
-    "crc32c",
-    "encode_varint",
-    "integer_field",
-    "is_log_file",
-    "log_files",
-    "newest_log_file",
-    "open_log_file",
-    "parse_record",
-    "protobuf_fields",
-    "read_blocks",
-    "read_head",
-    "read_newest_head",
-    "read_record_at",
-]
-
 HEAD_BYTES = 64 * 1024
 """The number of bytes for `read_head`: far more than the few records of a head."""
 

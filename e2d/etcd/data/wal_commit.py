@@ -34,8 +34,6 @@ from e2d.etcd.data.wal import (
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.model import LogPosition, MemberID
 
-__all__ = ["commit_whole_log"]
-
 # EntryType and ConfChangeType of etcd-io/raft's raftpb/raft.proto.
 _NORMAL, _CONF_CHANGE = 0, 1
 _ADD_NODE, _REMOVE_NODE = 0, 1

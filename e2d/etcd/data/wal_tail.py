@@ -36,8 +36,6 @@ from e2d.etcd.data.wal import (
 )
 from e2d.model import LogPosition
 
-__all__ = ["read_tail", "records_backwards"]
-
 TAIL_RECORDS = 4096
 """
 How many records at the end of a file are searched.

@@ -20,8 +20,6 @@ from e2d.etcd.process.versions import NotEtcd, parse_version
 from e2d.interfaces import IDaemonReactor
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 
-__all__ = ["Binary", "BinaryFinder", "BinaryUnusable"]
-
 _TIMEOUT_SECONDS = 10.0
 _OUTPUT_LIMIT_BYTES = 64 * 1024
 _ERROR_LIMIT_BYTES = 300

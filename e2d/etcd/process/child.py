@@ -41,16 +41,6 @@ from e2d.etcd.process.diagnosis import Exit
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import IDaemonReactor
 
-__all__ = [
-    "AdoptedChild",
-    "Child",
-    "ProcessGroup",
-    "SpawnedChild",
-    "adopt",
-    "setsid_command",
-    "spawn",
-]
-
 _GROUP_POLL_SECONDS = 0.2
 """Between two looks for processes that are left of a group."""
 

@@ -48,24 +48,6 @@ from e2d.etcd.process.versions import (
 from e2d.model import Address, EtcdStart, EtcdVersion
 from e2d.model.tls_stage import TLSStage
 
-__all__ = [
-    "GATEWAY_FLAG",
-    "LAUNCH_VARIABLE",
-    "NO_QUOTA",
-    "EtcdSettings",
-    "TLSFiles",
-    "address_flags",
-    "etcd_arguments",
-    "etcd_environment",
-    "inherited_environment",
-    "max_learners",
-    "max_learners_in",
-    "quarantine_host",
-    "settings_warnings",
-    "start_address_flags",
-    "stop_timeout_seconds",
-]
-
 _ELECTION_TIMEOUT_MS = 1000
 """etcd's default of ``--election-timeout``."""
 

@@ -17,8 +17,6 @@ from attrs import evolve, frozen
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 
-__all__ = ["Exit", "diagnose"]
-
 
 @frozen(kw_only=True)
 class Exit:

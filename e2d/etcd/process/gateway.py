@@ -20,8 +20,6 @@ from collections.abc import Sequence
 from e2d.etcd.process.command_line import GATEWAY_FLAG, EtcdSettings
 from e2d.model import EtcdVersion
 
-__all__ = ["gateway_can_work", "gateway_in", "gateway_warnings"]
-
 
 def gateway_can_work(settings: EtcdSettings, version: EtcdVersion) -> bool:
     """Whether etcd would accept its own gateway. Blocks."""

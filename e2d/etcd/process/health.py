@@ -15,8 +15,6 @@ from twisted.python.failure import Failure
 from e2d.interfaces import EtcdDenied, EtcdError
 from e2d.model import EtcdStatus
 
-__all__ = ["HealthChecker", "Probe"]
-
 Probe = Callable[[], Awaitable[EtcdStatus]]
 """Asks etcd for its status; raises `EtcdError` when there is no answer."""
 

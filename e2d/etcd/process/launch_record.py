@@ -33,8 +33,6 @@ from e2d.fields import Fields, list_of, typed
 from e2d.model import AddressDrift, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import TrustedCAs
 
-__all__ = ["LaunchRecord", "Orphan", "address_drift", "find_orphan", "settings_warning"]
-
 # The flags of etcd that an `EtcdStart` becomes.
 _START_FLAGS = (
     "name",

@@ -62,15 +62,6 @@ from e2d.model import (
 )
 from e2d.model.trust import TrustedCAs
 
-__all__ = [
-    "AdoptedEtcd",
-    "LaunchFailed",
-    "Launcher",
-    "PreparedLaunch",
-    "log_path",
-    "os_error_problem",
-]
-
 _RECORD = "launch"
 
 _OOM_SCORE_INCREASE = 100

@@ -66,13 +66,6 @@ from e2d.model import (
 )
 from e2d.services import Backoff
 
-__all__ = [
-    "LifecycleInputs",
-    "SupervisedProcess",
-    "SupervisionLimits",
-    "build_lifecycle",
-]
-
 _LATE_SECONDS = 2.0
 """A timer that fires later than this shows that e2d itself did not run."""
 

@@ -32,8 +32,6 @@ from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, LogLine, pars
 from e2d.files import RunInPool
 from e2d.services import Repeater
 
-__all__ = ["FILE_LIMIT_BYTES", "LogBatch", "LogFile", "LogFollower", "open_log"]
-
 FILE_LIMIT_BYTES = 16 * 1024 * 1024
 """A larger log is moved to ``etcd.log.1``: weeks of errors, hours of debug."""
 

@@ -14,8 +14,6 @@ from enum import Enum
 
 from attrs import frozen
 
-__all__ = ["LINE_LIMIT_BYTES", "LogLevel", "LogLine", "parse_line"]
-
 LINE_LIMIT_BYTES = 16 * 1024
 """A longer line is cut off here: etcd can print a whole request."""
 

@@ -15,8 +15,6 @@ from collections.abc import Iterable
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.model import Address, ChildProblem, ProblemKind
 
-__all__ = ["data_in_use_problem", "start_obstacle"]
-
 
 def start_obstacle(
     data_dir: str, listen_addresses: Iterable[Address], processes: Processes

@@ -24,8 +24,6 @@ from attrs import define, field, frozen
 
 from e2d.etcd.process.command_line import LAUNCH_VARIABLE
 
-__all__ = ["Processes", "RunningProcess", "stat_in_root"]
-
 LONGEST_PATH_BYTES = 4096
 """Linux' ``PATH_MAX``."""
 

@@ -33,13 +33,6 @@ from attrs import frozen
 from e2d.etcd.data.database import DataFormat, MinorVersion
 from e2d.model import ChildProblem, EtcdVersion, NodeName, ProblemKind
 
-__all__ = [
-    "PeerEtcd",
-    "must_read_log",
-    "reads_members_from_database",
-    "upgrade_problem",
-]
-
 _DATABASE_HAS_MEMBERS: MinorVersion = (3, 6)
 """The first version that reads the members from the database."""
 

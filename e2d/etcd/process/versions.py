@@ -13,20 +13,6 @@ from attrs import frozen
 
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 
-__all__ = [
-    "LINES",
-    "Defect",
-    "NotEtcd",
-    "ReleaseLine",
-    "corruption_check_flags",
-    "corruption_check_gates",
-    "defects",
-    "line_of",
-    "parse_version",
-    "version_refusal",
-    "version_warnings",
-]
-
 _LIMIT_BYTES = 4096
 """``etcd --version`` prints five short lines."""
 

@@ -24,8 +24,6 @@ import struct
 import sys
 from contextlib import suppress
 
-__all__ = ["main"]
-
 # From <linux/prctl.h>, <linux/seccomp.h>, <linux/bpf_common.h> and <linux/ioprio.h>.
 _PR_SET_PDEATHSIG, _PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS = 1, 22, 38
 _SECCOMP_MODE_FILTER, _SECCOMP_RET_ERRNO, _SECCOMP_RET_ALLOW = 2, 0x50000, 0x7FFF0000

@@ -13,8 +13,6 @@ from e2d.etcd.process.binary import Binary
 from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.interfaces import FirstMember, JobFailed
 
-__all__ = ["RestoreTool", "find_restore_tool", "restore_tool_candidates"]
-
 _TOOLS = ("etcdutl", "etcdctl")
 _VERSION = re.compile(r"etcd[uc]tl version: (\d{1,4})\.(\d{1,4})\.")
 

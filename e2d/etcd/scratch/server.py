@@ -35,8 +35,6 @@ from e2d.interfaces import (
 )
 from e2d.model import Address, EtcdVersion
 
-__all__ = ["ScratchServer"]
-
 BOOT_SECONDS = 1800.0
 """Etcd reads all keys before it serves, which takes minutes for 8 GiB."""
 

@@ -12,8 +12,6 @@ from e2d.etcd.data.wal_tail import read_tail
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress, SurvivorSource, format_id
 
-__all__ = ["copy_survivor"]
-
 _PIECE_BYTES = 16 * 1024 * 1024
 
 

@@ -38,8 +38,6 @@ from e2d.interfaces import (
 )
 from e2d.model import EtcdVersion, JobProgress, RestoredData, SurvivorSource
 
-__all__ = ["ADDED_REVISIONS", "EtcdTools"]
-
 ADDED_REVISIONS = 1_000_000_000
 """
 The revision of the restored data grows by so much. So a client that watches never sees

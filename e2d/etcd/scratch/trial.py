@@ -14,8 +14,6 @@ from e2d.first_write import mark_restored
 from e2d.interfaces import EtcdDenied, EtcdRefused, IEtcdClient, JobFailed
 from e2d.model import ClusterID, RestoreProposal, Revision, SnapshotSource
 
-__all__ = ["try_out"]
-
 _LARGEST = RestoreProposal(
     proposal_id="0" * 32,
     lineage="0" * 32,

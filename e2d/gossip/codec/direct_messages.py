@@ -30,22 +30,6 @@ from e2d.gossip.codec.packing import (
 from e2d.gossip.codec.reports import MAX_REPORT_BYTES, decode_report, encode_report
 from e2d.model import NodeName, PeerReport
 
-__all__ = [
-    "MAX_MESSAGE_BYTES",
-    "ReportMessage",
-    "ReportVersion",
-    "is_direct_message",
-    "is_report_message",
-    "is_sent_query",
-    "message_fingerprint",
-    "pack_direct_message",
-    "pack_report_message",
-    "pack_sent_query",
-    "unpack_direct_message",
-    "unpack_report_message",
-    "unpack_sent_query",
-]
-
 MAX_MESSAGE_BYTES = 256 * 1024
 """Far more than any protocol between nodes needs."""
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["MetadataTooLong", "PayloadError", "UnknownPayloadVersion"]
-
 
 class PayloadError(Exception):
     """

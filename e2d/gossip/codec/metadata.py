@@ -25,15 +25,6 @@ from e2d.model import (
     NodeStatus,
 )
 
-__all__ = [
-    "MAX_METADATA_BYTES",
-    "check_length",
-    "decode_inner_meta",
-    "decode_meta",
-    "encode_inner_meta",
-    "encode_meta",
-]
-
 MAX_METADATA_BYTES = 512
 """memberlist's limit: a Go peer with more metadata would crash."""
 

@@ -13,20 +13,6 @@ import msgpack
 
 from e2d.gossip.codec.errors import PayloadError, UnknownPayloadVersion
 
-__all__ = [
-    "FORMAT",
-    "is_of_kind",
-    "is_packed",
-    "pack",
-    "read_bytes",
-    "read_list",
-    "read_number",
-    "read_record",
-    "read_text",
-    "read_url",
-    "unpack",
-]
-
 FORMAT = 1
 """The format that this version writes, and the only one that it reads."""
 

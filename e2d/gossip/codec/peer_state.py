@@ -53,8 +53,6 @@ from e2d.model import (
 from e2d.model.instances import read_instance_id
 from e2d.model.trust import TrustReport
 
-__all__ = ["MAX_STORE_BYTES", "peer_state_values", "read_peer_state"]
-
 MAX_STORE_BYTES = 64
 """The limit for the identifier of the snapshot store."""
 

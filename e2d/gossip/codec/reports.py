@@ -16,14 +16,6 @@ from e2d.gossip.codec.packing import pack, read_bytes, read_number, read_text, u
 from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
 from e2d.model import NodeID, NodeName, PeerReport
 
-__all__ = [
-    "MAX_REPORT_BYTES",
-    "LatestReports",
-    "decode_report",
-    "encode_report",
-    "is_newer",
-]
-
 MAX_REPORT_BYTES = 16 * 1024
 """Far more than a report needs, and far less than would slow a push/pull down."""
 

@@ -10,8 +10,6 @@ from e2d.config.sections.gossip import (
 )
 from e2d.pki.derived_keys import CAKeyError, KeyUse, derive_key, derive_original_key
 
-__all__ = ["ORIGINAL_ZERO_KEY", "RingKeyError", "configured_keys"]
-
 ORIGINAL_ZERO_KEY = bytes(32)
 """The key of the original's 1.0 line if it has no CA key. It is not secret."""
 

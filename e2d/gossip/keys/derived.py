@@ -13,8 +13,6 @@ from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.keyring import KeyOperationRefused, KeyringStore
 from e2d.interfaces import KeyChangeRefused
 
-__all__ = ["DerivedKeys"]
-
 
 @define(eq=False, kw_only=True)
 class DerivedKeys:

@@ -36,15 +36,6 @@ from e2d.gossip.keys.messages import KeyOperation, KeyRequest
 from e2d.model import KeyChange, KeyName, NodeKeys, name_key
 from e2d.swim.encryption import KEY_BYTES, Keyring
 
-__all__ = [
-    "InvalidKeyringFile",
-    "KeyOperationRefused",
-    "KeyringState",
-    "KeyringStore",
-    "initial_keyring",
-    "restore_keyring",
-]
-
 MAX_KEYS = 16
 """
 The limit for accepted keys: each packet is tried with all of them. A change needs two.

@@ -12,16 +12,6 @@ from e2d.gossip.codec.packing import pack, read_bytes, read_text, unpack
 from e2d.model import KeyChange, KeyName, NodeKeys
 from e2d.swim.encryption import KEY_BYTES
 
-__all__ = [
-    "ID_BYTES",
-    "NO_KEY",
-    "KeyAnswer",
-    "KeyOperation",
-    "KeyRequest",
-    "pack_key_message",
-    "unpack_key_message",
-]
-
 TOPIC = "keys"
 """
 The first value of each message about keys. Other direct messages have other topics.

@@ -53,8 +53,6 @@ from e2d.model import (
 )
 from e2d.services import Repeater
 
-__all__ = ["RingKeysService"]
-
 _T = TypeVar("_T")
 
 ANSWER_SECONDS = 5.0

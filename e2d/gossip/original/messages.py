@@ -18,19 +18,6 @@ from e2d.gob import FieldType, GobError, Limits, Structure, decode, encode
 from e2d.gossip.codec.errors import PayloadError
 from e2d.model import NodeName, NodeStatus
 
-__all__ = [
-    "GOB_LIMITS",
-    "OriginalMember",
-    "OriginalStatus",
-    "OriginalStatusTracker",
-    "StatusMessage",
-    "decode_member",
-    "decode_status",
-    "encode_member",
-    "encode_status",
-    "original_status",
-]
-
 GOB_LIMITS = Limits(size_bytes=32 * 1024, types=64, fields=64, depth=16)
 """
 What the original sends has some 300 bytes, 2 types, 9 fields and a depth of 2. Our

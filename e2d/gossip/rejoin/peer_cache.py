@@ -45,8 +45,6 @@ from e2d.files import (
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.model import Address, NodeName
 
-__all__ = ["CachedPeer", "PeerCache", "PeerCacheFile"]
-
 MAX_PEERS = 256
 """More nodes than any ring of e2d has; the file stays small."""
 

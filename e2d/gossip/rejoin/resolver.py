@@ -33,8 +33,6 @@ from e2d.config.endpoints import is_ip
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.model import Address
 
-__all__ = ["NameResolver", "Resolution", "ResolvedName", "UnresolvedName"]
-
 LOOKUP_TIMEOUT_SECONDS = 5.0
 """
 Stub resolvers retry after this time. A name that needs longer is looked up again later.

@@ -41,8 +41,6 @@ from e2d.gossip.rejoin.resolver import Resolution, ResolvedName
 from e2d.gossip.rejoin.seeds import AttemptResults, JoinAttempt, SeedChange, SeedTracker
 from e2d.model import Address, GossipState
 
-__all__ = ["KnownAddresses", "RejoinRound", "RejoinScheduler", "RejoinSettings"]
-
 _MAX_REASON_CHARACTERS = 200
 
 _STATE_ORDER = (

@@ -41,8 +41,6 @@ from e2d.config.endpoints import is_loopback
 from e2d.gossip.rejoin.resolver import Resolution, ResolvedName, UnresolvedName
 from e2d.model import Address
 
-__all__ = ["AttemptResults", "JoinAttempt", "NamedAddress", "SeedChange", "SeedTracker"]
-
 
 @define(eq=False)
 class JoinAttempt:

@@ -31,8 +31,6 @@ from e2d.model import Address, GossipMember, GossipState
 from e2d.services import Repeater
 from e2d.swim.messages import PeerAddress
 
-__all__ = ["RejoinService"]
-
 GOSSIP_POLL_SECONDS = 0.2
 """
 How often to check whether this node gossips. It begins as soon as its disk was read.

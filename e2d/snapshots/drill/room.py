@@ -9,15 +9,6 @@ from pathlib import Path
 
 from attrs import frozen
 
-__all__ = [
-    "RESERVE",
-    "DrillSkipped",
-    "Room",
-    "free_room",
-    "room_to_boot",
-    "room_to_restore",
-]
-
 _MIB = 1024 * 1024
 
 _WAL_BYTES = 128 * _MIB

@@ -42,7 +42,6 @@ from e2d.status.report import DrillReport
 if TYPE_CHECKING:
     from e2d.snapshots.drill.trial import Drill
 
-__all__ = ["DrillService"]
 
 POLL_SECONDS = 1.0
 """How often to check what the loop has seen. That asks neither etcd nor the store."""

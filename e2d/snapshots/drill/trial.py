@@ -39,8 +39,6 @@ from e2d.snapshots.key_hash import compare_keys
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
 
-__all__ = ["Drill", "DrillResult"]
-
 _T = TypeVar("_T")
 
 _WATCH_SECONDS = 1.0

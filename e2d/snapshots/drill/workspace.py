@@ -18,8 +18,6 @@ from attrs import define, field
 from e2d.files import explain_error, make_directory
 from e2d.snapshots.drill.room import DrillSkipped
 
-__all__ = ["Workspace", "remove_leftovers"]
-
 
 @define(eq=False)
 class Workspace:
