@@ -65,9 +65,9 @@ def recovery_warnings(
     if other is not None and code != Code.TWO_IN_STORE.value:
         yield StatusWarning(
             Code.TWO_IN_STORE,
-            f"another cluster, {generation_of(situation, other)}, also uses the"
-            " snapshot store, so old snapshots are not pruned: see e2d explain"
-            f" {Code.TWO_IN_STORE.value}",
+            f"{generation_of(situation, other)} also uses this cluster's"
+            " snapshot store, so old snapshots are not pruned. Decide which cluster to"
+            " keep, with e2d recover --keep",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:

@@ -116,7 +116,7 @@ class ReportTests(SynchronousTestCase):
         self.assertIn("; also E2D-W05: ", step(seen, POLICY).reason)
         situation = Situation(OLDER, POLICY)
         self.assertEqual(list(recovery_warnings(situation, "E2D-H26")), [])
-        self.assertIn("E2D-H26", next(recovery_warnings(situation, None)).text)
+        self.assertIn("E2D-H26", str(next(recovery_warnings(situation, None))))
 
 
 class KeepTests(SynchronousTestCase):
