@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from e2d.cli.daemon_access import save_snapshot_first
-from e2d.cli.following import NoProgress, Pending, follow_order, poll_status
+from e2d.cli.following import NoProgress, Pending, Progress, follow_order, poll_status
 from e2d.cli.terminal import Failed
 from e2d.cluster.wording import duration_text
 
@@ -82,7 +82,7 @@ async def follow_restarts(daemon: DaemonClient, answer: Document) -> Status:
     waited = duration_text(MEMBER_TIMEOUT_SECONDS)
     return await poll_status(
         daemon,
-        partial(_judge, answer["order"]),
+        partial(_judge, answer["order"], Progress()),
         news=partial(_news, answer["order"]),
         every=POLL_SECONDS,
         limit=MEMBER_TIMEOUT_SECONDS,
@@ -91,10 +91,12 @@ async def follow_restarts(daemon: DaemonClient, answer: Document) -> Status:
     )
 
 
-def _judge(order: int, status: Status) -> Status | Pending:
+def _judge(order: int, failures: Progress, status: Status) -> Status | Pending:
     restart, etcd = status.restart, status.etcd
     if etcd.state == "failed" and status.plan.kind == "halt":
         raise Failed(f"etcd does not start on this node: {etcd.problem}; {_STANDS}")
+    if etcd.state == "failed":  # not in the news, which extend the time limit
+        failures.tell(f"on this node: {etcd.problem}")
     if restart is None or restart.order < order:
         return Pending(f"on this node, {status.plan.reason}")
     match restart.state:
@@ -115,8 +117,6 @@ def _judge(order: int, status: Status) -> Status | Pending:
 
 def _news(order: int, status: Status) -> Iterator[str]:
     restart = status.restart
-    if status.etcd.state == "failed":
-        yield f"on this node: {status.etcd.problem}"
     if restart is None or restart.order < order:
         return
     for name in restart.skipped:

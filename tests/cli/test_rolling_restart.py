@@ -61,6 +61,15 @@ class FollowTests(SynchronousTestCase):
         self.assertRegex(self.failure(), "why; .*--cancel")
         self.assertEqual(self.printed.getvalue(), "n2 is restarting\n")
 
+    def test_failure_is_no_progress(self) -> None:
+        """Why etcd fails here is shown once, and does not extend the time limit."""
+        seen = status("running")
+        seen = evolve(seen, etcd=evolve(seen.etcd, state="failed", problem="no port"))
+        self.show(seen, 100.0)
+        self.show(seen, 21.0)
+        self.assertIn("no progress", self.failure())
+        self.assertEqual(self.printed.getvalue(), "on this node: no port\n")
+
     def test_no_daemon(self) -> None:
         """A daemon that is gone is waited for, but not for ever."""
         self.show(None, 120.0)
