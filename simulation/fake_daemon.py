@@ -193,7 +193,7 @@ def ring_member(
         name=name,
         local=False,
         address=f"10.0.0.{name[1:]}:7980",
-        rank=rank,
+        rank=rank.value,
         for_seconds=for_seconds,
         incarnation=2,
         kind="e2d",
@@ -225,7 +225,8 @@ def gossiping_report(*others: RingMemberReport) -> Report:
         problem=None,
         for_seconds=131.0,
         ranks={
-            rank: sum(each.rank is rank for each in members) for rank in GossipState
+            rank.value: sum(each.rank == rank.value for each in members)
+            for rank in GossipState
         },
         members=members,
         left_out=0,

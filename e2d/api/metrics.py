@@ -29,7 +29,6 @@ from e2d.model import (
     EtcdMember,
     EtcdRole,
     EtcdStatus,
-    GossipState,
     JobKind,
     RingTraffic,
 )
@@ -398,14 +397,14 @@ def ring_metrics(ring: RingReport) -> Iterator[Metric]:
     )
 
 
-def _ring_members(counts: Mapping[GossipState, int]) -> Metric:
+def _ring_members(counts: Mapping[str, int]) -> Metric:
     family = GaugeMetricFamily(
         "e2d_gossip_members",
         "Nodes in the gossip ring, this one included, by their state.",
         labels=["rank"],
     )
-    for state, number in counts.items():
-        family.add_metric([state.value], number)
+    for rank, number in counts.items():
+        family.add_metric([rank], number)
     return family
 
 

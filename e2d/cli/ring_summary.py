@@ -10,7 +10,6 @@ from collections.abc import Iterator
 
 from e2d.cli.text import format_list, truncated
 from e2d.cluster.wording import duration_text
-from e2d.model import GossipState
 from e2d.status.ring_report import RingMemberReport, RingReport
 
 NAME_WIDTH = 32
@@ -29,12 +28,12 @@ The status mentions health scores from here on.
 1 is usual for a while after a restart, when a node has to refute that it is dead.
 """
 
-NAMED_RANKS = (GossipState.SUSPECT, GossipState.DEAD, GossipState.FORGOTTEN)
+NAMED_RANKS = ("suspect", "dead", "departed")
 """The status names the nodes of these ranks."""
 
-RANKS = (GossipState.ALIVE, *NAMED_RANKS, GossipState.LEFT)
+RANKS = ("alive", *NAMED_RANKS, "left")
 
-PRESENT_RANKS = (GossipState.ALIVE, GossipState.SUSPECT)
+PRESENT_RANKS = ("alive", "suspect")
 
 FOREIGN_KINDS = (
     ("of another cluster", ("e2d",)),
@@ -61,7 +60,7 @@ def ring_summary(ring: RingReport) -> str:
     if ranks is None:
         why = " yet" if ring.problem is None else f": {ring.problem}"
         return f"this node is not in the gossip ring{why}"
-    counts = [f"{ranks[rank]} {rank.value}" for rank in RANKS if ranks.get(rank)]
+    counts = [f"{ranks[rank]} {rank}" for rank in RANKS if ranks.get(rank)]
     sealed = "encrypted" if ring.encrypted else "not encrypted"
     return f"{', '.join(counts) or 'no nodes'}; {sealed}"
 
@@ -96,11 +95,11 @@ def _missing_nodes(ring: RingReport) -> Iterator[str]:
         texts = [
             f"{node_name(each)} ({each.address}) for {duration_text(each.for_seconds)}"
             for each in ring.members or ()
-            if each.rank is rank
+            if each.rank == rank
         ]
         if texts:
             total = (ring.ranks or {}).get(rank, 0)
-            yield f"{rank.value}: {format_list(texts, total, MAX_SHOWN)}"
+            yield f"{rank}: {format_list(texts, total, MAX_SHOWN)}"
 
 
 def _foreign_nodes(ring: RingReport) -> Iterator[str]:

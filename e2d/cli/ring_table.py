@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from e2d.cli.ring_summary import node_name, ring_remarks, ring_summary
 from e2d.cli.text import Line, Tone, aligned, printable, truncated
 from e2d.cluster.wording import duration_text
-from e2d.model import GossipState
 from e2d.status.ring_report import RingMemberReport, RingReport
 
 VERSION_WIDTH = 16
@@ -29,9 +28,9 @@ COLUMNS = (
 )
 
 TONES = {
-    GossipState.SUSPECT: Tone.CAUTION,
-    GossipState.DEAD: Tone.BAD,
-    GossipState.FORGOTTEN: Tone.CAUTION,
+    "suspect": Tone.CAUTION,
+    "dead": Tone.BAD,
+    "departed": Tone.CAUTION,
 }
 
 
@@ -46,9 +45,7 @@ def member_lines(ring: RingReport, *, everybody: bool) -> list[Line]:
     ]
     if ring.members is None:
         return lines
-    shown = [
-        each for each in ring.members if everybody or each.rank is not GossipState.LEFT
-    ]
+    shown = [each for each in ring.members if everybody or each.rank != "left"]
     hidden = len(ring.members) - len(shown)
     if hidden:
         lines.append(Line(f"{hidden} left the gossip ring; --all shows them"))
@@ -66,7 +63,7 @@ def _table(members: Sequence[RingMemberReport]) -> Iterator[Line]:
 def _row(member: RingMemberReport) -> Sequence[str]:
     return (
         node_name(member),
-        member.rank.value,
+        member.rank,
         duration_text(member.for_seconds),
         _known(member.status),
         printable(member.address),

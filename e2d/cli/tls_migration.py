@@ -9,7 +9,6 @@ from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.terminal import print_json
 from e2d.cli.text import printable
 from e2d.cluster.tls_migration import MemberStage, next_action, stage_of
-from e2d.model import GossipState
 from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
 from e2d.status.json_form import Document
@@ -70,7 +69,7 @@ def _member(member: Member, status: Status) -> MemberStage:
     nodes = [
         each
         for each in (ring and ring.members) or ()
-        if each.member_id == member.member_id and each.rank is GossipState.ALIVE
+        if each.member_id == member.member_id and each.rank == "alive"
     ]
     runs = any(each.status in {"running", "learning"} for each in nodes)
     return MemberStage(

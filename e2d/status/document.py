@@ -6,7 +6,8 @@ them. IDs are strings in the form that etcd's tools print, and durations are sec
 Unknown values are ``null``, and never left out.
 
 A command may talk to an older daemon. So each new field needs a default, here and in
-the classes of `e2d.status.report` that are used here.
+the classes of `e2d.status.report` that are used here. It may also talk to a newer one.
+So words such as states are strings here, never enums.
 """
 
 from __future__ import annotations

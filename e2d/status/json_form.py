@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from enum import Enum
 from functools import cache
 from types import NoneType, UnionType
 from typing import Any, TypeVar, cast, get_args, get_origin, get_type_hints
@@ -27,12 +26,10 @@ def to_json(value: object) -> Any:  # noqa: ANN401 - any value of JSON
         case datetime():
             whole = value.astimezone(UTC).replace(microsecond=0, tzinfo=None)
             return f"{whole.isoformat()}Z"
-        case Enum():
-            return value.value
         case tuple() | list():
             return [to_json(each) for each in value]
         case Mapping():
-            return {to_json(key): to_json(each) for key, each in value.items()}
+            return {key: to_json(each) for key, each in value.items()}
         case _ if has(type(value)):
             return {name: to_json(getattr(value, name)) for name in _names(type(value))}
         case _:
@@ -75,8 +72,6 @@ def _read_single(kind: type, value: object) -> object:
         if moment.tzinfo is None:
             raise ValueError("a time without a zone")
         return moment
-    if issubclass(kind, Enum):
-        return kind(value)
     return value if (kind, type(value)) == (float, int) else _of_type(kind, value)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from e2d.model import GossipState, RingTraffic
+from e2d.model import RingTraffic
 
 
 @frozen(kw_only=True)
@@ -15,7 +15,7 @@ class RingMemberReport:
     One node of the ring; ids as etcd's tools print them.
 
     :param address: where it gossips.
-    :param rank: its state in the ring.
+    :param rank: its state in the ring, as the value of a `e2d.model.GossipState`.
     :param for_seconds: how long this e2d has seen it in that state.
     :param kind: ``e2d``; ``original``; ``unreadable`` if this version can't decode its
         metadata; ``silent`` if it has none.
@@ -30,7 +30,7 @@ class RingMemberReport:
     name: str
     local: bool
     address: str
-    rank: GossipState
+    rank: str
     for_seconds: float
     incarnation: int
     kind: str
@@ -84,7 +84,7 @@ class RingReport:
     problem: str | None
     for_seconds: float | None
     encrypted: bool
-    ranks: Mapping[GossipState, int] | None
+    ranks: Mapping[str, int] | None
     members: tuple[RingMemberReport, ...] | None
     left_out: int
     unmet: tuple[str, ...]

@@ -102,9 +102,9 @@ def _sorted(
     )
 
 
-def _count(members: Sequence[GossipMember]) -> dict[GossipState, int]:
+def _count(members: Sequence[GossipMember]) -> dict[str, int]:
     counts = Counter(member.gossip_state for member in members)
-    return {state: counts[state] for state in _ORDER}
+    return {state.value: counts[state] for state in _ORDER}
 
 
 def _members(
@@ -119,7 +119,7 @@ def _members(
                 name=member.name,
                 local=member.name == local,
                 address=str(member.address),
-                rank=member.gossip_state,
+                rank=member.gossip_state.value,
                 for_seconds=max(0.0, now - member.since),
                 incarnation=member.incarnation,
                 kind="silent",

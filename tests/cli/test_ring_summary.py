@@ -63,7 +63,7 @@ class RingLinesTests(SynchronousTestCase):
         ]
         ring = ring_of(*dead)
         assert ring.ranks is not None
-        ring = evolve(ring, ranks={**ring.ranks, GossipState.DEAD: 100}, left_out=93)
+        ring = evolve(ring, ranks={**ring.ranks, "dead": 100}, left_out=93)
         _counts, line = shown(ring)
         self.assertTrue(line.endswith("n6 (10.0.0.6:7980) for 1 m and 95 more"), line)
 

@@ -110,6 +110,13 @@ class StatusTests(SynchronousTestCase):
         document["new"] = document["cluster"]["members"][0]["new"] = [1]
         self.assertEqual(from_json(Status, document), status_of(full_report()))
 
+    def test_newer_rank(self) -> None:
+        """A rank that is not known does not keep commands from reading the status."""
+        document = sent(full_report())
+        ring = document["gossip"]
+        ring["members"][0]["rank"], ring["ranks"]["resting"] = "resting", 1
+        self.assertEqual(to_json(from_json(Status, document)), document)
+
     def assert_refused(self, **changes: object) -> None:
         """A status with these fields is not read."""
         document = {**sent(full_report()), **changes}

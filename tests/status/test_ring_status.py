@@ -101,7 +101,7 @@ class RingReportTests(SynchronousTestCase):
             name="n1",
             local=True,
             address="10.0.0.1:7980",
-            rank=GossipState.ALIVE,
+            rank="alive",
             for_seconds=10.0,
             incarnation=3,
             kind="e2d",
@@ -149,13 +149,7 @@ class RingReportTests(SynchronousTestCase):
         told = view(member("n1"), member("n2"), member("n3", GossipState.LEFT))
         self.assertEqual(
             ring_report(told, NOW, LOCAL).ranks,
-            {
-                GossipState.ALIVE: 2,
-                GossipState.SUSPECT: 0,
-                GossipState.DEAD: 0,
-                GossipState.FORGOTTEN: 0,
-                GossipState.LEFT: 1,
-            },
+            {"alive": 2, "suspect": 0, "dead": 0, "departed": 0, "left": 1},
         )
 
     def test_original(self) -> None:
@@ -212,7 +206,7 @@ class RingReportTests(SynchronousTestCase):
         self.assertEqual(len(report.members), MEMBERS_REPORTED)
         self.assertTrue(report.members[0].local)
         self.assertEqual(report.left_out, 3)
-        self.assertEqual(report.ranks[GossipState.ALIVE], MEMBERS_REPORTED + 3)
+        self.assertEqual(report.ranks["alive"], MEMBERS_REPORTED + 3)
 
     def test_time_is_never_negative(self) -> None:
         """A view that is newer than the report's clock is of now."""
