@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 from attrs import frozen
 
-from e2d.api.documents import Document
+from e2d.status.json_form import Document
 
 JSON = "application/json"
 TEXT = "text/plain; charset=utf-8"

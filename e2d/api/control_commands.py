@@ -12,7 +12,6 @@ from datetime import datetime
 from attrs import asdict
 
 from e2d.api.documents import (
-    Document,
     pause_document,
     preview_document,
     snapshot_document,
@@ -42,6 +41,7 @@ from e2d.interfaces import (
     KeyChangeRefused,
 )
 from e2d.model import KeySurvey, NodeKeys, format_id
+from e2d.status.json_form import Document
 
 
 def node_commands(

@@ -11,16 +11,6 @@ from e2d.status.document import Decisions, Paused, Snapshot, status_of
 from e2d.status.json_form import Document, to_json
 from e2d.status.report import Decision, Report
 
-__all__ = [
-    "Document",
-    "decisions_document",
-    "pause_document",
-    "preview_document",
-    "readiness_document",
-    "snapshot_document",
-    "status_document",
-]
-
 
 def status_document(report: Report) -> Document:
     """``/status``: everything about this node."""

@@ -13,7 +13,7 @@ from attrs import evolve, frozen
 
 from twisted.internet.defer import CancelledError
 
-from e2d.api.documents import Document, preview_document
+from e2d.api.documents import preview_document
 from e2d.cli.daemon_access import DaemonLocation, save_snapshot_first, socket_candidates
 from e2d.cli.daemon_client import DaemonClient, find_daemon
 from e2d.cli.following import Progress, follow_order
@@ -30,6 +30,7 @@ from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSourc
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.work_directory import WorkDirectory
 from e2d.status.document import Status
+from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data
 from e2d.tap.offline import OfflineNode, offline_node
 

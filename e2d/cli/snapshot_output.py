@@ -6,7 +6,6 @@ import json
 import sys
 from collections.abc import AsyncIterable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
 
 import click
 from attrs import asdict
@@ -18,8 +17,7 @@ from e2d.cli.terminal import print_lines
 from e2d.cli.text import Line, Tone, format_count, format_size, format_time, printable
 from e2d.model import format_id
 from e2d.snapshots.fetching import Backup
-
-Document = dict[str, Any]
+from e2d.status.json_form import Document
 
 
 def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:

@@ -37,11 +37,10 @@ from e2d.cli.terminal import (
 )
 from e2d.cli.text import format_count, printable
 from e2d.config import needs
-from e2d.interfaces import StoreError
+from e2d.interfaces import SnapshotFailed, StoreError
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
-from e2d.snapshots.taking import SnapshotFailed
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration

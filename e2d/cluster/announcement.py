@@ -148,15 +148,12 @@ def own_state(
     *,
     before: PeerState | None,
     invitation: Invitation | None,
-    store_fails: bool = False,
 ) -> PeerState:
     """
     What the nodes of this cluster hear now.
 
     :param before: what they heard last.
     :param invitation: the seat that this node offers; None if it offers none.
-    :param store_fails: whether it cannot write the heartbeat. It then reports no store,
-        so that another node does: a cluster without a heartbeat looks lost.
     """
     observation = situation.observation
     data, member = own_data(observation, situation.policy)
@@ -164,12 +161,14 @@ def own_state(
     if running and before is not None and before.data is DataKind.HOLDS:
         # etcd runs on the data and did not answer: nothing has changed.
         member = before.member
+    # Then another node writes the heartbeat: a cluster without one looks lost.
+    hides_store = observation.store_fails and observation.quorum
     return PeerState(
         data=data,
         member=member,
         required_size=situation.policy.required_size,
         bootstrap_record=observation.bootstrap_record,
-        store=None if store_fails and observation.quorum else situation.policy.store,
+        store=None if hides_store else situation.policy.store,
         paused=situation.pause is not None,
         unanswered=tuple(
             sorted(

@@ -182,7 +182,6 @@ class ConvergenceService(Service):
                 situation,
                 before=None if before is None else before.state,
                 invitation=invitation(situation.membership),
-                store_fails=situation.observation.store_fails,
             ),
             lineage=own_lineage(situation.observation),
         )

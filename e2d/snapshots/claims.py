@@ -32,7 +32,7 @@ from e2d.archive.signatures import (
 from e2d.cluster.recovery.documents import proposal_from_json, proposal_to_json
 from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, ObjectMissing, StoreError
 from e2d.model import GIVEN_FILE, FoundingClaim, RestoreClaim, SnapshotSource
-from e2d.snapshots.fetching import read_document
+from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 
 FORMAT = 1

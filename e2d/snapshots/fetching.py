@@ -39,15 +39,6 @@ from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import all_catalogues, catalogue_in, outline_of
 
-__all__ = [
-    "Backup",
-    "SnapshotFetcher",
-    "catalogue_in",
-    "create_private_file",
-    "find_manifest",
-    "read_document",
-]
-
 _PIECE_BYTES = 1024 * 1024
 
 _MAX_CANDIDATES = 8

@@ -21,7 +21,6 @@ from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import (
     ISnapshotControl,
-    ISnapshotStore,
     SnapshotFailed,
 )
 from e2d.services import Repeater
@@ -79,7 +78,6 @@ class SnapshotService(Service):
     _clock: IReactorTime
     _wall_clock: Callable[[], datetime]
     _taker: SnapshotTaker
-    _store: ISnapshotStore
     _pruner: Pruner
     _is_responsible: Callable[[], bool]
     _may_prune: Callable[[], bool]

@@ -86,15 +86,6 @@ from e2d.snapshots.maintenance import remove_unfinished
 from e2d.snapshots.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.store_wrappers import RateLimitedUpload
 
-__all__ = [
-    "NotFound",
-    "NotReady",
-    "SnapshotFailed",
-    "SnapshotSettings",
-    "SnapshotTaker",
-    "TakenSnapshot",
-]
-
 _MAX_KEYS = 1000
 """More than `e2d.cluster.etcd_keys` ever has."""
 

@@ -143,7 +143,6 @@ def backup_parts(
         clock=reactor,
         wall_clock=wall_clock,
         taker=taker,
-        store=store,
         pruner=make_pruner(configuration, store),
         is_responsible=duties.takes_snapshots,
         may_prune=duties.may_prune,

@@ -31,7 +31,8 @@ from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import EtcdSettings
-from e2d.etcd.process.supervisor import EtcdSupervisor, SupervisionLimits
+from e2d.etcd.process.lifecycle import SupervisionLimits
+from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.etcd.process.upgrades import PeerEtcd
 from e2d.files import RunInPool
 from e2d.interfaces import (

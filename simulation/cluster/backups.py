@@ -100,7 +100,6 @@ def make_backups(
         clock=clock,
         wall_clock=daemon.wall_clock,
         taker=taker,
-        store=store,
         pruner=Pruner(store, _RETENTION),
         is_responsible=duties.takes_snapshots,
         may_prune=duties.may_prune,

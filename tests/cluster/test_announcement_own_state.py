@@ -67,9 +67,9 @@ class OwnStateTests(SynchronousTestCase):
 
     def test_store_fails(self) -> None:
         """A member that cannot write the heartbeat leaves it to the next one."""
-        situation = Situation(cluster(), evolve(THREE, store="s3"))
-        state = own_state(situation, before=None, invitation=None, store_fails=True)
-        self.assertIsNone(state.store)
+        policy, failing = evolve(THREE, store="s3"), evolve(cluster(), store_fails=True)
+        self.assertEqual(said(cluster(), policy=policy).store, "s3")
+        self.assertIsNone(said(failing, policy=policy).store)
 
     def test_whole(self) -> None:
         """Everything that decisions of others need."""

@@ -22,7 +22,8 @@ from e2d.config.endpoints import Endpoint
 from e2d.config.sections.etcd import EtcdOptions, Metrics, MetricsDetail
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import EtcdSettings
-from e2d.etcd.process.supervisor import EtcdSupervisor, SupervisionLimits
+from e2d.etcd.process.lifecycle import SupervisionLimits
+from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import (
     Address,

@@ -181,7 +181,6 @@ class Saving:
             clock=self.clock,
             wall_clock=self.wall_clock,
             taker=self.taker,
-            store=self.store,
             pruner=Pruner(self.store, self.retention),
             is_responsible=lambda: self.appointed,
             may_prune=lambda: self.may_prune,

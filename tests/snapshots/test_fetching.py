@@ -20,8 +20,9 @@ from e2d.archive.names import SnapshotName
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, StoreError
 from e2d.snapshots.directory import DirectoryStore
-from e2d.snapshots.fetching import SnapshotFetcher, catalogue_in
+from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
+from e2d.snapshots.listing import catalogue_in
 from e2d.snapshots.maintenance import Rekeyer
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack

@@ -61,8 +61,6 @@ from e2d.model import (
 from e2d.rpc import methods
 from e2d.rpc.methods import Fields, Method, Reply
 
-__all__ = ["ClientTLS", "EtcdClient", "Login", "Timeouts"]
-
 _MAX_PAGE = 10_000
 _PROBE_KEY = b"/.e2d/"
 """The key that is read to prove quorum, whether it exists or not."""

@@ -72,8 +72,6 @@ from e2d.model import (
 from e2d.model.trust import TrustedCAs
 from e2d.services import Backoff
 
-__all__ = ["EtcdSupervisor", "SupervisionLimits"]
-
 _LINES_KEPT = 200
 _LOG_READ_SECONDS = 2.0
 _COMPARISON_END_SECONDS = 2.0

@@ -26,6 +26,7 @@ from e2d.interfaces import (
 )
 from e2d.model import JobProgress, Revision
 from e2d.services import Repeater
+from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
     RESERVE,
     DrillSkipped,
@@ -34,7 +35,7 @@ from e2d.snapshots.drill.room import (
     room_to_restore,
 )
 from e2d.snapshots.drill.workspace import Workspace
-from e2d.snapshots.fetching import Backup, SnapshotFetcher, read_document
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.key_hash import compare_keys
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages

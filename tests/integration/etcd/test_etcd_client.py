@@ -10,7 +10,9 @@ from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
 
-from e2d.etcd.client.etcd_client import ClientTLS, EtcdClient, Login, Timeouts
+from e2d.etcd.client.connection import ClientTLS, Timeouts
+from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.session import Login
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract

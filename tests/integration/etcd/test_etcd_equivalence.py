@@ -16,7 +16,8 @@ from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
 
-from e2d.etcd.client.etcd_client import EtcdClient, Timeouts
+from e2d.etcd.client.connection import Timeouts
+from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import IEtcdClient
 from tests.harness.etcds import STEADY, EtcdLine, Etcds, Node, find_lines
 from tests.harness.lockstep import FakeSide, RealSide

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from twisted.internet.defer import CancelledError, Deferred
 
-from e2d.etcd.client.etcd_client import ClientTLS, EtcdClient
+from e2d.etcd.client.connection import ClientTLS
+from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import EtcdUnavailable, JobFailed
 from e2d.model import Address
