@@ -16,7 +16,7 @@ import math
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from typing import IO, TYPE_CHECKING, Any, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Protocol, TypeVar
 
 import click
 from attrs import define, frozen
@@ -25,7 +25,6 @@ from e2d.cli.terminal import Failed, Unreachable
 from e2d.cli.text import printable
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
     from e2d.interfaces import IDaemonReactor
     from e2d.status.document import Status
 
@@ -67,8 +66,17 @@ class Progress:
         self._last = words
 
 
+class _Daemon(Protocol):
+    """What polling needs of `e2d.cli.daemon_client.DaemonClient`."""
+
+    @property
+    def reactor(self) -> IDaemonReactor: ...
+
+    async def status(self) -> Status: ...
+
+
 async def poll_status(
-    daemon: DaemonClient,
+    daemon: _Daemon,
     judge: Callable[[Status], _R | Pending],
     *,
     every: float,
