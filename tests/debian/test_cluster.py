@@ -83,7 +83,10 @@ class ClusterTests(DebianTestCase):
     def reboot_the_leader(self) -> None:
         """It is stopped in order, and comes back as the same member."""
         (leader,) = [
-            each for each in self.hosts if ", leader," in each.unit("StatusText")
+            each
+            for each in self.hosts
+            if f" {each.status()['node']['name']} is the leader"
+            in each.unit("StatusText")
         ]
         members = leader.sh("etcdctl member list")
         leader.reboot()

@@ -157,7 +157,7 @@ class TroubleTests(ClusterTestCase):
         broken = cluster[str(restarting(leader))]
         self.assertEqual(done.code, 1)
         self.assertIn(broken.name, done.err.splitlines()[-1])
-        blocked = f"blocked: the etcd of {broken.name}"
+        blocked = f"blocked: etcd does not start on {broken.name}"
         until(
             "the status says so",
             lambda: blocked in leader.e2d("status").out,
