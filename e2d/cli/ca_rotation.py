@@ -182,8 +182,8 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         news=news,
         every=POLL_SECONDS,
         limit=IDLE_TIMEOUT_SECONDS,
-        too_long="no progress: {}; see e2d status there. The step stays in force, and"
-        " goes on once that is fixed",
+        too_long="no progress: {}; see e2d status there. The step stays active, and"
+        " continues once that is fixed",
         daemon_may_restart=True,
     )
 

@@ -26,7 +26,7 @@ MEMBER_TIMEOUT_SECONDS = 120.0
 POLL_SECONDS = 0.5
 
 _STANDS = (
-    "the rolling restart stays in force until you run e2d restart --rolling --cancel"
+    "the rolling restart stays active until you run e2d restart --rolling --cancel"
 )
 
 _BETWEEN_RUNS = frozenset({"stopping", "absent", "starting"})

@@ -168,7 +168,7 @@ def _next_leader(membership: Membership, leader: MemberID) -> MemberID | None:
 
 def _wait(case: _Removal, forbidden: str | None) -> Wait:
     because = forbidden or case.waits_for
-    what = "will be removed" if case.due else "will be removed if this lasts"
+    what = "is due for removal" if case.due else "will be removed if this lasts"
     return Wait(
         code=Code.CHANGING,
         reason=f"member {title(case.view.member)} {what} ({case.reason.value}:"
