@@ -97,3 +97,4 @@ class PageTests(SynchronousTestCase):
             text = page_text(source)
             self.assertEqual(re.findall(r"``|\*\*|:\w+:|^\.\. |::$|==", text), [], code)
             self.assertLessEqual(max(map(len, text.splitlines())), WIDTH, code)
+            self.assertNotIn("\n- ", source, f"{code}: list items begin with *")
