@@ -65,5 +65,6 @@ async def _reexec(daemon: DaemonClient) -> str:
         daemon.reactor,
         daemon.reexec(),
         follow,
-        advice="a takeover cannot be stopped, and e2d status shows which version runs",
+        advice="e2d restarts itself with the installed version, which cannot be undone;"
+        " e2d status shows which version of e2d runs",
     )

@@ -281,6 +281,7 @@ def _details(status: Status) -> Iterator[str]:
     yield f"e2d has pid {node.pid} and checks again in {wait}"
     process = "is not running" if etcd.pid is None else f"has pid {etcd.pid}"
     adopted = ", adopted from an earlier e2d" if etcd.adopted else ""
-    yield f"etcd {process}, {format_count(etcd.starts, 'start')}{adopted}"
+    starts = format_count(etcd.starts, "time")
+    yield f"etcd {process}, started {starts} since e2d's start{adopted}"
     if member is not None:
         yield f"raft term {member.raft_term}, index {member.raft_index}"

@@ -120,7 +120,7 @@ def record_member(situation: Situation) -> Plan | None:
         return None
     return Plan(
         steps=(RecordMember(member_id=status.member_id),),
-        reason="etcd is serving for the first time since it was started on this node",
+        reason="etcd is serving: record this node's member ID on disk",
         look_again=situation.policy.turn_interval,
     )
 

@@ -194,8 +194,8 @@ class Restorer:
             if request.old_serves:
                 raise
             self._log.warn(
-                "Restoring without first testing that etcd starts on the restored"
-                " data: {reason}",
+                "The restore continues. Only its trial start of etcd is skipped, for"
+                " lack of room for a second copy: {reason}",
                 reason=str(error),
             )
             return None

@@ -92,7 +92,10 @@ class Rotation:
         if self.restarting and not lines:
             lines.append("a member is not back from its restart")
         if not self._is_backed(order.goal) and not lines:
-            lines.append(f"{self.name} has no quorum")
+            lines.append(
+                f"the rotation continues when {self.name} has quorum again: see e2d"
+                " status"
+            )
         return [self.paused, *lines] if lines and self.paused else lines
 
     def _ahead(self, report: TrustReport, stage: Stage) -> int:

@@ -222,7 +222,7 @@ class Drill:
             await self._run_in_pool(lambda: os.unlink(snapshot))
             report(JobProgress(f"starting etcd on {backup.title}"))
             async with self._tools.boot(data) as client:
-                report(JobProgress(f"comparing the keys of {backup.title}"))
+                report(JobProgress(f"verifying the restored keys of {backup.title}"))
                 not_compared = await compare_keys(client, backup.manifest)
                 too_large = await self._tools.try_out(client)
             if too_large is not None:
