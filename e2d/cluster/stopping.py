@@ -2,23 +2,37 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from e2d.cluster.diagnosis.quorum import newest_voter_list
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
-from e2d.model import EtcdMember, EtcdRole, GossipState, NodeStatus
+from e2d.model import (
+    EtcdMember,
+    EtcdRole,
+    GossipMember,
+    GossipState,
+    NodeName,
+    NodeStatus,
+)
 
 _ENDS = frozenset({NodeStatus.STOPPING, NodeStatus.FAILED})
 
 
-def safe_to_stop(situation: Situation) -> bool:
+def safe_to_stop(situation: Situation, ring: Sequence[GossipMember] = ()) -> bool:
     """
     Whether a serving majority remains when this node stops.
 
     Unknown counts as false. So does an alarm, since the cluster takes no writes then.
+
+    :param ring: the gossip ring now. The situation may be seconds older, since a turn
+        waits for etcd when the leader has died. A voter does not count if its node was
+        live then and is suspect or gone now. One without e2d counts by its answer.
     """
+    doubted = {each.name for each in ring if each.gossip_state is not GossipState.ALIVE}
     observation = situation.observation
     if observation.list_denied:
-        return not observation.alarms and _others_serve(situation)
+        return not observation.alarms and _others_serve(situation, doubted)
     status = observation.status
     if observation.members is None or observation.alarms != () or status is None:
         return False
@@ -30,12 +44,14 @@ def safe_to_stop(situation: Situation) -> bool:
     others = [
         view
         for view in membership.voters
-        if not view.local and member_serves(view, membership)
+        if not view.local
+        and member_serves(view, membership)
+        and (view.peer is None or view.peer.name not in doubted)
     ]
     return len(others) > len(membership.voters) // 2
 
 
-def _others_serve(situation: Situation) -> bool:
+def _others_serve(situation: Situation, doubted: set[NodeName]) -> bool:
     """
     The same without access to etcd, by the data on this disk and by the ring.
 
@@ -54,7 +70,9 @@ def _others_serve(situation: Situation) -> bool:
     serving = [
         member_id
         for member_id, peer in holders.items()
-        if peer.gossip_state is GossipState.ALIVE and peer.status is NodeStatus.RUNNING
+        if peer.gossip_state is GossipState.ALIVE
+        and peer.status is NodeStatus.RUNNING
+        and peer.name not in doubted
     ]
     voters = {each.member_id for each in voter_list.voters}.union(holders)
     return len(serving) > len(voters) // 2

@@ -97,12 +97,13 @@ class Reporter:
         if situation is None:
             return report
         seen, keys = situation.observation, self._loop.last_keys
+        ring = () if self._ring is None else self._ring.view().members or ()
         return evolve(
             report,
             node=evolve(self._node, name=seen.local_name, node_id=seen.node_id),
             data=describe_data(seen.data),
             pause=situation.pause,
-            safe_to_stop=report.loop.problem is None and safe_to_stop(situation),
+            safe_to_stop=report.loop.problem is None and safe_to_stop(situation, ring),
             recovery=recovery_report(situation, self._step_runner.restores),
             restart=restart_report(situation),
             last_snapshot=None if keys is None else keys.snapshot,

@@ -374,6 +374,22 @@ class SafeToStopTests(SynchronousTestCase):
         alone = evolve(seen, gossip=None, voter_list=voter_list(1))
         self.assertFalse(safe_to_stop(Situation(alone, THREE)))
 
+    def test_doubted_since_the_turn(self) -> None:
+        """A voter that answered does not count once the ring doubts its node."""
+        denied = evolve(
+            cluster(3), members=None, list_denied=True, voter_list=voter_list(1, 2, 3)
+        )
+        for seen in (cluster(3), denied):
+            for state in GossipState:
+                ring = with_gossip_state(seen, 3, state).gossip
+                safe = safe_to_stop(Situation(seen, THREE), ring)
+                self.assertEqual(safe, state is GossipState.ALIVE, state)
+
+    def test_answers_although_its_e2d_is_dead(self) -> None:
+        """The doubt ends with the first turn that finds e2d dead and etcd well."""
+        seen = with_gossip_state(cluster(3), 3, GossipState.DEAD)
+        self.assertTrue(safe_to_stop(Situation(seen, THREE), seen.gossip))
+
     def test_without_a_leader(self) -> None:
         """Without a leader no member may stop."""
         answers = {member_id(each): status(each, leader=None) for each in (2, 3)}

@@ -59,6 +59,16 @@ class LossTests(NodesCase):
         self.assertFalse(self.nodes[second].view.report().safe_to_stop)
         self.assertFalse(self.nodes[third].view.report().safe_to_stop)
 
+    def test_not_safe_to_stop_before_the_next_turn(self) -> None:
+        """The report does not wait for a turn to doubt a voter that is suspect."""
+        first, second, _ = (self.nodes[host] for host in self.form())
+        turns = first.view.report().loop.turns
+        self.ring.cut_off(second.membership)
+        report = first.view.report()
+        self.assertEqual((report.safe_to_stop, report.loop.turns), (False, turns))
+        self.ring.heal()
+        self.assertTrue(first.view.report().safe_to_stop)
+
     def test_replaced(self) -> None:
         """Who is dead for long gives way to a new machine, and nothing is lost."""
         gone, *rest = self.form()
