@@ -44,6 +44,12 @@ SAVE_TIMEOUT_SECONDS = 2.0
 The limit when the service stops. A hanging disk costs only a few remembered addresses.
 """
 
+QUIET_SECONDS = 10.0
+"""
+Seeds that don't answer are not logged for so long after the first round, since nodes
+start a little apart. Those that still don't are logged in the next round.
+"""
+
 
 @define(eq=False, kw_only=True)
 class RejoinService(Service):
@@ -76,6 +82,7 @@ class RejoinService(Service):
     _peer_cache: PeerCache | None = field(default=None, init=False)
     _loading: bool = field(default=False, init=False)
     _last_round: float | None = field(default=None, init=False)
+    _quiet_until: float | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._repeater = Repeater(
@@ -233,6 +240,11 @@ class RejoinService(Service):
         )
 
     def _log_seed_changes(self) -> None:
+        now = self._clock.seconds()
+        if self._quiet_until is None:
+            self._quiet_until = now + QUIET_SECONDS
+        if now < self._quiet_until:
+            return
         for change in self._scheduler.seed_changes():
             if change.problem is None:
                 self._log.info("Reached the gossip peer {seed}", seed=str(change.seed))

@@ -155,6 +155,15 @@ class RejoinServiceTests(RejoinTestCase):
         self.eventually(lambda: two.joiner.unreached_addresses() == (), 31.0)
         self.assertEqual(two.said("Reached the gossip peer 10.0.0.1:7980"), ["info"])
 
+    def test_starts_a_little_later(self) -> None:
+        """Nothing is logged of a seed that is only some seconds late."""
+        two = self.joining(2, seed(1))
+        self.network.advance(5.0)
+        self.assertEqual(two.joiner.unreached_addresses(), (seed(1),))
+        self.start(1)
+        self.network.advance(60.0)
+        self.assertEqual((two.joiner.unreached_seeds(), two.lines), ((), []))
+
     def test_falls_silent(self) -> None:
         """
         A seed is unreached as soon as the ring has lost it, before the next round.
