@@ -201,6 +201,7 @@ class _Outage:
     :ivar cause: the current cause.
     :ivar over_at: None while it lasts.
     :ivar spent: seconds by code and remedy: see Note [No false alarm].
+    :ivar lasted: seconds by code, added up.
     """
 
     began: float
@@ -212,6 +213,7 @@ class _Outage:
     remind_at: float = 0.0
     over_at: float | None = None
     spent: dict[tuple[str | None, str | None], float] = field(factory=dict)
+    lasted: dict[str | None, float] = field(factory=dict)
 
     def should_log(self, cause: Cause, now: float) -> bool:
         """Take note of the current cause, and say whether to log it now."""
@@ -280,7 +282,8 @@ class PlanLog:
         if self._outage is None or self._last is None:
             return
         (last, at), spent = self._last, self._outage.spent
-        key = (last.code, last.remedy)
+        key, lasted = (last.code, last.remedy), self._outage.lasted
+        lasted[last.code] = lasted.get(last.code, 0.0) + now - at
         if last.usual_seconds or last.code in TRANSIENT_CODES:
             spent[key] = spent.get(key, 0.0) + now - at
 
@@ -320,7 +323,7 @@ class PlanLog:
         if not outage.should_log(cause, now) or not self._may_write(kind, now):
             return
         outage.mark_logged(cause, now)
-        lasted = now - outage.began
+        lasted = outage.lasted.get(code, 0.0)
         is_long = lasted >= FIRST_REMINDER or (report.remedy and report.usual_seconds)
         fields = {
             "code": code,

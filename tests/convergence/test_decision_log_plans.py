@@ -93,7 +93,7 @@ class PlanLogTests(SynchronousTestCase):
         self.assertEqual(
             self.tell(HALTED),
             [
-                "E2D-H13 after 10 m: not heard: n2, n3. What to do: start the other"
+                "E2D-H13: not heard: n2, n3. What to do: start the other"
                 " members (e2d explain E2D-H13)"
             ],
         )
@@ -133,6 +133,12 @@ class PlanLogTests(SynchronousTestCase):
         """The time of other causes does not count, and its own adds up."""
         self.warnings(600, STARTING)
         self.assertEqual(self.warnings(25, USUAL, ADDS)[0][0], 620.0)
+
+    def test_time_of_the_code(self) -> None:
+        """A line says how long its own code has lasted, not the whole outage."""
+        self.warnings(55, STARTING)
+        texts = [text.partition(":")[0] for _at, text in self.warnings(75, USUAL)]
+        self.assertEqual(texts, ["E2D-W05 after 10 s", "E2D-W05 after 1 m 10 s"])
 
     def test_warning_after_many_lines(self) -> None:
         """Information does not use up the lines that a warning needs."""
