@@ -222,9 +222,9 @@ def resumed_text(pause: Paused | None, others: Sequence[str] = ()) -> str:
     if pause is None:
         return printable(f"there was no pause{' on this node' if others else ''}{rest}")
     end = pause_end(pause)
-    until = "" if end is None else f" until {end}"
-    reason = f": {pause.reason}" if pause.reason else ""
-    return printable(f"ended the pause by {pause.by}{until}{reason}{rest}")
+    until = "" if end is None else f" to last until {end}"
+    reason = f" (reason: {pause.reason})" if pause.reason else ""
+    return printable(f"ended the pause that {pause.by} had set{until}{reason}{rest}")
 
 
 async def _resume(daemon: DaemonClient) -> tuple[Status, Document]:

@@ -13,6 +13,9 @@ from e2d.status.report import Decision
 
 INDENT = 13
 
+OUTCOME_WORDS = {"nothing to do": "e2d made no change"}
+"""The value means that e2d had no step to take. An operator may have one."""
+
 
 def names_of(member: str, status: Status) -> set[str]:
     """
@@ -56,7 +59,7 @@ def _decision(decision: Decision, before: tuple[str, ...] | None) -> Iterator[Li
         "to do": [plan.remedy] if plan.remedy else [],
         "see": [f"e2d explain {plan.code}"] if plan.code else [],
         "steps": steps_of(plan),
-        "outcome": [decision.outcome],
+        "outcome": [OUTCOME_WORDS.get(decision.outcome, decision.outcome)],
     }
     if before is None:
         rows["observed"] = facts

@@ -71,7 +71,11 @@ def _without_markup(text: str) -> str:
 def _replace_markup(match: re.Match[str]) -> str:
     if match["code"] is not None:
         return f"`{match['code']}`"
-    return match["page"] or match["bold"]
+    page = match["page"]
+    if page is None or page.startswith("E2D-"):
+        return page or match["bold"]
+    begins_sentence = match.string[: match.start()][-2:] in ("", ". ")
+    return f"{'The' if begins_sentence else 'the'} manual's page {page.lstrip('./')}"
 
 
 SHORT_CODE = re.compile(r"(?:E2D)?[-_ ]?([HW])-?(\d\d?)")

@@ -31,7 +31,7 @@ from e2d.status.headline import (
     voters_down,
 )
 from e2d.status.json_form import to_json
-from e2d.status.report import ChildReport, PlanReport, RestartReport
+from e2d.status.report import EMPTY_DATA, ChildReport, PlanReport, RestartReport
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""
@@ -181,7 +181,10 @@ def _snapshots(status: Status) -> list[str]:
         )
     if snapshots.taking:
         words += "; this node is taking one now"
-    return [words, *_drill(snapshots.drill)]
+    failing = (
+        ["backups are FAILING: see the warning above"] if snapshots.problem else []
+    )
+    return [*failing, words, *_drill(snapshots.drill)]
 
 
 def _drill(drill: Drill | None) -> list[str]:
@@ -204,9 +207,10 @@ def _alarms(cluster: Cluster) -> list[str]:
 def _restart(restart: RestartReport | None) -> list[str]:
     if restart is None or restart.state == "done":
         return []
+    pending = "will not be restarted" if restart.state == "ended" else "pending"
     groups = {
         "restarted": restart.restarted,
-        "pending": restart.pending,
+        pending: restart.pending,
         "skipped": restart.skipped,
     }
     return [
@@ -218,6 +222,8 @@ def _restart(restart: RestartReport | None) -> list[str]:
 def _stop(status: Status) -> str:
     if status.safe_to_stop:
         return "safe to stop this node: the others keep quorum"
+    if status.data == EMPTY_DATA and status.etcd.state in ("absent", "failed"):
+        return "this node has no etcd data, so stopping it does not affect quorum"
     if status.cluster.alarms:
         return "not safe to stop this node: etcd raised an alarm"
     return "not safe to stop this node: there may be no quorum without it"

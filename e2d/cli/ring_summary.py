@@ -77,10 +77,7 @@ def ring_remarks(ring: RingReport) -> Iterator[str]:
             f" {clash.claimed}"
         )
     if ring.health_score >= SLOW_HEALTH_SCORE:
-        yield (
-            f"this node or its network is slow: its gossip health score is"
-            f" {ring.health_score}, and should be 0"
-        )
+        yield _health_text(ring)
     if ring.members is not None and ring.problem is not None:
         yield ring.problem
 
@@ -90,10 +87,19 @@ def node_name(member: RingMemberReport) -> str:
     return truncated(member.name, NAME_WIDTH)
 
 
+def _health_text(ring: RingReport) -> str:
+    """Probes of nodes that are down raise the score, and only answers lower it."""
+    ranks, score = ring.ranks or {}, f"gossip health score is {ring.health_score}"
+    if ranks.get("alive", 0) <= 1 or any(map(ranks.get, NAMED_RANKS)):
+        return f"this node's {score}, which is usual while other nodes are unreachable"
+    return f"this node or its network is slow: its {score}, and should be 0"
+
+
 def _missing_nodes(ring: RingReport) -> Iterator[str]:
     for rank in NAMED_RANKS:
         texts = [
-            f"{node_name(each)} ({each.address}) for {duration_text(each.for_seconds)}"
+            f"{node_name(each)} ({each.address}) in this state for"
+            f" {duration_text(each.for_seconds)}"
             for each in ring.members or ()
             if each.rank == rank
         ]

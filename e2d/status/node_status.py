@@ -36,7 +36,7 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
-from e2d.status.report import ChildReport, ClusterReport, PlanReport
+from e2d.status.report import EMPTY_DATA, ChildReport, ClusterReport, PlanReport
 
 MAX_RING_FACTS = 16
 """Nodes of the ring that a decision names: more than a cluster has."""
@@ -239,7 +239,7 @@ def describe_data(data: DataState | None) -> str:
 def _describe(data: DataState) -> str:
     match data:
         case Empty():
-            line = "empty"
+            line = EMPTY_DATA
         case NeverWritten():
             line = f"{_describe_start(data.start)}, but etcd has written no data yet"
         case Lost():

@@ -23,6 +23,9 @@ from e2d.model import Alarm, CertificateExpiry, EtcdMember, EtcdStatus, MemberID
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
 
+EMPTY_DATA = "empty"
+"""`Report.data` of a node whose data directory is empty."""
+
 
 @frozen(kw_only=True)
 class NodeReport:

@@ -85,15 +85,16 @@ class ResumedTests(SynchronousTestCase):
     def test_pause(self) -> None:
         """The text says who had paused e2d, until when, and why."""
         pause = Paused(datetime(2026, 1, 2, 4, tzinfo=UTC), "uid 0", "disk")
-        self.assertEqual(
-            resumed_text(pause),
-            "ended the pause by uid 0 until 2026-01-02T04:00:00Z: disk",
+        self.assertRegex(
+            resumed_text(pause), "^ended .*uid 0.*2026-01-02T04:00:00Z.*reason: disk"
         )
 
     def test_born_paused(self) -> None:
         """A pause without an end and a reason is shown without them."""
         pause = Paused(datetime.max.replace(tzinfo=UTC), "recovery.observe", "")
-        self.assertEqual(resumed_text(pause), "ended the pause by recovery.observe")
+        self.assertEqual(
+            resumed_text(pause), "ended the pause that recovery.observe had set"
+        )
 
     def test_none(self) -> None:
         """The text says that there was no pause."""

@@ -10,6 +10,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.decisions import decision_lines, mentions, names_of
+from e2d.convergence.act import NOTHING_TO_DO
 from e2d.status.document import status_of
 from e2d.status.report import Decision, PlanReport
 from simulation.fake_daemon import gossiping_report, ring_member, starting_report
@@ -45,7 +46,7 @@ class DecisionTests(SynchronousTestCase):
                 look_again_seconds=1.0,
             ),
             observation=("child: serving as n1", "data: empty"),
-            outcome="nothing to do",
+            outcome=NOTHING_TO_DO,
         )
         self.decisions = [founding, waiting]
 
@@ -65,7 +66,7 @@ class DecisionTests(SynchronousTestCase):
                 checks
                   to do      look at the disk and at etcd's log
                   see        e2d explain E2D-W04
-                  outcome    nothing to do
+                  outcome    e2d made no change
                   before     child: absent
                   now        child: serving as n1
                 """  # noqa: E501 - as wide as the terminal

@@ -91,6 +91,13 @@ class PageTests(SynchronousTestCase):
             "  * A point.",
         )
 
+    def test_pages_of_the_manual(self) -> None:
+        """A link that leaves the runbook says where it leads."""
+        self.assertEqual(
+            page_text("See :doc:`/stores`. :doc:`../restoring` has more."),
+            "  See the manual's page stores. The manual's page restoring has more.",
+        )
+
     def test_every_page(self) -> None:
         """No page has markup that only Sphinx understands, or too long lines."""
         for code, source in read_pages().items():

@@ -16,7 +16,7 @@ from e2d.model import DataKind, GossipState, Pause
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
-from e2d.status.report import Report
+from e2d.status.report import Report, RestartReport
 from simulation.fake_daemon import (
     failed_report,
     gossiping_report,
@@ -97,12 +97,45 @@ class StatusTests(SynchronousTestCase):
             shown(evolve(failed_report(), snapshots=snapshots)),
         )
 
+    def test_backups_fail(self) -> None:
+        """The row says so before the age of the last one that worked."""
+        report = full_report()
+        failing = evolve(report.snapshots, problem="the disk is full")
+        self.assertRegex(
+            shown(evolve(report, snapshots=failing)),
+            "snapshots backups are FAILING.*\n +newest 4 m old",
+        )
+
+    def test_cancelled_restart(self) -> None:
+        """Members are pending only while the rolling restart goes on."""
+        restart = RestartReport(
+            order=1,
+            by="uid 0",
+            state="running",
+            reason="n2 is next",
+            restarting=None,
+            pending=("n2",),
+            restarted=("n1",),
+            skipped=(),
+        )
+        self.assertIn("pending: n2", shown(evolve(serving_report(), restart=restart)))
+        ended = evolve(restart, state="ended", reason="cancelled")
+        self.assertIn(
+            "not be restarted: n2", shown(evolve(serving_report(), restart=ended))
+        )
+
+    def test_stop_with_data(self) -> None:
+        """Only a node without data is said not to matter for quorum."""
+        self.assertIn("no etcd data", shown(failed_report()))
+        holds = evolve(failed_report(), data="holds member a1 of cluster c1")
+        self.assertIn("not safe to stop", shown(holds))
+
     def test_gossiping(self) -> None:
         """A node in a ring says who is missing from it."""
         report = gossiping_report(ring_member("n2", GossipState.SUSPECT, 4.0))
         self.assertIn(
             "gossip    1 alive, 1 suspect; encrypted\n"
-            "          suspect: n2 (10.0.0.2:7980) for 4 s\n",
+            "          suspect: n2 (10.0.0.2:7980) in this state for 4 s\n",
             shown(report),
         )
 

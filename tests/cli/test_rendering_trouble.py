@@ -40,7 +40,7 @@ class TroubleTests(SynchronousTestCase):
 
             snapshots this node takes none: snapshot.file is not set
             members   not known: etcd lists them reliably only with quorum
-            stop      not safe to stop this node: there may be no quorum without it
+            stop      this node has no etcd data, so stopping it does not affect quorum
             etcd      3.5.16, not running, failed 2 times in a row
                       clients http://127.0.0.1:2379, peers http://127.0.0.1:2380
             node      n1 in cluster e2d, e2d 0.1.0, up 2 m 11 s

@@ -50,9 +50,9 @@ class RingLinesTests(SynchronousTestCase):
             shown(ring),
             [
                 "1 alive, 1 suspect, 1 dead, 1 departed, 1 left; encrypted",
-                "suspect: n2 (10.0.0.2:7980) for 4 s",
-                "dead: n3 (10.0.0.3:7980) for 2 h 10 m",
-                "departed: n4 (10.0.0.4:7980) for 1 d 1 h",
+                "suspect: n2 (10.0.0.2:7980) in this state for 4 s",
+                "dead: n3 (10.0.0.3:7980) in this state for 2 h 10 m",
+                "departed: n4 (10.0.0.4:7980) in this state for 1 d 1 h",
             ],
         )
 
@@ -65,7 +65,7 @@ class RingLinesTests(SynchronousTestCase):
         assert ring.ranks is not None
         ring = evolve(ring, ranks={**ring.ranks, "dead": 100}, left_out=93)
         _counts, line = shown(ring)
-        self.assertTrue(line.endswith("n6 (10.0.0.6:7980) for 1 m and 95 more"), line)
+        self.assertRegex(line, "n6 [^,]* for 1 m and 95 more$")
 
     def test_strangers(self) -> None:
         """Nodes of the original e2d and of other clusters are named as such."""
@@ -112,7 +112,16 @@ class RingLinesTests(SynchronousTestCase):
 
     def test_health(self) -> None:
         """A node with a bad health score says that it is slow."""
-        self.assertIn("slow", shown(evolve(ring_of(), health_score=2))[1])
+        ring = ring_of(ring_member("n2"))
+        self.assertIn("slow", shown(evolve(ring, health_score=2))[1])
+
+    def test_health_while_others_are_down(self) -> None:
+        """This node is not blamed if others are down, or none is left."""
+        dead = ring_member("n3", GossipState.DEAD)
+        for ring in (ring_of(ring_member("n2"), dead), ring_of()):
+            line = shown(evolve(ring, health_score=4))[-1]
+            self.assertRegex(line, "score is 4.*other nodes")
+            self.assertNotIn("slow", line)
 
     def test_not_in_the_ring(self) -> None:
         """A node that is not in the ring says so, and why."""
@@ -134,5 +143,6 @@ class RingLinesTests(SynchronousTestCase):
         ring = ring_of(evolve(ring_member("n2", GossipState.SUSPECT, 1.0), name=name))
         self.assertEqual(
             shown(ring)[1],
-            "suspect: x2?[2J??yyyyyyyyyyyyyyyyyyyyy... (10.0.0.2:7980) for 1 s",
+            "suspect: x2?[2J??yyyyyyyyyyyyyyyyyyyyy... (10.0.0.2:7980)"
+            " in this state for 1 s",
         )

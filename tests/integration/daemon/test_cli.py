@@ -223,8 +223,8 @@ class CommandTests(TestCase):
             (ended.code, ended.out),
             (
                 0,
-                f"ended the pause by uid {os.getuid()} until 2026-01-02T04:34:05Z:"
-                " new disk\n",
+                f"ended the pause that uid {os.getuid()} had set to last until"
+                " 2026-01-02T04:34:05Z (reason: new disk)\n",
             ),
         )
         self.assertIsNone(self.daemon.current.pause)
