@@ -18,7 +18,8 @@ _NOT_A_DIRECTORY = (
 
 _REMEDIES = {
     errno.EACCES: "run e2d as the owner of this path, or chown it to e2d's user",
-    errno.EPERM: "run e2d as the owner of this path, or chown it to e2d's user",
+    errno.EPERM: "check that this path is not immutable (lsattr -d shows it, chattr -i"
+    " clears it), and that e2d's user owns it",
     errno.EROFS: "the file system is read-only: mount it read-write "
     "(after an I/O error: check the disk first)",
     errno.ENOSPC: "the disk is full: free some space or enlarge it",

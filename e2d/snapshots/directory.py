@@ -205,6 +205,8 @@ class DirectoryStore:
                         f"{self._root}: could not {action}: {error.strerror};"
                         f" {NO_ROOM_ADVICE}"
                     ) from None
+                if _is_about_directory(error):
+                    error.filename = os.path.dirname(error.filename)
                 raise StoreError(explain_error(error, self._root, action)) from None
 
         return await self._run_in_pool(work)
@@ -301,6 +303,15 @@ class _Upload:
             await self._store.in_pool("remove", abort)
         except StoreError:
             return  # listings ignore it
+
+
+def _is_about_directory(error: OSError) -> bool:
+    """Whether it names a temporary file, or one that its directory did not allow."""
+    path = error.filename
+    return isinstance(path, str) and (
+        path.endswith(TEMPORARY_SUFFIX)
+        or (isinstance(error, PermissionError) and not os.path.lexists(path))
+    )
 
 
 def _remove(names: DirectoryNames, path: str) -> None:

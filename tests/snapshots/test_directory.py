@@ -118,6 +118,17 @@ class DirectoryStoreTests(StoreContract, SynchronousTestCase):
             line = self.failed(lambda: self.store.write("a/c", b"x"))
             self.assertRegex(line, "snapshot.retention.*restart")
 
+    def test_immutable(self) -> None:
+        """An immutable directory is named, not the file that it refuses."""
+        command = ["chattr", "-f", "+i", self.root]
+        if not shutil.which("chattr") or subprocess.call(command):  # noqa: S603 - a path of the test's own
+            raise SkipTest("no directory can be made immutable here")
+        self.addCleanup(subprocess.run, ["chattr", "-i", self.root], check=True)
+        for name in ("a", "a/b"):
+            line = self.failed(lambda name=name: self.store.write(name, b"x"))
+            self.assertIn(f"{self.root}: ", line)
+            self.assertIn("immutable", line)
+
     def test_no_directory(self) -> None:
         """A file instead of a directory is an error."""
         self.root.rmdir()
