@@ -32,7 +32,7 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.situation import Membership
 from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wait
-from e2d.cluster.wording import data_text
+from e2d.cluster.wording import data_text, duration_text
 from e2d.model import DataKind, MemberID, NodeID
 
 _REQUESTED = frozenset({RemovalReason.SURPLUS, RemovalReason.ASKED})
@@ -47,6 +47,7 @@ class _Removal:
     A removal that there is evidence for.
 
     :param due: whether the evidence has lasted long enough.
+    :param limit: for how many seconds it has to last; None if no time is reported.
     :param waits_for: what else it waits for; None if nothing.
     :param departed: the node that is not to be invited again; None if it may be.
     :param remaining_seconds: for how many more seconds the evidence has to last.
@@ -56,9 +57,16 @@ class _Removal:
     reason: RemovalReason
     evidence: str
     due: bool
+    limit: float | None = None
     waits_for: str | None = None
     departed: NodeID | None = None
     remaining_seconds: float = 0.0
+
+    @property
+    def lasted_evidence(self) -> str:
+        """The evidence once it has lasted long enough."""
+        lasted = "" if self.limit is None else f" for {self.limit:.0f} s"
+        return self.evidence + lasted
 
 
 def next_removal(membership: Membership) -> Step | None:
@@ -118,7 +126,7 @@ def _remove(case: _Removal, membership: Membership) -> Step:
     return RemoveMember(
         member_id=case.view.member_id,
         reason=case.reason,
-        evidence=case.evidence,
+        evidence=case.lasted_evidence,
         expected_members=membership.member_ids,
         size=membership.recorded_size,
         departed=case.departed,
@@ -168,11 +176,14 @@ def _next_leader(membership: Membership, leader: MemberID) -> MemberID | None:
 
 def _wait(case: _Removal, forbidden: str | None) -> Wait:
     because = forbidden or case.waits_for
-    what = "is due for removal" if case.due else "will be removed if this lasts"
+    what, evidence = "is due for removal", case.lasted_evidence
+    if not case.due:
+        how_long = "" if case.limit is None else f" for {duration_text(case.limit)}"
+        what, evidence = f"will be removed if this lasts{how_long}", case.evidence
     return Wait(
         code=Code.CHANGING,
         reason=f"member {title(case.view.member)} {what} ({case.reason.value}:"
-        f" {case.evidence}){'' if because is None else f'; {because}'}",
+        f" {evidence}){'' if because is None else f'; {because}'}",
         due=case.remaining_seconds if case.remaining_seconds > 0.0 else None,
     )
 
@@ -325,7 +336,8 @@ def _replaced(view: MemberView, membership: Membership) -> _Removal | None:
         view=view,
         reason=RemovalReason.REPLACED,
         evidence=f"node {view.replacement.name} ({data}) now has its name or address,"
-        f" and the leader receives nothing from the member for {patience:.0f} s",
+        " and the leader receives nothing from the member",
+        limit=patience,
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -357,7 +369,8 @@ def _dead(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.DEAD,
-        evidence=f"{how} for {patience:.0f} s",
+        evidence=how,
+        limit=patience,
         due=lasted >= patience and not postponed,
         waits_for="waiting while other nodes are being stopped" if postponed else None,
         remaining_seconds=patience - lasted,
@@ -372,7 +385,8 @@ def _unfit(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.UNFIT,
-        evidence=f"its own e2d reports etcd as failed for {patience:.0f} s",
+        evidence="its own e2d reports etcd as failed",
+        limit=patience,
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -386,7 +400,8 @@ def _idle(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.IDLE,
-        evidence=f"a learner that sends the leader nothing for {patience:.0f} s",
+        evidence="a learner that sends the leader nothing",
+        limit=patience,
         due=lasted >= patience,
         remaining_seconds=patience - lasted,
     )
@@ -441,8 +456,8 @@ def _orphan(view: MemberView, membership: Membership) -> _Removal | None:
     return _Removal(
         view=view,
         reason=RemovalReason.ORPHAN,
-        evidence="it never started, and no node has claimed it for"
-        f" {membership.policy.orphaned_after:.0f} s",
+        evidence="it never started, and no node has claimed it",
+        limit=membership.policy.orphaned_after,
         due=lasted >= membership.policy.orphaned_after,
     )
 

@@ -87,7 +87,7 @@ class DeadTests(RemovalTests):
     def test_not_before_its_time(self) -> None:
         """The member stays until ``evictAfter``, and the wait says what comes."""
         self.assertRegex(
-            self.kept(self.gone, 299.9), "n3 .*if this lasts.*dead.* 300 s"
+            self.kept(self.gone, 299.9), r"n3 .*if this lasts for 5 m .dead\D*$"
         )
 
     def test_alive_in_gossip(self) -> None:
