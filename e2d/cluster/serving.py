@@ -186,7 +186,9 @@ def _name_missing_voters(situation: Situation) -> Wait:
         code=Code.NO_QUORUM,
         reason="etcd has no quorum: this member answers, but a majority of the voters"
         " does not" + ("" if waited is None else f"; {waited}"),
-        remedy="start the other members",
+        remedy="start the other members. If they are gone for good, e2d recover creates"
+        " a new cluster from the remaining data, but can lose writes: read e2d explain"
+        " E2D-W05 first",
     )
 
 

@@ -44,7 +44,7 @@ class StatusTests(SynchronousTestCase):
 
     def assert_lost(self, observation):
         """It gives the advice for a lost quorum."""
-        self.assertEqual(step(observation, POLICY).remedy, "start the other members")
+        self.assertRegex(step(observation, POLICY).remedy, "^start .*e2d recover")
 
     def test_member(self):
         """The code stays, before and after ten minutes, and after a reboot."""
