@@ -13,12 +13,12 @@ from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.recovery.choosing import describe_source, key_advice
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.fencing import (
-    PROVED,
     describe_fences,
     fences,
     is_assumed,
     seconds_to_watch,
     unaccounted,
+    unproved,
 )
 from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.keeping import (
@@ -353,7 +353,7 @@ def _of_order(
             record=ordered.recovery.record, action="keep", lines=lines
         )
     found = fences(ordered)
-    unheard = {v.name for each in found for v in each.voters if v.account not in PROVED}
+    unheard = set(unproved(found))
     wrong = sorted(set(command.gone) - unheard)
     if wrong and found:
         return Refusal(
@@ -384,7 +384,7 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         )
         known = view.highest_revision
         seen = f"; the highest revision known is {known}" if known else ""
-        yield f"Lost: every write after that snapshot{seen}."
+        yield f"Will be lost: every write after that snapshot{seen}."
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
             yield (
@@ -400,9 +400,10 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
             "The member with the newest log is the source for restoring"
             f" {_cluster(situation, order.cluster_id)}."
         )
-        yield "Lost: writes that none of these nodes has received."
+        names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
+        yield f"Will be lost: writes that no remaining node ({names}) has received."
     elif order.cluster_id is not None:
-        yield f"Kept: {generation_of(situation, order.cluster_id)}."
+        yield f"Will be kept: {generation_of(situation, order.cluster_id)}."
     yield from _who_is_given_up(situation, order)
 
 
@@ -412,13 +413,13 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
     for each in order.replaces:
         lost = "" if each == order.cluster_id else ", with the writes that only it has"
         if each == order.cluster_id and order.chosen:
-            yield f"Kept as the next generation: {_cluster(situation, each)}."
+            yield f"Will be kept as the next generation: {_cluster(situation, each)}."
         elif each not in view.held:
-            yield f"Given up{lost}: {generation_of(situation, each)}."
+            yield f"Will be given up{lost}: {generation_of(situation, each)}."
         elif is_far:
-            yield f"Stopped for good{lost}: {generation_of(situation, each)}."
+            yield f"Will be stopped for good{lost}: {generation_of(situation, each)}."
         else:
-            yield f"Stopped and set aside{lost}: {_cluster(situation, each)}."
+            yield f"Will be stopped and set aside{lost}: {_cluster(situation, each)}."
 
 
 def _who_is_fenced(situation: Situation) -> Iterator[str]:
@@ -431,17 +432,18 @@ def _who_is_fenced(situation: Situation) -> Iterator[str]:
     yield f"Old voters: {describe_fences(found)}."
     if is_assumed(found):
         yield (
-            "If they are still running somewhere, there will be two clusters. They stop"
-            " once they reach the new nodes, or find this restore in the snapshot store"
-            " and can verify its signature."
+            f"{list_names(unproved(found)) or 'The old voters'} must not be running"
+            " anywhere, or there will be two clusters. Old members stop once they reach"
+            " the new nodes, or find this restore in the snapshot store and can verify"
+            " its signature."
         )
     if situation.policy.store is not None and view.store.state is StoreState.UNCLEAR:
         yield (
-            "Cannot check in the snapshot store whether they are still serving:"
-            f" {view.store.words}."
+            "Cannot check in the snapshot store whether the old cluster is still"
+            f" serving: {view.store.words}."
         )
-    elif seconds := seconds_to_watch(situation, found):
+    elif seconds := round(seconds_to_watch(situation, found) or 0):
         yield (
-            "e2d first watches their heartbeat in the snapshot store for"
+            "e2d first watches the old cluster's heartbeat in the snapshot store for"
             f" {duration_text(seconds)}."
         )

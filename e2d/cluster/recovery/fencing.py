@@ -288,6 +288,11 @@ def unaccounted(found: Iterable[Fence]) -> tuple[str, ...]:
     return _names(found, {None})
 
 
+def unproved(found: Iterable[Fence]) -> tuple[str, ...]:
+    """The names of the voters for which no live node stands."""
+    return _names(found, {None, *Account} - PROVED)
+
+
 def _names(found: Iterable[Fence], accounts: set[Account | None]) -> tuple[str, ...]:
     names = {v.name for each in found for v in each.voters if v.account in accounts}
     return tuple(sorted(names))
@@ -313,8 +318,7 @@ def fencing_conditions(situation: Situation) -> Sequence[Condition]:
     deaf = bool(policy.discovery_keys) and observation.listening_since is None
     if policy.recovery_after is None or deaf or observation.quorum:
         return ()
-    unheard = _names(fences(situation), {None, *Account} - PROVED)
-    return tuple(map(VoterUnheard, unheard))
+    return tuple(map(VoterUnheard, unproved(fences(situation))))
 
 
 def _silence_left(situation: Situation, name: str) -> float | None:

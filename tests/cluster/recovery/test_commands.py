@@ -55,7 +55,7 @@ class PreviewTests(SynchronousTestCase):
         """It says what is lost and who is stopped."""
         source, lost, stopped = typed(HEALTHY, snapshot=SOURCE).lines[:3]
         self.assertRegex(source, r"n1 .*0badf00d \(revision 7, 5 m old\)")
-        self.assertRegex(lost, rf"Lost.* {max(9, STATUS.revision)}\b")
+        self.assertRegex(lost, rf"lost.* {max(9, STATUS.revision)}\b")
         self.assertRegex(stopped, "set aside.*writes.* c1 .*n1, n2, n3")
 
     def test_nothing_to_recover(self):

@@ -136,7 +136,7 @@ class WithoutDaemonTests(RestoreTestCase):
         _, node = self.alone()
         lose(node)
         shown = command(node, "snapshot", "restore", "--dry-run")
-        self.assertIn("Lost: every write after", shown.out)
+        self.assertIn("every write after", shown.out)
         shown = command(node, "snapshot", "restore", "--dry-run", "--json")
         self.assertIsNone(json.loads(shown.out)["refusal"])
         self.assertIn("--yes", command(node, "snapshot", "restore", code=2).err)
