@@ -158,8 +158,9 @@ def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     return not_by_itself(
         situation.recovery,
         why,
-        "start the old nodes, or empty nodes at their addresses; if they are gone for"
-        f" good, run e2d recover --gone {','.join(unaccounted(found))}",
+        "start the old nodes, or empty nodes at their addresses (a node that waits for"
+        " its disk counts as unreachable: see e2d explain E2D-W06); if they are gone"
+        f" for good, run e2d recover --gone {','.join(unaccounted(found))}",
     )
 
 

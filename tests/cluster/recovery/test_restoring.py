@@ -99,7 +99,7 @@ class FenceTests(SynchronousTestCase):
             lasting(prepared(store(1, 5, 6, still_for=1e6)), 1e6, POLICY), POLICY
         )
         self.assertEqual(halt.code, Code.STORE_HOLDS)
-        self.assertIn("e2d recover --gone n5,n6", halt.remedy)
+        self.assertRegex(halt.remedy, "E2D-W06.*e2d recover --gone n5,n6")
 
     def test_announced(self):
         """With a majority replaced, the heartbeat is watched for three intervals."""
