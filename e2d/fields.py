@@ -100,7 +100,7 @@ def typed(
 def converted(
     first: _Check[_T], expected: str, convert: Callable[[_T], _U]
 ) -> _Check[_U]:
-    """A check, and then a conversion that may raise `ValueError` or `OverflowError`."""
+    """A check, and then a conversion that may raise ValueError or OverflowError."""
 
     def check(value: object) -> _U:
         try:

@@ -63,7 +63,7 @@ class DefragmentTests(DaemonTestCase):
         until("a part hangs", lambda: "part" in proxy.seen)
         done = node.etcdctl("defrag", "--command-timeout=45s", seconds=60)
         self.assertEqual(done.code, 0, done.err)
-        self.assertIn("hangs: it has not", node.e2d("status").out)
+        self.assertIn(" hangs: ", str(node.status()["warnings"]))
         proxy.faults = {}
         proxy.over.set()
         node.wait_status("it is saved", lambda said: said["snapshots"]["taken"])

@@ -120,7 +120,7 @@ class FaultTests(S3TestCase):
             ("size", DENIED, "s3:GetObject"),
             ("write", refuse(404, "NoSuchBucket"), "create the bucket"),
             ("write", redirect("eu-central-1"), "snapshot.s3.region"),
-            ("write", refuse(507, "QuotaExceeded"), "quota"),
+            ("write", refuse(507, "QuotaExceeded"), "snapshot.retention"),
         ]:
             with self.subTest(kind=kind, words=words):
                 self.proxy.faults = {kind: repeat(fault)}
