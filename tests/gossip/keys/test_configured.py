@@ -62,7 +62,7 @@ class OwnRingTests(SynchronousTestCase):
         """The error for an invalid file names it and the line, without the content."""
         ring = evolve(RING, keys_file="/etc/e2d/ring")
         for content, problem in (
-            ("", "there is no key in it"),
+            ("", "the file has no key"),
             ("planted", "line 1: a key must be base64 or hexadecimal"),
             ("#\ncGxhbnRlZA==", "line 2: a key must be 16, 24 or 32 bytes, not 7"),
         ):
