@@ -68,6 +68,8 @@ class ThreeNodesTests(RestoreTestCase):
         """A new machine gets the seat."""
         reader = Reader(self, "disasters/machine-lost")
         lose(self.n3)
+        self.all.write(self.n1)  # if n3 led, a reader is slower than the election
+        self.all.await_looks(2, self.n1)
         reader.type_next(shell_of(self.n1))
         new = self.all.add("n4")
         new.start()
