@@ -54,6 +54,7 @@ class EtcdIdentity:
 
 
 _USUAL_SECONDS = {
+    Code.NOT_ANSWERING: 2.0,  # the moment in which a removed member exits
     Code.NO_QUORUM: 10.0,  # an election, or the restart that opens a restored cluster
     Code.LISTENING: 15.0,  # nodes that are started together
     Code.AGREEING: 15.0,

@@ -9,7 +9,11 @@ from twisted.logger import ILogObserver, LogEvent, Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
+from e2d.cluster.codes import Code
+from e2d.cluster.describing import plan_of
+from e2d.cluster.steps import Wait
 from e2d.convergence.decision_log import PlanLog
+from e2d.status.node_status import plan_report
 from e2d.status.report import PlanReport
 
 HOUR = 3600
@@ -249,3 +253,8 @@ class PlanLogTests(SynchronousTestCase):
         self.tell(CONTENT)
         acts = evolve(CONTENT, reason="etcd serves with quorum; n2 acts")
         self.assertEqual(len(self.tell(acts, acts)), 1)
+
+    def test_one_missed_answer(self) -> None:
+        """A removed member misses one as it exits. A second one is a warning."""
+        step = Wait(code=Code.NOT_ANSWERING, reason="no answer", remedy="check it")
+        self.assertEqual(self.warnings(10, plan_report(plan_of(step, TURN)))[0][0], 5.0)

@@ -178,8 +178,10 @@ def _wait(case: _Removal, forbidden: str | None) -> Wait:
     because = forbidden or case.waits_for
     what, evidence = "is due for removal", case.lasted_evidence
     if not case.due:
-        how_long = "" if case.limit is None else f" for {duration_text(case.limit)}"
-        what, evidence = f"will be removed if this lasts{how_long}", case.evidence
+        what, evidence = "will be removed", case.evidence
+        if case.reason not in _REQUESTED:
+            limit = "" if case.limit is None else f" for {duration_text(case.limit)}"
+            what += f" if this lasts{limit}"
     return Wait(
         code=Code.CHANGING,
         reason=f"member {title(case.view.member)} {what} ({case.reason.value}:"
