@@ -39,7 +39,7 @@ class KeyMissing(ArchiveError):
         """What to do; it ends with this command, and the options that it lacks."""
         conditions, words = [], [command]
         if self.to_open:
-            conditions.append("KEYFILE has a private key that decrypts the snapshot")
+            conditions.append("KEYFILE has the secret or private key of the snapshot")
             words.append("--key KEYFILE")
         if self.to_check:
             conditions.append("you trust everybody who can write to the snapshot store")

@@ -102,7 +102,7 @@ def rotate(
     Without a step it shows how far the rotation is.
     """
     if abort and step:
-        raise WrongUsage("give either a step or --abort")
+        raise WrongUsage("--abort cannot be combined with trust, issue or drop")
     step = "old" if abort else step
     if step and not (yes or dry_run):
         require_terminal("a rotation of the CA affects all clients")

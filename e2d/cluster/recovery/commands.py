@@ -379,9 +379,8 @@ def _of_order(
 def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     view = situation.recovery
     if order.snapshot is not None:
-        yield (
-            f"{view.local.name} restores {describe_source(situation, order.snapshot)}."
-        )
+        source = describe_source(situation, order.snapshot)
+        yield f"With this command, {view.local.name} will restore {source}."
         known = view.highest_revision
         seen = f"; the highest revision known is {known}" if known else ""
         yield f"Will be lost: every write after that snapshot{seen}."

@@ -334,7 +334,8 @@ class EtcdSupervisor:
         if not failure.check(CancelledError):
             self._log.failure(
                 "The running etcd's settings could not be compared with the"
-                " configuration",
+                " configuration because of a bug in e2d. etcd keeps running; if you"
+                " have changed its settings, run e2d restart",
                 failure=failure,
             )
 
