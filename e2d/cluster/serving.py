@@ -209,9 +209,10 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
-            remedy="free space (etcdctl compact REVISION, then etcdctl defrag for each"
-            " member), or raise etcd.quotaBackendBytes and run e2d restart on each"
-            " node; then run etcdctl alarm disarm",
+            remedy="with maintenance.onNoSpace: repair, e2d frees space itself, and e2d"
+            " status shows how far it is. Otherwise run etcdctl compact REVISION and"
+            " etcdctl defrag for each member, or raise etcd.quotaBackendBytes and run"
+            " e2d restart on each node; then run etcdctl alarm disarm",
         )
     return None
 

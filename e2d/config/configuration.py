@@ -27,6 +27,7 @@ from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import Discovery
 from e2d.config.sections.etcd import EtcdOptions, Metrics
 from e2d.config.sections.gossip import Gossip
+from e2d.config.sections.maintenance import Maintenance
 from e2d.config.sections.membership import Membership
 from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
@@ -74,6 +75,7 @@ class Configuration:
     metrics: Metrics | None
     etcd: EtcdOptions
     membership: Membership
+    maintenance: Maintenance
     snapshot: Snapshots
     recovery: Recovery
     api: Api
@@ -226,6 +228,7 @@ SECTIONS = {
     "etcd.auth": "For clusters with etcd's own auth on.",
     "metrics": "etcd's own metrics.",
     "membership": "How members come and go.",
+    "maintenance": "What e2d does about the size of etcd's database.",
     "snapshot": "Backups.",
     "snapshot.retention": "Which snapshots are kept.",
     "snapshot.drill": "Drills, which are test restores of backups.",

@@ -292,7 +292,12 @@ class IEtcdClient(Interface):
         """Delete the history below a revision; it is gone from disk on return."""
 
     async def defragment() -> None:
-        """Return free pages to the disk. Blocks the member's reads and writes."""
+        """
+        Return free pages to the disk. Blocks the member's reads and writes.
+
+        It is refused while this client has a `snapshot` open, for whose end etcd would
+        wait with all requests blocked. A `snapshot` waits for it.
+        """
 
     async def get(key: bytes) -> KeyValue | None:
         """A linearizable read of one key."""

@@ -60,7 +60,7 @@ class BackupParts(Feature):
     claims: StoreClaims
     reconnect: Callable[[], None]
     _loop: ILoop
-    _snapshots: SnapshotService
+    snapshots: SnapshotService
     _heartbeats: HeartbeatService
     _drills: DrillService
 
@@ -70,12 +70,12 @@ class BackupParts(Feature):
 
     def report(self, report: Report) -> Report:
         """Add snapshots and drills."""
-        own = evolve(self._snapshots.report(), drill=self._drills.report())
+        own = evolve(self.snapshots.report(), drill=self._drills.report())
         return evolve(report, snapshots=own)
 
     def warnings(self) -> Iterator[StatusWarning]:
         """What fails, or is late."""
-        own, drill = self._snapshots.report(), self._drills.report()
+        own, drill = self.snapshots.report(), self._drills.report()
         yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
         if (why := own.prune_problem) is not None:
             text = f"old snapshots were not removed: {why}"
@@ -98,7 +98,7 @@ class BackupParts(Feature):
         """The one that takes a snapshot now."""
         from e2d.api.control_commands import snapshot_commands
 
-        return snapshot_commands(self._snapshots)
+        return snapshot_commands(self.snapshots)
 
 
 def backup_parts(

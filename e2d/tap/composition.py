@@ -17,6 +17,7 @@ from e2d import __version__
 from e2d.api.listen_addresses import exposure_warning
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
+from e2d.config.sections.maintenance import OnNoSpace
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
@@ -43,6 +44,7 @@ from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
 from e2d.tap.feature import Feature
 from e2d.tap.loop import loop_parts
+from e2d.tap.maintenance import maintenance_parts
 from e2d.tap.reexec import Reexec
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
@@ -164,6 +166,7 @@ class Composition:
         etcd = etcd_parts(reactor, configuration, gossip)
         backups = self._make_backups(etcd.client, loop)
         rotation = self._make_rotation(etcd, ring, loop)
+        maintenance = self._make_maintenance(etcd, backups, loop)
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
             server=etcd.server,
@@ -191,7 +194,7 @@ class Composition:
         process = _ProcessParts((), self.warnings, self._reexec, self._jobs)
         api = ApiParts((), reactor, configuration, self._reload_if_changed)
         # The ring stops after etcd, so that the other nodes hear of that first.
-        listed = (process, etcd, ring, turns, rotation, backups, api)
+        listed = (process, etcd, ring, turns, rotation, backups, maintenance, api)
         features: list[IFeature] = [each for each in listed if each is not None]
         view = Reporter(
             clock=reactor,
@@ -219,6 +222,16 @@ class Composition:
 
         return backup_parts(
             self._reactor, lambda: self._loaded.configuration, client, self._jobs, loop
+        )
+
+    def _make_maintenance(
+        self, etcd: EtcdParts, backups: BackupParts | None, loop: ILoop
+    ) -> Feature | None:
+        if self._loaded.configuration.maintenance.on_no_space is OnNoSpace.REPORT:
+            return None
+        snapshots = None if backups is None else backups.snapshots
+        return maintenance_parts(
+            self._reactor, lambda: self._loaded.configuration, etcd, snapshots, loop
         )
 
     def _make_rotation(

@@ -116,6 +116,6 @@ class DaemonTests(SynchronousTestCase):
         reactor = MemoryDaemonReactor()
         loop = LoopState(reactor, wall_clock)
         parts = backup_parts(reactor, lambda: configuration, None, None, loop)
-        users = (parts._snapshots._taker, parts.store_check)
+        users = (parts.snapshots._taker, parts.store_check)
         stores = [each._store._open_store() for each in users]
         self.assertEqual([each._for_ticks for each in stores], [True, False])

@@ -41,6 +41,7 @@ class OneNodeTests(RestoreTestCase):
         reader = Reader(self, "disasters/full")
         node = self.cluster(requiredClusterSize=1, discovery=None).add("n1")
         node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "16MiB"})
+        node.configure(maintenance={"onNoSpace": "report"})
         node.serve()
         gateway = Gateway(node.client)
         self.addCleanup(gateway.close)

@@ -48,10 +48,11 @@ class QuotaTestCase(RestoreTestCase):
         self.assertNotIn("E2D-W09", node.log())
 
     def make_room(self, node: Node) -> None:
-        """As the page of E2D-W12 says."""
+        """As the page of E2D-W12 says. Under the alarm, e2d may be first."""
         node.ctl("del", "--prefix", "large/")
         header = json.loads(node.ctl("get", "any", "-w", "json"))["header"]
-        node.ctl("compact", "--physical", str(header["revision"]))
+        done = node.etcdctl("compact", "--physical", str(header["revision"]))
+        self.assertTrue(done.code == 0 or "has been compacted" in done.err, done.err)
         node.ctl("defrag")
         node.ctl("alarm", "disarm")
 
@@ -93,7 +94,7 @@ class OneNodeTests(QuotaTestCase):
     @long
     def test_snapshot_under_the_alarm(self, etcd: EtcdLine) -> None:
         """A full cluster is not stopped for its own snapshot, which fails its drill."""
-        _, node = self.alone(line=etcd, etcd=SMALL)
+        _, node = self.alone(line=etcd, etcd=SMALL, maintenance={"onNoSpace": "report"})
         while node.etcdctl("put", "large", "x" * 100_000).code == 0:
             pass
         await_code(node, "E2D-W12")

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+from twisted.internet.defer import DeferredLock
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
@@ -27,7 +28,12 @@ from e2d.etcd.client.connection import (
 )
 from e2d.etcd.client.metrics import AuthRevision, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
-from e2d.etcd.client.streams import SnapshotStream, Watch, read_snapshot_piece
+from e2d.etcd.client.streams import (
+    PullStream,
+    SnapshotStream,
+    Watch,
+    read_snapshot_piece,
+)
 from e2d.etcd.client.translation import (
     ALARMS,
     compare_fields,
@@ -103,6 +109,8 @@ class EtcdClient:
         self._connection = Connection(
             reactor, pool, address, tls, login, self._timeouts, shared, redirect
         )
+        self._defragmenting = DeferredLock()
+        self._snapshots: set[PullStream] = set()
         self.log_in_as = self._connection.log_in_as
         self._read_metrics = partial(read_metrics, reactor, pool)
 
@@ -194,7 +202,12 @@ class EtcdClient:
 
     async def defragment(self) -> None:
         """``Maintenance.Defragment``."""
-        await self._call_slow(methods.DEFRAGMENT, {})
+        async with self._defragmenting:
+            if self._snapshots:
+                raise EtcdRefused(
+                    "FAILED_PRECONDITION", "a snapshot of this member is being taken"
+                )
+            await self._call_slow(methods.DEFRAGMENT, {})
 
     # -- keys -------------------------------------------------------------------
 
@@ -299,10 +312,13 @@ class EtcdClient:
 
     async def snapshot(self) -> IByteSource:
         """``Maintenance.Snapshot``."""
-        stream = await self._connection.open_stream(
-            methods.SNAPSHOT, {}, read_snapshot_piece
-        )
-        return SnapshotStream(stream, self._timeouts.stall)
+        async with self._defragmenting:
+            stream = await self._connection.open_stream(
+                methods.SNAPSHOT, {}, read_snapshot_piece
+            )
+            self._snapshots.add(stream)
+        on_end = partial(self._snapshots.discard, stream)
+        return SnapshotStream(stream, self._timeouts.stall, on_end)
 
     async def close(self) -> None:
         """`IEtcdClient.close`."""

@@ -183,10 +183,12 @@ class SnapshotStream:
     A snapshot of etcd's database.
 
     :param stall: the time limit for each piece, in seconds.
+    :param on_end: called when it was read to its end, and when it is closed.
     """
 
     _stream: PullStream
     _stall: float
+    _on_end: Callable[[], None] = lambda: None
     _ended: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -202,11 +204,14 @@ class SnapshotStream:
             return b""
         piece: bytes = await self._stream.receive(self._stall)
         self._ended = not piece
+        if self._ended:
+            self._on_end()
         return piece
 
     async def close(self) -> None:
         """`IByteSource.close`; does not wait for etcd."""
         self._stream.stop()
+        self._on_end()
 
 
 def read_snapshot_piece(stream: GrpcStream) -> bytes:

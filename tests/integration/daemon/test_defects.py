@@ -161,7 +161,8 @@ class SettingTests(DaemonTestCase):
         """The NOSPACE alarm is in status and metrics, with the member's id."""
         node = self.daemon(etcd)
         node.configure(
-            etcd={"binary": etcd.binary("etcd"), "quotaBackendBytes": 4 * 1024 * 1024}
+            etcd={"binary": etcd.binary("etcd"), "quotaBackendBytes": 4 * 1024 * 1024},
+            maintenance={"onNoSpace": "report"},
         )
         node.serve()
         gateway = Gateway(node.client)

@@ -99,7 +99,7 @@ class AlarmTests(DaemonTestCase):
         """Told as the headline while it lasts; reads go on, and so does readiness."""
         node = self.daemon(etcd)
         small = {"binary": etcd.binary("etcd"), "quotaBackendBytes": "2Mi"}
-        node.configure(etcd=small)
+        node.configure(etcd=small, maintenance={"onNoSpace": "report"})
         node.serve()
         for number in range(40):
             put = node.etcdctl("put", f"big-{number}", "x" * 100_000)

@@ -18,6 +18,7 @@ class FullTests(DaemonTestCase):
         """A node whose etcd takes no writes any more."""
         node = self.daemon(newest())
         node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": QUOTA_BYTES})
+        node.configure(maintenance={"onNoSpace": "report"})
         node.serve()
         value = "x" * (100 * 1024)
         while node.etcdctl("put", "big", value).code == 0:

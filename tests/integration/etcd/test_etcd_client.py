@@ -251,6 +251,18 @@ class Behaviour(ClientTestCase):
         self.assertLessEqual(_grpc_operations(), before)
 
     @driven
+    async def test_no_defragmentation_beside_a_snapshot(self) -> None:
+        """Etcd would wait for the stream's end, and block all requests meanwhile."""
+        self.etcds.found(1)
+        client = self.connect(self.etcds.nodes[0])
+        await self.serving(client)
+        source = await client.snapshot()
+        with self.assertRaises(EtcdRefused):
+            await client.defragment()
+        await source.close()
+        await client.defragment()
+
+    @driven
     async def test_snapshot_breaks_off(self) -> None:
         """A snapshot that etcd's death cuts short is an error, not an end."""
         self.etcds.found(1)

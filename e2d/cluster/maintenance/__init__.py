@@ -1,0 +1,1 @@
+"""When to compact, defragment and disarm, and which member does it."""

@@ -1,0 +1,195 @@
+"""Tests of `e2d.cluster.maintenance.no_space`."""
+
+from random import Random
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.maintenance import no_space
+from e2d.cluster.maintenance.no_space import (
+    Compact,
+    Defragment,
+    Disarm,
+    HandOver,
+    Progress,
+    Queue,
+    Save,
+    after,
+    repair_step,
+)
+from e2d.cluster.situation import Situation
+from e2d.model import DataKind, format_id
+from tests.cluster.builders import (
+    THREE,
+    cluster,
+    holder,
+    member_id,
+    member_ref,
+    says,
+    status,
+    with_node,
+)
+from tests.simulation.changed import load_changed
+
+QUOTA = 1000
+ROOM = 1 << 40
+
+
+def seen_by(local=1, *, sizes=(990, 990, 990), in_use=990, alarms=(1, 2, 3), leader=3):
+    """A cluster of three, as one of its nodes sees it."""
+    answers = {
+        member_id(number): evolve(
+            status(number, leader=leader),
+            db_size_bytes=size,
+            db_size_in_use_bytes=min(size, in_use),
+        )
+        for number, size in enumerate(sizes, 1)
+    }
+    seen = evolve(
+        cluster(leader=leader),
+        status=answers.pop(member_id(local)),
+        answers=answers,
+        quota_bytes=QUOTA,
+        alarms=tuple((format_id(member_id(each)), "NOSPACE") for each in alarms),
+    )
+    if local != 1:  # all that matters here of its peers is that each has reported
+        other = evolve(holder(1), name="other")
+        other = evolve(other, meta=evolve(other.meta, name="other", node_id="f" * 16))
+        seen = with_node(seen, other, says(DataKind.HOLDS, member_ref(1)))
+    return seen
+
+
+def steps(seen, count, *, compacts=True, free_bytes=ROOM):
+    """The next steps of a node, while nothing else changes."""
+    found, progress = [], Progress()
+    for _ in range(count):
+        found.append(
+            repair_step(
+                Situation(seen, THREE),
+                progress,
+                compacts=compacts,
+                free_bytes=free_bytes,
+            )
+        )
+        progress = after(found[-1], progress)
+    return found
+
+
+class StepTests(SynchronousTestCase):
+    """What one node does."""
+
+    def assert_holds(self, word, seen, **options) -> None:
+        """It waits before it would defragment, and says why."""
+        found = steps(seen, 3, **options)
+        self.assertNotIn(Defragment(12), found)
+        self.assertIn(word, found[-1].reason)
+
+    def test_no_alarm(self) -> None:
+        """A full database alone is not its business."""
+        self.assertEqual(steps(seen_by(alarms=()), 1), [None])
+
+    def test_once(self) -> None:
+        """If the database stays full, it names the ways out and does no more."""
+        *done, held = steps(seen_by(alarms=(1,)), 5)
+        others = Queue((member_id(2), member_id(3)), 12)
+        self.assertEqual(done, [others, Save(), Compact(12), Defragment(12)])
+        self.assertRegex(held.reason, "Delete keys.*quotaBackendBytes")
+
+    def test_keeps_history(self) -> None:
+        """It does not compact if that is switched off, or not needed."""
+        self.assertEqual(steps(seen_by(), 1, compacts=False), [Defragment(12)])
+        self.assertEqual(steps(seen_by(in_use=400), 1), [Defragment(12)])
+
+    def test_leader(self) -> None:
+        """It hands the leadership over first."""
+        self.assertIsInstance(steps(seen_by(leader=1, in_use=400), 1)[0], HandOver)
+
+    def test_disarms(self) -> None:
+        """Its own alarm once it has room, and that of a member that was removed."""
+        self.assertEqual(
+            steps(seen_by(sizes=(899, 990, 990)), 1), [Disarm(member_id(1))]
+        )
+        self.assertEqual(steps(seen_by(alarms=(1, 2, 3, 7)), 1), [Disarm(member_id(7))])
+
+    def test_voter_down(self) -> None:
+        """The others are needed for the quorum."""
+        seen = seen_by()
+        self.assert_holds(
+            "n2", evolve(seen, answers={**seen.answers, member_id(2): None})
+        )
+
+    def test_paused(self) -> None:
+        """On any node."""
+        paused = says(DataKind.HOLDS, member_ref(2), paused=True)
+        self.assert_holds("paused", with_node(seen_by(), holder(2), paused))
+
+    def test_corrupt(self) -> None:
+        """The history is evidence then."""
+        seen = seen_by()
+        self.assert_holds(
+            "another alarm", evolve(seen, alarms=(*seen.alarms, ("a2", "CORRUPT")))
+        )
+
+    def test_disk(self) -> None:
+        """A defragmentation writes a second copy."""
+        self.assert_holds("free", seen_by(), free_bytes=1 << 20)
+
+
+def violation(seed, rules=no_space):
+    """Three nodes look and act at random moments. Returns what went wrong, if any."""
+    random = Random(seed)
+    nodes, sizes, in_use = (1, 2, 3), [990] * 3, 990
+    leader, alarms, busy = random.choice(nodes), {random.choice(nodes)}, set()
+    progress, decided = dict.fromkeys(nodes, rules.Progress()), {}
+    for _ in range(600):
+        node = random.choice(nodes)
+        step = decided.pop(node, None)
+        kind = type(step).__name__
+        if step is None:
+            seen = seen_by(
+                node, sizes=sizes, in_use=in_use, alarms=alarms, leader=leader
+            )
+            stalled = dict.fromkeys(map(member_id, busy))
+            seen = evolve(seen, answers={**seen.answers, **stalled})
+            decided[node] = rules.repair_step(
+                Situation(seen, THREE), progress[node], compacts=True, free_bytes=ROOM
+            )
+            continue
+        if kind == "Defragment" and node not in busy:
+            if busy or node == leader:
+                return "two at once" if busy else "the leader stalls"
+            busy.add(node)
+            decided[node] = step
+            continue
+        if kind == "Defragment":
+            busy.remove(node)
+            sizes[node - 1] = in_use
+        in_use = 100 if kind == "Compact" else in_use
+        leader = step.target.member_id - member_id(0) if kind == "HandOver" else leader
+        alarms |= {each - member_id(0) for each in getattr(step, "member_ids", ())}
+        alarms -= {node} if kind == "Disarm" else set()
+        if not alarms and max(sizes) > 900:
+            return "disarmed too early"
+        progress[node] = rules.after(step, progress[node])
+    return "not repaired" if alarms else None
+
+
+class QueueTests(SynchronousTestCase):
+    """The nodes together, each with a view that may be old."""
+
+    def test_seeds(self) -> None:
+        """One member at a time, never the leader, and writes go on in the end."""
+        self.assertEqual({violation(seed) for seed in range(40)}, {None})
+
+    def test_mutants(self) -> None:
+        """Each rule is needed."""
+        name = "cluster.maintenance.no_space"
+        for expected, old, new in [
+            ("two at once", "not queue[0].local", "not any(e.local for e in queue)"),
+            ("the leader stalls", "len(membership.voters) > 1", "False"),
+            ("disarmed too early", "missing and progress.queued != revision", "False"),
+        ]:
+            rules = load_changed(expected, [name], [(name, old, new)], [name])[name]
+            found = (violation(seed, rules) for seed in range(40))
+            self.assertIn(expected, found)
