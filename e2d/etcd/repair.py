@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import assert_never
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.application.service import Service
 from twisted.internet import defer
@@ -29,6 +29,7 @@ from e2d.cluster.maintenance.no_space import (
     repair_step,
 )
 from e2d.cluster.membership.members import title
+from e2d.cluster.situation import Situation
 from e2d.interfaces import (
     EtcdError,
     EtcdRefused,
@@ -47,10 +48,10 @@ WAIT_SECONDS = 1.0
 """Between two turns of the loop while the alarm is raised."""
 
 RETRY_SECONDS = 10.0
-"""After a step that failed, and before the same member is defragmented again."""
+"""After a step that failed."""
 
 SAVE_SECONDS = 30.0
-"""How long writes stay refused for a snapshot. A slower one goes on meanwhile."""
+"""How long a compaction waits for a snapshot. A slower one goes on meanwhile."""
 
 _COMPACTED = "required revision has been compacted"
 """The end of the message of etcd's ``ErrCompacted``."""
@@ -64,6 +65,7 @@ class SpaceRepair(Service):
     :param client: of this node's own member.
     :param snapshots: None if no store is configured.
     :param compacts: returns whether history may be deleted.
+    :param quota_bytes: returns the quota of the etcd that runs.
     :param free_bytes: returns the free space on the disk of the data directory.
     :ivar doing: what it does or waits for, in a line; None if there is no alarm.
     """
@@ -73,6 +75,7 @@ class SpaceRepair(Service):
     _client: IEtcdClient
     _snapshots: ISnapshotControl | None
     _compacts: Callable[[], bool]
+    _quota_bytes: Callable[[], int]
     _free_bytes: Callable[[], Awaitable[int]]
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
@@ -116,19 +119,18 @@ class SpaceRepair(Service):
 
     async def _repair(self) -> float:
         free_bytes = await self._free_bytes()
-        situation = await self._loop.next_situation()  # last, so that it is fresh
+        fresh = await self._loop.next_situation()  # last, so that it is fresh
+        seen = evolve(fresh.observation, quota_bytes=self._quota_bytes())
+        situation = Situation(seen, fresh.policy)
         step = repair_step(
             situation, self._progress, compacts=self._compacts(), free_bytes=free_bytes
         )
         if step is None:
             self.doing = None
             return WAIT_SECONDS
-        again = isinstance(step, Defragment) and self._progress.defragmented is not None
         await self._perform(step)
-        self._progress = after(step, self._progress)
-        if isinstance(step, Hold | HandOver):
-            return WAIT_SECONDS
-        return RETRY_SECONDS if again else 0.0
+        self._progress = after(step, self._progress, self._clock.seconds())
+        return WAIT_SECONDS if isinstance(step, Hold | HandOver) else 0.0
 
     async def _perform(self, step: RepairStep) -> None:  # noqa: C901 - a case a step
         match step:

@@ -47,6 +47,7 @@ def maintenance_parts(
         client=etcd.client,
         snapshots=snapshots,
         compacts=lambda: current().etcd.compaction_interval > 0,
+        quota_bytes=etcd.server.quota_bytes_in_force,
         free_bytes=lambda: etcd.on_disk(free_bytes),
     )
     return MaintenanceParts([repair], repair)

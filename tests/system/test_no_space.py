@@ -1,15 +1,19 @@
 """A full database is repaired without an operator."""
 
 import contextlib
+import itertools
+import signal
+import threading
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError
-from tests.harness.restores import RestoreTestCase
+from tests.harness.restores import RestoreTestCase, command
 from tests.harness.watching import until
 
 QUOTA = {"quotaBackendBytes": "16MiB"}
 VALUE = "x" * 500_000
+PASSWORD = "not a secret"
 
 
 class NoSpaceCase(RestoreTestCase):
@@ -28,12 +32,24 @@ class NoSpaceCase(RestoreTestCase):
         self.addCleanup(self.gateway.close)
         return cluster, nodes
 
-    def fill(self, name=lambda _number: "large") -> None:
+    def fill(self) -> None:
         """Write until etcd refuses."""
         with self.assertRaises(GatewayError) as caught:
-            for number in range(500):
-                self.gateway.put(name(number), VALUE)
+            for _ in range(500):
+                self.gateway.put("large", VALUE)
         self.assertIn("space exceeded", str(caught.exception))
+
+    def fill_until(self, words, *nodes, name="large/{}") -> None:
+        """Write until a node warns with these words. The first repair may succeed."""
+        numbers = itertools.count()
+
+        def warned() -> bool:
+            with contextlib.suppress(GatewayError):
+                for _ in range(500):
+                    self.gateway.put(name.format(next(numbers)), VALUE)
+            return any(words in str(each.status()["warnings"]) for each in nodes)
+
+        until(f"a node says {words!r}", warned, FORMING, 0.5)
 
     def await_writes(self) -> None:
         """Wait until a write is accepted."""
@@ -45,6 +61,21 @@ class NoSpaceCase(RestoreTestCase):
             return False
 
         until("writes go on", written, FORMING, 0.5)
+
+    def repeat(self, node, request, pause) -> None:
+        """Make a request again and again, whatever the answer, until the test ends."""
+        stop, gateway = threading.Event(), Gateway(node.client)
+
+        def run() -> None:
+            while not stop.wait(pause):
+                with contextlib.suppress(GatewayError):
+                    request(gateway)
+            gateway.close()
+
+        thread = threading.Thread(target=run, daemon=True)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(stop.set)
 
     def overwrite(self, etcd, count, **keys) -> None:
         """Twice, since the second alarm must be repaired like the first."""
@@ -69,6 +100,82 @@ class ThreeNodeTests(NoSpaceCase):
         """With a store, which gets a snapshot first."""
         self.overwrite(etcd, 3, snapshot=self.directory())
 
+    @long
+    def test_tls_and_authentication(self, etcd) -> None:
+        """The nodes log in under the alarm, and may do all steps."""
+        auth = {"user": "root", "password": PASSWORD}
+        settings = {"binary": etcd.binary("etcd"), "auth": auth, **QUOTA}
+        cluster = self.cluster(
+            etcd, self.tls(), etcd=settings, snapshot=self.directory()
+        )
+        first, *_ = nodes = cluster.found()
+        first.ctl("user", "add", f"root:{PASSWORD}")
+        first.ctl("user", "grant-role", "root", "root")
+        first.ctl("auth", "enable")
+        self.assertNotEqual(first.etcdctl("get", "a").code, 0)
+        for each in nodes:
+            each.options = (*each.options, f"--user=root:{PASSWORD}")
+        cluster.write(first)
+        until(
+            "the database is full",
+            lambda: "space exceeded" in first.etcdctl("put", "a", "x" * 130_000).err,
+            10 * FORMING,
+            0,
+        )
+        until("writes go on", lambda: first.etcdctl("put", "a", "b").code == 0, FORMING)
+        cluster.check(*nodes)
+        for node in nodes:
+            self.assertIn("defragmenting", node.log())
+
+    @long
+    def test_lease_and_flood(self, etcd) -> None:
+        """Clients that never stop fill it again and again; a renewed lease stays."""
+        cluster, nodes = self.small(etcd, 3)
+        cluster.write(nodes[0])
+        lease = self.gateway.call("/v3/lease/grant", TTL=15)["ID"]
+        self.repeat(nodes[0], lambda to: to.call("/v3/lease/keepalive", ID=lease), 0.5)
+        nodes[0].ctl("put", "leased/a", "x", f"--lease={int(lease):x}")
+        written = []
+        for node in nodes:
+            self.repeat(node, lambda to: written.append(to.put("large", VALUE)), 0.1)
+        until("four quotas are written", lambda: len(written) > 4 * 33, 3 * FORMING)
+        self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
+        cluster.check(*nodes)
+        cluster.check_logs("E2D-W12")
+
+    @long
+    def test_quota_reloaded(self, etcd) -> None:
+        """A larger quota counts only once etcd runs with it."""
+        _, [node] = self.small(etcd, 1)
+        node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "1GiB"})
+        node.send(signal.SIGHUP)
+        until("it has reloaded", lambda: "Reloaded" in node.log())
+        self.fill_until("Delete keys", node)
+        command(node, "restart", "--yes")
+        self.await_writes()
+
+    @long
+    def test_spare(self, etcd) -> None:
+        """The repair waits for a full learner, and the advice ends that."""
+        cluster, voters = self.small(etcd, 3, membership={"spares": 1})
+        spare = cluster.add("n4")
+        spare.configure(etcd={**spare.keys["etcd"], **QUOTA})
+        spare.start()
+
+        def learner(but=None):
+            members = voters[0].members() or ()
+            ids = [
+                e["member_id"] for e in members if e["name"] == "n4" and e["started"]
+            ]
+            return next((each for each in ids if each != but), None)
+
+        full = until("n4 is a learner", learner, FORMING)
+        cluster.await_looks(2, spare)
+        self.fill_until("a learner (n4", *voters, name="large")
+        voters[0].ctl("member", "remove", full)
+        self.await_writes()
+        until("n4 is a learner again", lambda: learner(but=full), FORMING)
+
 
 @on_each_line
 class LongTests(NoSpaceCase):
@@ -83,10 +190,10 @@ class LongTests(NoSpaceCase):
     def test_new_keys(self, etcd) -> None:
         """Nothing is deleted and nothing loops; it goes on when there is room."""
         cluster, [node] = self.small(etcd, 1)
-        self.fill(lambda number: f"large/{number}")
-        node.wait_status("advice", lambda s: "Delete keys" in str(s["warnings"]))
-        cluster.await_looks(3, node)
-        self.assertEqual(node.log().count("defragmenting"), 1)
+        self.fill_until("Delete keys", node)
+        before = node.log().count("defragmenting")
+        cluster.await_looks(15, node)  # longer than the first rest
+        self.assertEqual(node.log().count("defragmenting"), before)
         self.assertIn("large/0", node.ctl("get", "large/0", "--keys-only"))
         node.ctl("del", "--prefix", "large/")
         self.await_writes()

@@ -19,6 +19,8 @@ only disarms it.
 
 from __future__ import annotations
 
+from math import inf
+
 from attrs import evolve, frozen
 
 from e2d.cluster.guards import paused_anywhere, two_clusters
@@ -35,6 +37,13 @@ FULL = 0.9
 ROOMY = 0.5
 """Of the quota. With so little in use, a defragmentation is enough: history is kept."""
 
+FIRST_REST_SECONDS = 10.0
+MAX_REST_SECONDS = 300.0
+"""
+The time between two defragmentations that leave the member full doubles up to this.
+Leases may expire for hours, and each raises the revision and frees almost nothing.
+"""
+
 _MEBIBYTE = 1024 * 1024
 
 _WAL_BYTES = 128 * _MEBIBYTE
@@ -49,14 +58,18 @@ class Progress:
     :param queued: the revision at which it has raised the alarms of full members. It
         does that once, since a member with a larger quota disarms its alarm again.
     :param saved: whether it has tried to take a snapshot.
-    :param compacted: whether it has compacted since it last defragmented.
-    :param defragmented: the revision at which it has defragmented.
+    :param compacted: up to which revision it has compacted since it last defragmented.
+    :param defragmented: up to which revision it has reclaimed the space of deletes.
+    :param rest_seconds: for how long it does not begin again after a defragmentation.
+    :param rests_until: when that ends, on the reactor's clock.
     """
 
     queued: Revision | None = None
     saved: bool = False
-    compacted: bool = False
+    compacted: Revision | None = None
     defragmented: Revision | None = None
+    rest_seconds: float = 0.0
+    rests_until: float = -inf
 
 
 @frozen
@@ -110,17 +123,26 @@ class Hold:
 RepairStep = Queue | Save | Compact | HandOver | Defragment | Disarm | Hold
 
 
-def after(step: RepairStep, progress: Progress) -> Progress:
-    """The progress once a step is done."""
+def after(step: RepairStep, progress: Progress, now: float) -> Progress:
+    """The progress once a step is done, at this time of the reactor's clock."""
     match step:
         case Queue():
             return evolve(progress, queued=step.revision)
         case Save():
             return evolve(progress, saved=True)
         case Compact():
-            return evolve(progress, compacted=True)
+            return evolve(progress, compacted=step.revision)
         case Defragment():
-            return evolve(progress, compacted=False, defragmented=step.revision)
+            rest = min(
+                2 * progress.rest_seconds or FIRST_REST_SECONDS, MAX_REST_SECONDS
+            )
+            return evolve(
+                progress,
+                compacted=None,
+                defragmented=progress.compacted or step.revision,
+                rest_seconds=rest,
+                rests_until=now + rest,
+            )
         case Disarm():
             return Progress()
         case _:
@@ -190,7 +212,10 @@ def _obstacle(membership: Membership) -> str | None:
     ]
     if unfit or membership.leader is None:
         names = list_names(unfit) if unfit else "a leader"
-        return f"waiting for {names}: e2d and etcd must be running on all voters"
+        return (
+            f"waiting for {names}: e2d must be running on all voters, and their etcd"
+            " must answer this node at its client URL"
+        )
     return None
 
 
@@ -210,11 +235,14 @@ def _own_turn(
 ) -> RepairStep:
     status, observation = membership.status, membership.observation
     # Only deletes raise the revision now, so this does not go on for ever.
-    if progress.defragmented == status.revision:
+    # A compaction that has ended late frees pages without a new revision.
+    dense = _in_use(status) >= FULL * status.db_size_bytes
+    nothing_to_gain = dense and progress.defragmented == status.revision
+    if nothing_to_gain or observation.now < progress.rests_until:
         return Hold(_still_full(status, observation.quota_bytes, compacts=compacts))
     in_use = min(_in_use(view.answer) for view in membership.voters if view.answer)
     needs_room = in_use > ROOMY * observation.quota_bytes
-    if compacts and needs_room and not progress.compacted:
+    if compacts and needs_room and progress.compacted is None:
         return Compact(status.revision) if progress.saved else Save()
     return _defragment(membership, free_bytes, in_use)
 

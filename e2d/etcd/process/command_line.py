@@ -335,6 +335,13 @@ def max_learners_in(command: Sequence[str]) -> int:
     return next((int(most) for _, found, most in given if found), 1)
 
 
+def quota_bytes_in(command: Sequence[str]) -> int:
+    """The quota of an etcd with this command line; negative if it has none."""
+    given = (each.partition("--quota-backend-bytes=") for each in command)
+    quota = next((int(size) for _, found, size in given if found), None)
+    return quota or DEFAULT_QUOTA_BYTES
+
+
 def _log_level(options: EtcdOptions, version: EtcdVersion) -> str:
     """See Note [No debug level]."""
     if options.log_level == "debug" and version.line > (3, 4):

@@ -30,6 +30,7 @@ from e2d.etcd.process.command_line import (
     etcd_environment,
     max_learners,
     max_learners_in,
+    quota_bytes_in,
 )
 from e2d.etcd.process.gateway import gateway_can_work, gateway_warnings
 from e2d.etcd.process.launch_record import (
@@ -201,6 +202,12 @@ class Launcher:
         if self._command is None:
             return max_learners(self._settings, self._version)
         return max_learners_in(self._command)
+
+    @property
+    def quota_bytes(self) -> int:
+        """The quota of the etcd that runs; the configured one if that is not known."""
+        command = self._command
+        return quota_bytes_in(command) if command else self._settings.quota_bytes
 
     @property
     def warnings(self) -> Sequence[str]:

@@ -175,6 +175,10 @@ class EtcdSupervisor:
         """See `IEtcdServer.quota_bytes`."""
         return self._settings.quota_bytes
 
+    def quota_bytes_in_force(self) -> int:
+        """The quota that etcd was started with, which a reload does not change."""
+        return self._launcher.quota_bytes
+
     def max_learners(self) -> int:
         """``--max-learners`` of the etcd that runs, or else of one started now."""
         return self._launcher.max_learners

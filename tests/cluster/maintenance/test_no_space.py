@@ -1,5 +1,6 @@
 """Tests of `e2d.cluster.maintenance.no_space`."""
 
+from math import inf
 from random import Random
 
 from attrs import evolve
@@ -60,20 +61,28 @@ def seen_by(local=1, *, sizes=(990, 990, 990), in_use=990, alarms=(1, 2, 3), lea
     return seen
 
 
-def steps(seen, count, *, compacts=True, free_bytes=ROOM):
-    """The next steps of a node, while nothing else changes."""
+def later(seen, seconds, revision):
+    """The same after some time, in which keys may have been deleted."""
+    own = evolve(seen.status, revision=revision)
+    return evolve(seen, now=seen.now + seconds, status=own)
+
+
+def follow(views, *, compacts=True, free_bytes=ROOM):
+    """The steps of a node that has these views, one after the other."""
     found, progress = [], Progress()
-    for _ in range(count):
+    for seen in views:
+        situation = Situation(seen, THREE)
         found.append(
-            repair_step(
-                Situation(seen, THREE),
-                progress,
-                compacts=compacts,
-                free_bytes=free_bytes,
-            )
+            repair_step(situation, progress, compacts=compacts, free_bytes=free_bytes)
         )
-        progress = after(found[-1], progress)
+        progress = after(found[-1], progress, seen.now)
     return found
+
+
+def steps(seen, count, **options):
+    """The next steps of a node, while nothing but the time changes."""
+    views = (later(seen, 1000 * each, 12) for each in range(count))
+    return follow(views, **options)
 
 
 class StepTests(SynchronousTestCase):
@@ -95,6 +104,24 @@ class StepTests(SynchronousTestCase):
         others = Queue((member_id(2), member_id(3)), 12)
         self.assertEqual(done, [others, Save(), Compact(12), Defragment(12)])
         self.assertRegex(held.reason, "Delete keys.*quotaBackendBytes")
+
+    def test_deletes_after_the_compaction(self) -> None:
+        """Keys that are deleted just before the defragmentation are not overlooked."""
+        seen = seen_by()
+        found = follow([seen, seen, later(seen, 1, 13), later(seen, 60, 13)])
+        self.assertEqual(found[1:], [Compact(12), Defragment(13), Compact(13)])
+
+    def test_room_appears_late(self) -> None:
+        """A compaction that ends after the defragmentation makes it try again."""
+        seen = seen_by()
+        found = follow([seen, seen, seen, later(seen_by(in_use=100), 60, 12)])
+        self.assertEqual(found[2:], [Defragment(12), Defragment(12)])
+
+    def test_leases_expire(self) -> None:
+        """An hour of small deletes does not stall the member all the time."""
+        seen = seen_by()
+        found = follow(later(seen, 5 * each, 12 + each) for each in range(720))
+        self.assertEqual(sum(isinstance(each, Defragment) for each in found), 16)
 
     def test_keeps_history(self) -> None:
         """It does not compact if that is switched off, or not needed."""
@@ -171,7 +198,7 @@ def violation(seed, rules=no_space):
         alarms -= {node} if kind == "Disarm" else set()
         if not alarms and max(sizes) > 900:
             return "disarmed too early"
-        progress[node] = rules.after(step, progress[node])
+        progress[node] = rules.after(step, progress[node], -inf)
     return "not repaired" if alarms else None
 
 
