@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import shutil
 import signal
 import threading
 
@@ -142,6 +143,34 @@ class ThreeNodeTests(NoSpaceCase):
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
         cluster.check(*nodes)
         cluster.check_logs("E2D-W12")
+
+    @long
+    def test_killed(self, etcd) -> None:
+        """The node whose turn it is loses power, and the repair goes on afterwards."""
+        cluster, nodes = self.small(etcd, 3, evictAfter="5m")
+        cluster.write(nodes[0])
+        self.fill()
+        acting = until(
+            "a node compacts",
+            lambda: next((e for e in nodes if "compacting" in e.log()), None),
+            FORMING,
+            0.005,
+        )
+        acting.crash()
+        acting.start()
+        self.await_writes()
+        cluster.await_voters(*(each.name for each in nodes))
+        cluster.check(*nodes)
+
+    @long
+    def test_dead_store(self, etcd) -> None:
+        """The repair goes on without its snapshot."""
+        _, [node] = self.small(etcd, 1, snapshot=self.directory())
+        shutil.move(self.store, f"{self.store}.away")
+        self.store.write_text("not a directory")
+        self.fill()
+        self.await_writes()
+        self.assertIn("without a snapshot", node.log())
 
     @long
     def test_quota_reloaded(self, etcd) -> None:
