@@ -129,6 +129,13 @@ class FiveTests(RestoreTestCase):
         kill_under_writes(cluster, dead, lagging=left[1:])
         for each in left:
             await_no_quorum(each, *dead)
+        # If its seeds are dead, the restarted node is found at the other's next retry.
+        until(
+            "the survivors have met",
+            lambda: left[-1].ring().get(left[0].name, {}).get("rank") == "alive",
+            FORMING,
+            POLL,
+        )
         names = ",".join(each.name for each in dead)
         command(left[-1], "recover", "--gone", names, "--yes")
         if len(left) == 1:
