@@ -88,8 +88,9 @@ class NoSpaceCase(RestoreTestCase):
             self.await_writes()
         cluster.check(*nodes)
         self.assertEqual([each.etcd_pid() for each in nodes], pids)
-        for node in nodes:
-            self.assertIn("defragmenting", node.log())
+        # A member whose file lags behind may be under 90 %, and is left alone.
+        logs = "".join(each.log() for each in nodes)
+        self.assertGreaterEqual(logs.count("defragmenting"), 2)
         cluster.check_logs("E2D-W12")
 
 
