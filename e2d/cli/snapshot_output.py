@@ -136,28 +136,31 @@ def manifest_lines(backup: Backup) -> list[Line]:
 
 
 @contextmanager
-def progress_bar(label: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
+def progress_bar(
+    label: str, total: int, amount: Callable[[int], str] = format_size
+) -> Iterator[Callable[[int], None]]:
     """
     Show a progress bar with the rate and the time left, if this is a terminal.
 
-    :param total_bytes: roughly how many bytes are to be transferred.
-    :return: a function to be called with the number of bytes so far, always from the
-        same thread.
+    :param total: roughly how much is to be transferred.
+    :param amount: formats such a number; by default it counts bytes.
+    :return: a function to be called with the number so far, always from the same
+        thread.
     """
-    if not sys.stderr.isatty() or total_bytes <= 0:
+    if not sys.stderr.isatty() or total <= 0:
         yield lambda _done: None
         return
 
     def rate(_done: int | None) -> str:
         seconds = bar.time_per_iteration
-        return f"{format_size(int(1 / seconds))}/s" if seconds > 0 else ""
+        return f"{amount(int(1 / seconds))}/s" if seconds > 0 else ""
 
     bar: ProgressBar[int] = click.progressbar(
-        length=total_bytes,
+        length=total,
         label=label,
         file=sys.stderr,
         width=30,
         item_show_func=rate,
     )
     with bar:
-        yield lambda done: bar.update(min(done, total_bytes) - bar.pos, done)
+        yield lambda done: bar.update(min(done, total) - bar.pos, done)

@@ -82,6 +82,7 @@ CA = Needs(_CA, strict=True)
 CERTIFICATES = Needs(
     (*_TLS, "clientAddr", "peerAddr", "metrics", "requiredClusterSize"), strict=True
 )
+OWN_ETCD = Needs(_OWN_ETCD)
 LIST = Needs(_STORE)
 OPEN = Needs((*_STORE, *_KEYS))
 DRILL = Needs((*_STORE, *_KEYS, *_TLS, "etcd", "snapshot.drill.timeout"))

@@ -102,11 +102,13 @@ class Page:
 
     :param revision: the revision of the store at which it was read.
     :param next_key: the start of the next page, None after the last one.
+    :param count: of the keys in the whole range that was asked for.
     """
 
     items: tuple[KeyValue, ...]
     revision: Revision
     next_key: bytes | None
+    count: int
 
 
 @frozen
@@ -320,6 +322,9 @@ class IEtcdClient(Interface):
         :param limit: 1 to 10,000.
         :param revision: the revision of the first page, for the pages after it.
         """
+
+    async def page_serializable(key: bytes, range_end: bytes, limit: int) -> Page:
+        """As `page`, but of what this member has now. It needs no quorum."""
 
     async def transact(
         conditions: Sequence[Compare],

@@ -151,6 +151,14 @@ class EtcdKeysContract(DrivenTests):
         self.assertIsNone(now.next_key)
 
     @driven
+    async def test_page_counts_whole_range(self) -> None:
+        """A page says how many keys its range has, whatever the limit."""
+        for name in (b"a", b"b", b"c", b"d"):
+            await self.client.put(self.below + name, b"1", None)
+        page = await self.client.page_serializable(self.below, self.below + b"d", 1)
+        self.assertEqual((len(page.items), page.count), (1, 3))
+
+    @driven
     async def test_page_of_future_refused(self) -> None:
         """A future revision can't be read."""
         code, message = await self.refusal_of(

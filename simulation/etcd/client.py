@@ -249,6 +249,12 @@ class FakeEtcdClient:
         self._node.replica.must_be_sound()
         return self._node.replica.store.page(key, range_end, limit, revision)
 
+    async def page_serializable(self, key: bytes, range_end: bytes, limit: int) -> Page:
+        """As this member sees it."""
+        await self._answering()
+        self._node.replica.must_be_sound()
+        return self._node.replica.store.page(key, range_end, limit, None)
+
     async def transact(
         self,
         conditions: Sequence[Compare],

@@ -79,6 +79,7 @@ class Store:
             items=shown,
             revision=at,
             next_key=shown[-1].key + b"\0" if more else None,
+            count=len(items),
         )
 
     def events(

@@ -235,20 +235,11 @@ class EtcdClient:
         self, key: bytes, range_end: bytes, limit: int, revision: Revision | None
     ) -> Page:
         """``KV.Range``."""
-        assert 1 <= limit <= _MAX_PAGE
-        fields = {
-            "key": key,
-            "range_end": range_end,
-            "limit": limit,
-            "revision": revision or 0,
-        }
-        reply = await self._call(methods.RANGE, fields)
-        items = tuple(key_value_of(item) for item in reply.kvs)
-        return Page(
-            items=items,
-            revision=revision or Revision(reply.header.revision),
-            next_key=items[-1].key + b"\0" if reply.more and items else None,
-        )
+        return await self._page(key, range_end, limit, {"revision": revision or 0})
+
+    async def page_serializable(self, key: bytes, range_end: bytes, limit: int) -> Page:
+        """``KV.Range``."""
+        return await self._page(key, range_end, limit, {"serializable": True})
 
     async def transact(
         self,
@@ -344,6 +335,18 @@ class EtcdClient:
     async def _add_member(self, fields: Fields) -> EtcdMember:
         reply = await self._call(methods.MEMBER_ADD, fields)
         return member_of(reply.member)
+
+    async def _page(self, key: bytes, end: bytes, limit: int, how: Fields) -> Page:
+        assert 1 <= limit <= _MAX_PAGE
+        fields = {"key": key, "range_end": end, "limit": limit, **how}
+        reply = await self._call(methods.RANGE, fields)
+        items = tuple(key_value_of(item) for item in reply.kvs)
+        return Page(
+            items=items,
+            revision=Revision(how.get("revision") or reply.header.revision),
+            next_key=items[-1].key + b"\0" if reply.more and items else None,
+            count=reply.count,
+        )
 
     async def _get(self, fields: Fields) -> KeyValue | None:
         reply = await self._call(methods.RANGE, fields)

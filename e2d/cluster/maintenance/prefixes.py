@@ -1,0 +1,182 @@
+"""
+Counts keys and bytes by prefix, and writes keys as text that is safe to print.
+
+Keys are counted in etcd's order, in which those of one prefix follow each other. So a
+prefix is complete when the next one begins, and only the largest have to be kept: the
+figures are exact, and the memory does not depend on the number of prefixes.
+"""
+
+from __future__ import annotations
+
+import heapq
+import re
+from itertools import pairwise
+
+from attrs import define, field, frozen
+
+KEPT = 20
+"""How many prefixes are named. They fit on a screen."""
+
+MAX_NAME_BYTES = 128
+"""A prefix is cut this far after the one that was asked for. Keys may have 1.5 MB."""
+
+AUTOMATIC_DEPTHS = (1, 2, 3, 4)
+"""Enough for Kubernetes' /registry/GROUP/RESOURCE/NAMESPACE/."""
+
+_DOMINANT = 0.5
+"""Of all bytes. A prefix with more is split, since it says too little."""
+
+_NOTABLE = 0.05
+"""Of all bytes. If no part would have as much, the split would say even less."""
+
+_UNSAFE = re.compile(rb"[^!-~]|['\\]")
+_ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2}))?")
+
+
+def escape_key(key: bytes) -> str:
+    r"""Write a key as one word of ASCII, with ``\xNN`` for all other bytes."""
+    return _UNSAFE.sub(lambda found: b"\\x%02x" % found[0][0], key).decode("ascii")
+
+
+def unescape_key(text: bytes) -> bytes:
+    """
+    The reverse of `escape_key`. Bytes that are not escaped stand for themselves.
+
+    :raises ValueError: a backslash begins no escape.
+    """
+
+    def byte(found: re.Match[bytes]) -> bytes:
+        if found[1] is None:
+            raise ValueError(
+                r"a backslash must begin \xNN, with two hexadecimal digits;"
+                r" write \x5c for a backslash"
+            )
+        return bytes([int(found[1], 16)])
+
+    return _ESCAPE.sub(byte, text)
+
+
+@define
+class Usage:
+    """
+    How much some keys take.
+
+    :param size_bytes: of the keys and their current values.
+    :param new_keys: how many of the keys were created recently.
+    :param new_bytes: the size of those.
+    """
+
+    keys: int = 0
+    size_bytes: int = 0
+    new_keys: int = 0
+    new_bytes: int = 0
+
+    def add(self, size_bytes: int, *, new: bool) -> None:
+        """Count a key."""
+        self.keys += 1
+        self.size_bytes += size_bytes
+        if new:
+            self.new_keys += 1
+            self.new_bytes += size_bytes
+
+
+@frozen(kw_only=True)
+class Top:
+    """
+    The largest prefixes at one depth.
+
+    :param largest: the largest first. A key with too few slashes is its own prefix.
+    :param prefixes: how many there are, including those that are not named.
+    """
+
+    depth: int
+    largest: tuple[tuple[bytes, Usage], ...]
+    prefixes: int
+    total: Usage
+
+    @property
+    def others(self) -> Usage:
+        """The sum of the prefixes that are not named."""
+        named, total = [usage for _, usage in self.largest], self.total
+        return Usage(
+            total.keys - sum(each.keys for each in named),
+            total.size_bytes - sum(each.size_bytes for each in named),
+            total.new_keys - sum(each.new_keys for each in named),
+            total.new_bytes - sum(each.new_bytes for each in named),
+        )
+
+
+@define(eq=False)
+class _Level:
+    """The prefixes at one depth. Of two with the same size, the first one is kept."""
+
+    depth: int
+    _heap: list[tuple[int, int, bytes, Usage]] = field(factory=list)
+    _name: bytes | None = None
+    _usage: Usage = field(factory=Usage)
+    _count: int = 0
+
+    def usage_of(self, name: bytes) -> Usage:
+        if name != self._name:
+            keep = heapq.heappush if len(self._heap) < KEPT else heapq.heappushpop
+            for entry in self._current():
+                keep(self._heap, entry)
+            self._name, self._usage, self._count = name, Usage(), self._count + 1
+        return self._usage
+
+    def top(self, total: Usage) -> Top:
+        entries = heapq.nlargest(KEPT, self._heap + self._current())
+        largest = tuple((name, usage) for _, _, name, usage in entries)
+        return Top(depth=self.depth, largest=largest, prefixes=self._count, total=total)
+
+    def _current(self) -> list[tuple[int, int, bytes, Usage]]:
+        if self._name is None:
+            return []
+        return [(self._usage.size_bytes, -self._count, self._name, self._usage)]
+
+
+class PrefixCounter:
+    """
+    Finds the largest prefixes among keys that come in ascending order.
+
+    :param prefix: with which all keys begin.
+    :param depth: how many parts after it make a prefix; None to choose that by the
+        sizes. A part ends with a slash, and has at least one byte before it.
+    """
+
+    def __init__(self, prefix: bytes, depth: int | None) -> None:
+        self._start = len(prefix)
+        depths = AUTOMATIC_DEPTHS if depth is None else (depth,)
+        self._levels = [_Level(each) for each in depths]
+        self._total = Usage()
+
+    def add(self, key: bytes, value_bytes: int, *, new: bool) -> None:
+        """Count the next key."""
+        size_bytes = len(key) + value_bytes
+        self._total.add(size_bytes, new=new)
+        head, end, parts = key[: self._start + MAX_NAME_BYTES], self._start, 0
+        for level in self._levels:
+            while parts < level.depth and end < len(head):
+                end, parts = head.find(b"/", end + 1) + 1 or len(head), parts + 1
+            level.usage_of(head[:end]).add(size_bytes, new=new)
+
+    def top(self) -> Top:
+        """The result, after the last key."""
+        tops = [level.top(self._total) for level in self._levels]
+        for top, deeper in pairwise(tops):
+            if not _says_more(deeper, top):
+                return top
+        return tops[-1]
+
+
+def _says_more(deeper: Top, top: Top) -> bool:
+    if not top.largest:
+        return False
+    whole, part = top.largest[0][1], deeper.largest[0][1]
+    total = top.total.size_bytes
+    return (
+        whole.size_bytes > _DOMINANT * total
+        and part.size_bytes >= _NOTABLE * total
+        and (part.keys > 1 or part.size_bytes > _DOMINANT * total)
+        and deeper.largest != top.largest
+    )

@@ -1,0 +1,198 @@
+"""
+Reads all keys of a prefix from one member, without keeping it from its clients.
+
+Note [Small ranges]
+-------------------
+Whatever the limit, etcd counts all keys of the range that is asked for, under a lock of
+its index that each write needs (``treeIndex.visit`` in ``mvcc/index.go``). Pages that
+all end where the prefix ends would take quadratic time. So each request ends at a key
+that is guessed to be a few thousand keys ahead. For this, keys are read as numbers. A
+range with too many keys is narrowed by the distance between the keys that it returned.
+After a range with few keys, the next one is wider. A wrong guess costs time and loses
+no key. The first request counts the whole prefix, since no key is known yet.
+
+Note [Small pages]
+------------------
+A request can limit the number of keys, but not their bytes, and etcd loads the values
+even for ``keys_only`` (``rangeKeys`` in ``mvcc/kvstore_txn.go``). Large values may
+follow small ones, so a page never has more keys than fit if all values are large.
+
+Note [No fixed revision]
+------------------------
+Each page is read at the member's newest revision, so a compaction cannot end the scan.
+A key that exists all the time is read exactly once, and no key is read twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import frozen
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.cluster.maintenance.prefixes import PrefixCounter, Top
+from e2d.interfaces import EtcdRefused, EtcdUnavailable, IEtcdClient, Page
+from e2d.model import Revision
+
+PAGE_KEYS = 32
+"""Values of etcd's default limit, 1.5 MiB, make 48 MiB. The client accepts 64 MiB."""
+
+PAGE_BYTES = 4 * 1024 * 1024
+"""The size of a page once the values are known to be large."""
+
+RANGE_KEYS = 4000
+"""A range with more keys is narrowed. etcd counts as many in under a millisecond."""
+
+RETRY_SECONDS = 2.0
+RETRIES = 30
+"""In a row. A member does not answer while it is defragmented or restarted."""
+
+NEW_SHARE = 0.1
+"""Of all revisions. A key that was created in the last ones counts as new."""
+
+_DIGITS = 512
+"""How many bytes of a key make its number."""
+
+_TO_THE_END = b"\0"
+"""As the end of a range."""
+
+
+class _Ranges:
+    """
+    Chooses the range of each request; see Note [Small ranges].
+
+    :ivar start: None after the last range.
+    """
+
+    def __init__(self, prefix: bytes) -> None:
+        stem = prefix.rstrip(b"\xff")
+        self._last = stem[:-1] + bytes([stem[-1] + 1]) if stem else _TO_THE_END
+        self._limit = _number(self._last) if stem else 256**_DIGITS
+        self.start: bytes | None = prefix or b"\0"
+        self.end = self._last
+        self._width = self._limit
+        self._keys = self._empty = 0
+
+    def advance(self, page: Page) -> None:
+        """Go on after this answer to the current range."""
+        self._keys += len(page.items)
+        if page.next_key is None:
+            self._next_range()
+            return
+        self.start = page.next_key
+        if page.count > RANGE_KEYS:
+            spread = _number(page.items[-1].key) - _number(page.items[0].key)
+            self._begin(page.next_key, max(1, min(8 * spread, self._width // 2)))
+
+    def _next_range(self) -> None:
+        if self.end == self._last:
+            self.start = None
+            return
+        # Ever faster through a gap, which may be thousands of bits wide.
+        self._empty = 0 if self._keys else self._empty + 1
+        bits = 2 + self._empty // 16 if self._keys < RANGE_KEYS // 4 else 0
+        self._begin(self.end, self._width << bits)
+
+    def _begin(self, start: bytes, width: int) -> None:
+        self.start, self._width, self._keys = start, width, 0
+        end = _number(start) + width
+        self.end = (
+            end.to_bytes(_DIGITS, "big").rstrip(b"\0")
+            if end < self._limit
+            else self._last
+        )
+
+
+def _number(key: bytes) -> int:
+    return int.from_bytes(key[:_DIGITS].ljust(_DIGITS, b"\0"), "big")
+
+
+class KeyScan:
+    """
+    Reads the keys of a prefix in ascending order, one request at a time.
+
+    :param prefix: empty for all keys.
+    """
+
+    def __init__(self, clock: IReactorTime, client: IEtcdClient, prefix: bytes) -> None:
+        self._clock = clock
+        self._client = client
+        self._ranges = _Ranges(prefix)
+        self._page_keys = 2
+        self._retries = 0  # a member that is down from the start is reported at once
+
+    async def next_page(self) -> Page | None:
+        """
+        Read on. The first page has the count of the whole prefix; any may be empty.
+
+        :return: None after the last page.
+        :raises EtcdError: etcd refuses, or does not answer for long.
+        """
+        start = self._ranges.start
+        if start is None:
+            return None
+        page = await self._read_patiently(start)
+        self._ranges.advance(page)
+        if page.items:
+            largest = max(len(each.key) + len(each.value) for each in page.items)
+            self._page_keys = max(2, min(PAGE_KEYS, PAGE_BYTES // largest))
+        self._retries = RETRIES
+        return page
+
+    async def _read_patiently(self, start: bytes) -> Page:
+        for _ in range(self._retries):
+            try:
+                return await self._read(start)
+            except EtcdUnavailable:
+                await deferLater(self._clock, RETRY_SECONDS)
+        return await self._read(start)
+
+    async def _read(self, start: bytes) -> Page:
+        read, end = self._client.page_serializable, self._ranges.end
+        try:
+            return await read(start, end, self._page_keys)
+        except EtcdRefused as error:
+            if error.code != "RESOURCE_EXHAUSTED":
+                raise
+        # etcd's limit for values was raised, and the page was too large for gRPC.
+        return await read(start, end, 1)
+
+
+@frozen(kw_only=True)
+class Counted:
+    """
+    The result of `count_keys`.
+
+    :param revision: at which the scan began.
+    :param new_after: keys that were created after this revision are the new ones.
+    """
+
+    top: Top
+    revision: Revision
+    new_after: Revision
+
+
+async def count_keys(
+    scan: KeyScan,
+    counter: PrefixCounter,
+    progress: Callable[[int, int], None] = lambda _done, _total: None,
+) -> Counted:
+    """
+    Count all keys of a scan. Cancelling this ends the reading.
+
+    :param progress: called with how many keys were read, and about how many there are.
+    :raises EtcdError: as `KeyScan.next_page`.
+    """
+    page = await scan.next_page()
+    assert page is not None
+    revision, total, done = page.revision, page.count, 0
+    new_after = Revision(int(revision * (1 - NEW_SHARE)))
+    while page is not None:
+        for each in page.items:
+            counter.add(each.key, len(each.value), new=each.create_revision > new_after)
+        done += len(page.items)
+        progress(done, total)
+        page = await scan.next_page()
+    return Counted(top=counter.top(), revision=revision, new_after=new_after)

@@ -1,0 +1,123 @@
+"""Counting keys by prefix, and writing them as text."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections import Counter
+from collections.abc import Mapping
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cluster.maintenance.prefixes import (
+    KEPT,
+    PrefixCounter,
+    Top,
+    Usage,
+    escape_key,
+    unescape_key,
+)
+
+
+def top_of(
+    values: Mapping[bytes, int], prefix: bytes = b"", depth: int | None = None
+) -> Top:
+    """The result for keys with values of these sizes, none of which is new."""
+    counter = PrefixCounter(prefix, depth)
+    for key in sorted(values):
+        counter.add(key, values[key], new=False)
+    return counter.top()
+
+
+def names(top: Top) -> list[bytes]:
+    """The prefixes, the largest first."""
+    return [name for name, _ in top.largest]
+
+
+def many(pattern: bytes, count: int) -> dict[bytes, int]:
+    """Numbered keys with values of 100 bytes."""
+    return {pattern % number: 100 for number in range(count)}
+
+
+class CountingTests(SynchronousTestCase):
+    """`PrefixCounter`."""
+
+    def test_sums(self) -> None:
+        """A prefix has the bytes of its keys and values, and the new ones apart."""
+        counter = PrefixCounter(b"", 1)
+        counter.add(b"/a/1", 6, new=False)
+        counter.add(b"/a/2", 16, new=True)
+        counter.add(b"plain", 95, new=False)
+        self.assertEqual(
+            counter.top().largest,
+            ((b"plain", Usage(1, 100, 0, 0)), (b"/a/", Usage(2, 30, 1, 20))),
+        )
+
+    def test_depth_counts_from_prefix(self) -> None:
+        """It makes no difference whether the prefix ends with its slash."""
+        values = {b"/r/pods/x/1": 9, b"/r/jobs/y/1": 1}
+        self.assertEqual(names(top_of(values, b"/r", 1)), [b"/r/pods/", b"/r/jobs/"])
+        self.assertEqual(names(top_of(values, b"/r/", 1)), [b"/r/pods/", b"/r/jobs/"])
+        self.assertEqual(names(top_of(values, b"/r/", 2))[0], b"/r/pods/x/")
+
+    @given(st.sets(st.text("/.0a", min_size=1, max_size=6), max_size=60))
+    def test_exact(self, keys: set[str]) -> None:
+        """The figures are those of a count that keeps all prefixes."""
+        sizes: Counter[str] = Counter()
+        for key in keys:
+            sizes[key[0] + "".join(key[1:].partition("/")[:2])] += len(key)
+        top = top_of({key.encode(): 0 for key in keys}, depth=1)
+        expected = sorted(sizes.items(), key=lambda each: (-each[1], each[0]))
+        found = [(name.decode(), usage.size_bytes) for name, usage in top.largest]
+        self.assertEqual(found, expected[:KEPT])
+        self.assertEqual(top.prefixes, len(sizes))
+        self.assertEqual(top.others.size_bytes, sum(n for _, n in expected[KEPT:]))
+
+    def test_memory(self) -> None:
+        """Memory does not grow with the number of prefixes."""
+        counter = PrefixCounter(b"", None)
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        for number in range(5000):
+            counter.add(b"%036d" % number, number, new=False)
+        self.assertLess(tracemalloc.get_traced_memory()[1], 100_000)
+        self.assertEqual(counter.top().prefixes, 5000)
+
+    def test_long_key(self) -> None:
+        """A long key is cut to a prefix of it, below which one can look further."""
+        values = {b"k" * 100_000: 0}
+        self.assertEqual(names(top_of(values)), [b"k" * 128])
+        self.assertEqual(names(top_of(values, b"k" * 128)), [b"k" * 256])
+
+    def test_splits_dominant_prefix(self) -> None:
+        """Without a depth, Kubernetes' keys are not shown as /registry/ alone."""
+        values = many(b"/registry/pods/a/%d", 40) | many(b"/registry/jobs/a/%d", 30)
+        top = top_of(values | many(b"/registry/events/a/%d", 30))
+        self.assertEqual((top.depth, names(top)[0]), (2, b"/registry/pods/"))
+
+    def test_does_not_split_into_crumbs(self) -> None:
+        """A prefix is not split into single keys, or into many small prefixes."""
+        self.assertEqual(names(top_of(many(b"/blobs/%d", 5))), [b"/blobs/"])
+        self.assertEqual(names(top_of(many(b"/jobs/%d/state", 100))), [b"/jobs/"])
+
+
+class EscapingTests(SynchronousTestCase):
+    """`escape_key` and `unescape_key`."""
+
+    @given(st.binary())
+    def test_round_trip(self, key: bytes) -> None:
+        """Any key becomes one word of printable ASCII, and comes back."""
+        self.assertRegex(escape_key(key), r"\A[!-~]*\Z")
+        self.assertEqual(unescape_key(escape_key(key).encode()), key)
+
+    def test_escapes(self) -> None:
+        """Control sequences, bidi characters and invalid UTF-8 are escaped."""
+        key = b"/a\x1b[2J" + "\u202e".encode() + b"\xff\\x41"
+        self.assertEqual(escape_key(key), r"/a\x1b[2J\xe2\x80\xae\xff\x5cx41")
+
+    def test_bad_escape(self) -> None:
+        """A backslash that begins no escape is refused."""
+        self.assertRaises(ValueError, unescape_key, rb"a\n")
+        self.assertRaises(ValueError, unescape_key, rb"a\x4")

@@ -1,0 +1,62 @@
+"""``e2d keys top`` on a real etcd."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from datetime import UTC, datetime
+
+from simulation.certificates import TestAuthority
+from tests.harness.daemon import Daemon, DaemonTestCase
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import on_newest_line
+
+ODD = "/registry/\x1b[2J \u202e/"
+
+
+@on_newest_line
+class FullTests(DaemonTestCase):
+    """Current keys fill a database that has TLS and users."""
+
+    def full(self, etcd: EtcdLine) -> Daemon:
+        """A node whose etcd has raised the alarm."""
+        node = self.daemon(etcd)
+        authority = TestAuthority.make(node.root, datetime.now(UTC))  # noqa: TID251 - etcd looks at the real date
+        node.configure(caCert=str(authority.ca), caKey=str(authority.write_key()))
+        login = {"user": "root", "password": "secret"}
+        settings = {"quotaBackendBytes": "1MiB", "auth": login}
+        node.configure(etcd={**node.keys["etcd"], **settings})
+        node.serve()
+        root = authority.issue("root")
+        tls = (f"--cacert={authority.ca}", f"--cert={root.cert}", f"--key={root.key}")
+        for words in ("user add root:secret", "user grant-role root root"):
+            self.assertEqual(node.etcdctl(*tls, *words.split()).code, 0)
+        self.assertEqual(node.etcdctl(*tls, "auth", "enable").code, 0)
+        self.assertEqual(node.etcdctl(*tls, "put", f"{ODD}key", "value").code, 0)
+        for number in range(200):
+            key = f"/registry/{('events', 'events', 'pods')[number % 3]}/{number}"
+            if node.etcdctl(*tls, "put", key, "x" * 120_000).code:
+                break
+        node.wait_status("the alarm", lambda status: status["writable"] is False)
+        return node
+
+    def test_largest_prefixes(self, etcd: EtcdLine) -> None:
+        """They are named, and one that is printed can be given as ``--prefix``."""
+        node = self.full(etcd)
+        done = node.e2d("keys", "top")
+        self.assertEqual((done.code, done.err), (0, ""))
+        self.assertRegex(
+            done.out, r"PREFIX\n.* /registry/events/\n.* /registry/pods/\n"
+        )
+        (odd,) = (line for line in done.out.splitlines() if "[2J" in line)
+        self.assertTrue(odd.isascii() and odd.isprintable())
+        done = node.e2d("keys", "top", "--json", "--prefix", shlex.split(odd)[-1])
+        total = json.loads(done.out)["total"]
+        self.assertEqual(
+            (total["keys"], total["size_bytes"]), (1, len(ODD.encode()) + 8)
+        )
+
+        node.stop()
+        done = node.e2d("keys", "top")
+        self.assertEqual(done.code, 1)
+        self.assertIn("e2d status", done.err)
