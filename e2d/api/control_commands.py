@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from functools import partial
 
 from attrs import asdict
 
@@ -28,11 +29,13 @@ from e2d.api.request_parsing import (
     parse_size,
     parse_stage,
 )
+from e2d.cluster.restarts.record import Task
 from e2d.interfaces import (
     ClusterChangeRefused,
     Command,
     IClusterControl,
     IDaemonControl,
+    IDefragControl,
     IRecoveryControl,
     IRestartControl,
     IRingKeys,
@@ -213,24 +216,42 @@ def recovery_commands(recovery: IRecoveryControl) -> dict[str, Command]:
 
 def restart_commands(restarts: IRestartControl) -> dict[str, Command]:
     """Commands about a rolling restart. The status has its progress."""
+    order = Command("restart all members", partial(_order, restarts))
+    return {"/restart/rolling": order, **_cancelling(restarts, Task.RESTART)}
 
-    async def order(body: bytes, by: str) -> Document:
+
+def defrag_commands(defrags: IDefragControl) -> dict[str, Command]:
+    """Commands about a defragmentation of all members. The status has its progress."""
+
+    async def preview(body: bytes, _by: str) -> Document:
         parse_empty(body)
-        number, new = await restarts.order(by)
-        return {"order": number, "new": new}
-
-    async def cancel(body: bytes, by: str) -> Document:
-        parse_empty(body)
-        return {"cancelled": await restarts.cancel(by)}
-
-    async def withdraw(body: bytes, by: str) -> Document:
-        return {"cancelled": await restarts.cancel(by, parse_restart_order(body))}
+        return asdict(await defrags.preview())
 
     return {
-        "/restart/rolling": Command("restart all members", order),
-        "/restart/cancel": Command("cancel a rolling restart", cancel),
-        "/restart/withdraw": Command(
-            "withdraw an order for a rolling restart", withdraw
+        "/defrag": Command("defragment all members", partial(_order, defrags)),
+        "/defrag/preview": Command("preview a defragmentation", preview),
+        **_cancelling(defrags, Task.DEFRAG),
+    }
+
+
+async def _order(orders: IRestartControl, body: bytes, by: str) -> Document:
+    parse_empty(body)
+    number, new = await orders.order(by)
+    return {"order": number, "new": new}
+
+
+def _cancelling(orders: IRestartControl, task: Task) -> dict[str, Command]:
+    async def cancel(body: bytes, by: str) -> Document:
+        parse_empty(body)
+        return {"cancelled": await orders.cancel(by)}
+
+    async def withdraw(body: bytes, by: str) -> Document:
+        return {"cancelled": await orders.cancel(by, parse_restart_order(body))}
+
+    return {
+        f"/{task.value}/cancel": Command(f"cancel a {task.noun}", cancel),
+        f"/{task.value}/withdraw": Command(
+            f"withdraw an order for a {task.noun}", withdraw
         ),
     }
 

@@ -148,9 +148,14 @@ class DaemonClient:
         """Have the daemon execute itself anew, a moment after it has answered."""
         return await self._post("reexec", {}, ANSWER_TIMEOUT_SECONDS)
 
-    async def order_restarts(self) -> Document:
-        """Order a rolling restart. The daemon may be stopping etcd meanwhile."""
-        answer = await self._post("restart/rolling", {}, STOP_TIMEOUT_SECONDS)
+    async def preview_defrag(self) -> Document:
+        """Ask what a defragmentation of all members would do."""
+        return await self._post("defrag/preview", {}, STOP_TIMEOUT_SECONDS)
+
+    async def order_restarts(self, task: str = "restart") -> Document:
+        """Order a ``restart`` or ``defrag`` of all. etcd may be stopping meanwhile."""
+        path = "restart/rolling" if task == "restart" else task
+        answer = await self._post(path, {}, STOP_TIMEOUT_SECONDS)
         if not isinstance(answer.get("order"), int):
             raise NotUnderstood
         return answer
@@ -165,14 +170,14 @@ class DaemonClient:
         """Order a step in a rotation of the CA."""
         return await self._post("certs/rotate", {"step": step}, STOP_TIMEOUT_SECONDS)
 
-    async def cancel_restarts(self) -> Document:
-        """Cancel a rolling restart."""
-        return await self._command("restart/cancel", {}, STOP_TIMEOUT_SECONDS)
+    async def cancel_restarts(self, task: str = "restart") -> Document:
+        """Cancel such an order."""
+        return await self._command(f"{task}/cancel", {}, STOP_TIMEOUT_SECONDS)
 
-    async def withdraw_restarts(self, order: int) -> bool:
-        """Cancel the rolling restart with this number; False if it is not under way."""
+    async def withdraw_restarts(self, order: int, task: str = "restart") -> bool:
+        """Cancel the order with this number; False if it is not under way."""
         body = {"order": order}
-        answer = await self._post("restart/withdraw", body, STOP_TIMEOUT_SECONDS)
+        answer = await self._post(f"{task}/withdraw", body, STOP_TIMEOUT_SECONDS)
         return bool(answer.get("cancelled"))
 
     async def save_changes(self) -> None:

@@ -67,6 +67,9 @@ COMMANDS: Mapping[str, Command] = {
     "restart": Command(
         "e2d.cli.control", "restart", "Stop etcd and start it again on its data."
     ),
+    "defrag": Command(
+        "e2d.cli.defrag", "defrag", "Defragment all members now, one at a time."
+    ),
     "reexec": Command(
         "e2d.cli.reexec",
         "reexec",

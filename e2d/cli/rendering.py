@@ -70,7 +70,11 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *section("members", member_rows(cluster, verbose=verbose)),
         *section("alarms", _alarms(cluster), Tone.BAD),
         *section("recovery", recovery_rows(status)),
-        *section("restart", _restart(status.restart), Tone.CAUTION),
+        *section(
+            status.restart.task if status.restart else "",
+            _restart(status.restart),
+            Tone.CAUTION,
+        ),
         *section("jobs", map(job_row, status.jobs)),
         *section("stop", [_stop(status)]),
         *section("gossip", [] if ring is None else ring_lines(ring)),
@@ -207,9 +211,10 @@ def _alarms(cluster: Cluster) -> list[str]:
 def _restart(restart: RestartReport | None) -> list[str]:
     if restart is None or restart.state == "done":
         return []
-    pending = "will not be restarted" if restart.state == "ended" else "pending"
+    done = "defragmented" if restart.task == "defrag" else "restarted"
+    pending = f"will not be {done}" if restart.state == "ended" else "pending"
     groups = {
-        "restarted": restart.restarted,
+        done: restart.restarted,
         pending: restart.pending,
         "skipped": restart.skipped,
     }

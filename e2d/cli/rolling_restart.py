@@ -1,4 +1,4 @@
-"""``e2d restart --rolling``: gives the order, and shows how the nodes carry it out."""
+"""Orders a rolling restart or defragmentation, and shows how the nodes carry it out."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import click
+from attrs import frozen
 
 from e2d.cli.daemon_access import save_snapshot_first
 from e2d.cli.following import NoProgress, Pending, Progress, follow_order, poll_status
@@ -25,8 +26,49 @@ MEMBER_TIMEOUT_SECONDS = 120.0
 
 POLL_SECONDS = 0.5
 
-_STANDS = (
-    "the rolling restart stays active until you run e2d restart --rolling --cancel"
+
+@frozen(kw_only=True)
+class Round:
+    """
+    What all members are ordered to do, with the words for it.
+
+    :param task: as the status has it.
+    :param skipped: why a member is.
+    :param limit: seconds for one member.
+    """
+
+    task: str
+    noun: str
+    command: str
+    doing: str
+    done: str
+    skipped: str
+    limit: float
+
+    @property
+    def stands(self) -> str:
+        """That the order outlives the command."""
+        return f"the {self.noun} stays active until you run {self.command} --cancel"
+
+
+RESTART = Round(
+    task="restart",
+    noun="rolling restart",
+    command="e2d restart --rolling",
+    doing="restarting",
+    done="restarted",
+    skipped="it runs an older e2d, or is a learner",
+    limit=MEMBER_TIMEOUT_SECONDS,
+)
+
+DEFRAG = Round(
+    task="defrag",
+    noun="defragmentation",
+    command="e2d defrag",
+    doing="being defragmented",
+    done="defragmented",
+    skipped="it is a learner",
+    limit=900.0,
 )
 
 _BETWEEN_RUNS = frozenset({"stopping", "absent", "starting"})
@@ -49,12 +91,17 @@ async def restart_all(daemon: DaemonClient) -> Status:
                 limit=MEMBER_TIMEOUT_SECONDS,
             )
     await save_snapshot_first(daemon)
+    return await order_and_follow(RESTART, daemon)
+
+
+async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:
+    """Give the order, and return the status once all members have had their turn."""
     return await follow_order(
         daemon.reactor,
-        daemon.order_restarts(),
-        partial(follow_restarts, daemon),
-        withdraw=partial(_withdraw, daemon),
-        advice="e2d restart --rolling --cancel stops it",
+        daemon.order_restarts(kind.task),
+        partial(follow_restarts, daemon, kind=kind),
+        withdraw=partial(_withdraw, kind, daemon),
+        advice=f"{kind.command} --cancel stops it",
     )
 
 
@@ -63,48 +110,51 @@ def _judge_local_etcd(status: Status) -> Pending | None:
     return Pending() if between_runs else None
 
 
-async def _withdraw(daemon: DaemonClient, answer: Document) -> str | None:
+async def _withdraw(kind: Round, daemon: DaemonClient, answer: Document) -> str | None:
     if not answer.get("new"):
         return None  # another command gave the order
-    click.echo("cancelling the rolling restart; Ctrl-C again exits at once", err=True)
-    if not await daemon.withdraw_restarts(answer["order"]):
-        return "the rolling restart had ended already; see e2d status"
+    click.echo(f"cancelling the {kind.noun}; Ctrl-C again exits at once", err=True)
+    if not await daemon.withdraw_restarts(answer["order"], kind.task):
+        return f"the {kind.noun} had ended already; see e2d status"
     return (
-        "the rolling restart is cancelled; a member that is restarting now starts"
-        " again, and no other is restarted"
+        f"the {kind.noun} is cancelled; a member that is {kind.doing} now finishes"
+        f" that, and no other is {kind.done}"
     )
 
 
-async def follow_restarts(daemon: DaemonClient, answer: Document) -> Status:
+async def follow_restarts(
+    daemon: DaemonClient, answer: Document, kind: Round = RESTART
+) -> Status:
     """Follow the order that the daemon has answered with this; see `restart_all`."""
     if not answer.get("new"):
-        click.echo("following the rolling restart that is under way", err=True)
-    waited = duration_text(MEMBER_TIMEOUT_SECONDS)
+        click.echo(f"following the {kind.noun} that is under way", err=True)
     return await poll_status(
         daemon,
-        partial(_judge, answer["order"], Progress()),
-        news=partial(_news, answer["order"]),
+        partial(_judge, kind, answer["order"], Progress()),
+        news=partial(_news, kind, answer["order"]),
         every=POLL_SECONDS,
-        limit=MEMBER_TIMEOUT_SECONDS,
-        too_long=f"no progress for {waited}: {{}}; {_STANDS}",
+        limit=kind.limit,
+        too_long=f"no progress for {duration_text(kind.limit)}: {{}}; {kind.stands}",
         daemon_may_restart=True,
     )
 
 
-def _judge(order: int, failures: Progress, status: Status) -> Status | Pending:
+def _judge(
+    kind: Round, order: int, failures: Progress, status: Status
+) -> Status | Pending:
     restart, etcd = status.restart, status.etcd
     if etcd.state == "failed" and status.plan.kind == "halt":
-        raise Failed(f"etcd does not start on this node: {etcd.problem}; {_STANDS}")
+        raise Failed(f"etcd does not start on this node: {etcd.problem}; {kind.stands}")
     if etcd.state == "failed":  # not in the news, which extend the time limit
         failures.tell(f"on this node: {etcd.problem}")
     if restart is None or restart.order < order:
         return Pending(f"on this node, {status.plan.reason}")
     match restart.state:
         case "ended":
-            raise Failed(f"the rolling restart was given up: {restart.reason}")
+            raise Failed(f"the {kind.noun} was given up: {restart.reason}")
         case "blocked":
-            raise Failed(f"{restart.reason}; {_STANDS}")
-        case "done" if restart.skipped:
+            raise Failed(f"{restart.reason}; {kind.stands}")
+        case "done" if restart.skipped and kind is RESTART:
             names = ", ".join(restart.skipped)
             raise Failed(
                 f"all members were restarted except {names}: run e2d restart there"
@@ -115,13 +165,15 @@ def _judge(order: int, failures: Progress, status: Status) -> Status | Pending:
             return Pending(str(restart.reason))
 
 
-def _news(order: int, status: Status) -> Iterator[str]:
+def _news(kind: Round, order: int, status: Status) -> Iterator[str]:
     restart = status.restart
     if restart is None or restart.order < order:
         return
     for name in restart.skipped:
-        yield f"{name} is skipped: it runs an older e2d, or is a learner"
+        yield f"{name} is skipped: {kind.skipped}"
     for name in restart.restarted:
-        yield f"{name} was restarted and serves"
+        yield f"{name} was {kind.done} and serves"
     if restart.restarting is not None:
-        yield f"{restart.restarting} is restarting"
+        yield f"{restart.restarting} is {kind.doing}"
+    elif kind is DEFRAG and restart.state == "running":  # it may wait for minutes
+        yield str(restart.reason)

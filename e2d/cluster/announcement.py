@@ -9,6 +9,7 @@ from attrs import evolve
 
 from e2d.cluster.conditions import Condition, EtcdNotAnswering
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
+from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import own_data
 from e2d.cluster.situation import Situation
@@ -184,6 +185,7 @@ def own_state(
         follows_restarts=True,
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,
+        maintenance=own_report(situation),
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

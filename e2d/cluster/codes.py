@@ -99,6 +99,9 @@ class Code(Enum):
     CA_NOT_LOADED = "E2D-W28"
     """The CA file has changed, and a restart with it would cut this member off."""
 
+    DEFRAGMENTING = "E2D-W29"
+    """This member is being defragmented, or waits for its turn."""
+
     CERTIFICATE = "E2D-W30"
     """A certificate is refused on a connection that the cluster needs."""
 

@@ -155,6 +155,11 @@ class PromisesAwaited:
     proposal_id: str
 
 
+@frozen
+class DefragPays:
+    """A defragmentation of this node's member would free enough."""
+
+
 Condition = (
     RemovalEvidence
     | CaughtUp
@@ -178,4 +183,5 @@ Condition = (
     | VoterUnheard
     | SuccessorRuns
     | PromisesAwaited
+    | DefragPays
 )

@@ -14,8 +14,12 @@ from e2d.cluster.recovery.steps import (
     describe_recovery,
 )
 from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
     ReleaseRestartLock,
+    StartDefrag,
     StopForRestart,
+    WriteRestartRecord,
     describe_restart,
 )
 from e2d.cluster.steps import (
@@ -70,7 +74,14 @@ def describe(step: Step) -> str:
             | RaiseNoSpace()
         ):
             return describe_recovery(step)
-        case StopForRestart() | ReleaseRestartLock():
+        case (
+            StopForRestart()
+            | StartDefrag()
+            | DefragSpare()
+            | AbortDefrag()
+            | ReleaseRestartLock()
+            | WriteRestartRecord()
+        ):
             return describe_restart(step)
         case Wait() | Halt():
             word = "wait" if isinstance(step, Wait) else "halt"

@@ -56,7 +56,14 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
 )
 from e2d.cluster.recovery.view import RecoveryNode
-from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
+from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
+    ReleaseRestartLock,
+    StartDefrag,
+    StopForRestart,
+    WriteRestartRecord,
+)
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import (
     AbandonBootstrap,
@@ -137,8 +144,12 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
                 or must_not_run(situation, situation.recovery.local.holds)
                 or _claims_unread(situation)
             )
-        case StopForRestart():
+        case StopForRestart() | StartDefrag():
             return _restart_forbidden(situation)
+        case DefragSpare():
+            return _promises_unknown(situation)
+        case AbortDefrag() | WriteRestartRecord():
+            return None  # they end what was allowed
         case FinishSwap() | RecordMember() | ClearLeaving() | ReleaseRestartLock():
             return None  # a member is needed by its cluster, whatever else holds
         case EndDaemon() | Wait() | Halt():

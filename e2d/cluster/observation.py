@@ -39,6 +39,7 @@ from e2d.model import (
     StoreAnswer,
     VoterList,
 )
+from e2d.model.maintenance import ReportedRestart, Space
 from e2d.model.trust import CAFile
 
 
@@ -80,6 +81,7 @@ class Observation:
     :param node_id: the id of this disk; None also if it cannot be read.
     :param max_learners: how many learners this node's etcd accepts in its cluster.
     :param quota_bytes: the quota of this node's etcd when it is open to clients.
+    :param space: the room that the running etcd has.
     :param member_on_record: whether the running member is on record (`RecordMember`).
     :param pause: the pause on disk, expired or not.
     :param gossip: all members that the ring remembers, this node included; None if this
@@ -133,6 +135,7 @@ class Observation:
     :param recovery_problem: why that cannot be read; it is an empty one then.
     :param restore_files: whether an earlier e2d had left files of a restore behind.
     :param restart_reasons: why etcd wants a restart, as far as is known.
+    :param reported_restart: the restart record, if etcd could not store it.
     :param jobs: the last job of each kind, with its progress or its outcome.
     :param since: since when each condition holds, in seconds like ``now``.
     """
@@ -152,6 +155,7 @@ class Observation:
     node_id: NodeID | None = None
     max_learners: int = 1
     quota_bytes: int = DEFAULT_QUOTA_BYTES
+    space: Space = Space(quota_bytes=DEFAULT_QUOTA_BYTES)
     member_on_record: bool = False
     pause: Pause | None = None
     gossip: tuple[GossipMember, ...] | None = None
@@ -190,6 +194,7 @@ class Observation:
     recovery_problem: str | None = None
     restore_files: bool = False
     restart_reasons: tuple[RestartReason, ...] = ()
+    reported_restart: ReportedRestart | None = None
     jobs: Mapping[JobKind, Job] = field(factory=dict)
     since: Mapping[Condition, float] = field(factory=dict)
 

@@ -26,6 +26,11 @@ from e2d.cluster.diagnosis.quorum import no_quorum, quorum_conditions
 from e2d.cluster.diagnosis.tcp_gossip import tcp_gossip_conditions
 from e2d.cluster.diagnosis.tls import explain_by_tls
 from e2d.cluster.guards import forbidden, hearing_conditions
+from e2d.cluster.maintenance.defrag import (
+    await_defrag,
+    defrag_conditions,
+    defragment_spare,
+)
 from e2d.cluster.membership.addresses import moved_conditions
 from e2d.cluster.membership.evidence import removal_conditions
 from e2d.cluster.membership.joining import joining_conditions
@@ -77,6 +82,7 @@ or reason does not fit.
 """
 
 ALWAYS: tuple[Rule, ...] = (
+    await_defrag,
     advance_recovery,
     end_quarantine,
     abandon_withdrawn,
@@ -112,6 +118,7 @@ WHILE_SERVING: tuple[Rule, ...] = (
     reload_without_lock,
     not_answering,
     record_member,
+    defragment_spare,
     learner_waits,
     wait_for_majority,
     finish_restore,
@@ -179,4 +186,5 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *rollback_conditions(situation),
         *hearing_conditions(situation),
         *recovery_conditions(situation),
+        *defrag_conditions(observation),
     )

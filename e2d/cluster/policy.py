@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from attrs import field, frozen
 
 from e2d.model import Pause, mark_cluster
+from e2d.model.maintenance import DefragMode
 
 
 @frozen(kw_only=True)
@@ -68,6 +69,7 @@ class Policy:
     :param serves_at_once: ``recovery.serve: immediately``.
     :param starts_paused: ``recovery.observe``: paused until a person resumes.
     :param switches_to_tls: whether ``certs.migration`` is set.
+    :param defrag: ``maintenance.defrag``.
     :param missing_patience: seconds to wait for a disk that is not mounted before a
         person is called (ten minutes).
     :param answer_patience: seconds that an etcd found running may take to answer: it
@@ -111,6 +113,7 @@ class Policy:
     max_backup_age: float | None = None
     serves_at_once: bool = False
     starts_paused: bool = False
+    defrag: DefragMode = DefragMode.AUTO
     missing_patience: float = 600.0
     answer_patience: float = 30.0
     turn_interval: float = 5.0

@@ -74,7 +74,10 @@ def look_again_after(step: Step | None, situation: Situation) -> float:
     since = situation.observation.now - child.since
     is_new = _is_learner(situation.observation) and since < PROMOTED_SECONDS
     for_people = isinstance(step, Wait | Halt) and step.code in _FOR_PEOPLE
-    busy = needs_closer_look(situation) or restart_under_way(situation.observation)
+    restarts = restart_under_way(situation.observation)
+    if restarts and isinstance(step, Wait) and step.code is Code.NO_SPACE:
+        for_people = False
+    busy = needs_closer_look(situation) or restarts
     if is_new or (busy and not for_people):
         return min(interval, CLOSE_LOOK_SECONDS)
     return interval
@@ -205,16 +208,24 @@ def alarm_raised(situation: Situation) -> Step | None:
         )
     full = _raised(situation.observation, Alarm.NO_SPACE)
     if full:
-        return Wait(
+        return _restart_when_full(situation) or Wait(
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
             remedy="with maintenance.onNoSpace: repair, e2d frees space itself, and e2d"
             " status shows how far it is. Otherwise run etcdctl compact REVISION and"
             " etcdctl defrag for each member, or raise etcd.quotaBackendBytes and run"
-            " e2d restart on each node; then run etcdctl alarm disarm",
+            " e2d restart --rolling; then run etcdctl alarm disarm",
         )
     return None
+
+
+def _restart_when_full(situation: Situation) -> Step | None:
+    """A rolling restart goes on, since that is how the quota is raised."""
+    if situation.observation.denied is not None:
+        return None
+    step = _first(situation, clear_leaving(situation), rolling_restart(situation))
+    return None if isinstance(step, Wait | Halt) else step
 
 
 def _raised(observation: Observation, alarm: str) -> str:

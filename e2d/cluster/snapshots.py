@@ -55,7 +55,9 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
         for view in membership.voters
         if membership.can_coordinate(view) and _has_store(view)
     ]
-    fit = [view for view in able if _keeps_up(view, membership)] or able
+    keys = situation.observation.keys
+    away = None if keys is None else keys.restart.holder
+    fit = [e for e in able if e.member_id != away and _keeps_up(e, membership)] or able
     order = sorted(
         (view.member_id == membership.leader, view.member_id) for view in fit
     )

@@ -19,7 +19,7 @@ from e2d.cluster.etcd_keys import JoiningRecord, SizeInForce
 from e2d.cluster.recovery.steps import (
     RecoveryStep,
 )
-from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
+from e2d.cluster.restarts.steps import RestartStep
 from e2d.model import (
     Address,
     BootstrapRecord,
@@ -368,8 +368,7 @@ Step = (
     | MoveLeader
     | MembershipChange
     | RecoveryStep
-    | StopForRestart
-    | ReleaseRestartLock
+    | RestartStep
     | Wait
     | Halt
 )

@@ -63,3 +63,8 @@ def duration_text(seconds: float) -> str:
     return " ".join(
         f"{amount} {unit}" for amount, unit in parts[first : first + 2] if amount
     )
+
+
+def mebibytes(size_bytes: float) -> str:
+    """A size in the unit that quotas are usually given in: ``12 MiB``."""
+    return f"{size_bytes / (1024 * 1024):.0f} MiB"

@@ -25,7 +25,14 @@ from e2d.cluster.recovery.steps import (
     StartJob,
     StopEtcd,
 )
-from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
+from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
+    ReleaseRestartLock,
+    StartDefrag,
+    StopForRestart,
+    WriteRestartRecord,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -213,7 +220,14 @@ class StepRunner:
             ):
                 assert self._recovery is not None
                 await self._recovery.perform(step)
-            case StopForRestart() | ReleaseRestartLock():
+            case (
+                StopForRestart()
+                | StartDefrag()
+                | DefragSpare()
+                | AbortDefrag()
+                | ReleaseRestartLock()
+                | WriteRestartRecord()
+            ):
                 assert self._restarts is not None
                 await self._restarts.perform(step)
             case EndDaemon():

@@ -8,6 +8,7 @@ The key has a lease, so a holder that never comes back does not block the cluste
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from twisted.logger import Logger
 
@@ -18,6 +19,7 @@ from e2d.interfaces import (
     CompareTarget,
     Delete,
     EtcdError,
+    EtcdRefused,
     IEtcdClient,
     Put,
 )
@@ -77,6 +79,13 @@ class ChangeLock:
         own = await self._if_own()
         deletion = [Delete(CHANGE)] if own else []
         return await self._transact([*expected, *own], [*writes, *deletion])
+
+    async def revoke_earlier(self) -> None:
+        """The same without a transaction, which etcd 3.4 refuses under NOSPACE."""
+        found = await self._client.get(CHANGE)
+        if found is not None and found.value == self._value and found.lease:
+            with suppress(EtcdRefused):  # it has just expired
+                await self._client.revoke_lease(found.lease)
 
     async def _take(
         self, seconds: int, expected: Sequence[Compare], writes: Sequence[Put]

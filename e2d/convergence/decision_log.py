@@ -75,6 +75,7 @@ TRANSIENT_CODES = frozenset(
     {
         Code.STARTING.value,
         Code.STOPPING.value,
+        Code.DEFRAGMENTING.value,
         Code.DATA_NOT_READ.value,
         Code.CHECKING_STORE.value,
         Code.LISTENING.value,

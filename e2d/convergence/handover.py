@@ -7,6 +7,8 @@ and a member that stops without notice keeps its place too, for a shorter time.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from attrs import define, field
 
 from twisted.internet import defer
@@ -18,7 +20,7 @@ from e2d.cluster.etcd_keys import leaving_key
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
 from e2d.cluster.stopping import successor
-from e2d.interfaces import EtcdError, IEtcdClient
+from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
 from e2d.model import EtcdMember, MemberID
 
 _SECONDS = 3.0
@@ -71,7 +73,8 @@ class Handover:
         )
 
     async def _hand_over(self, local_id: MemberID, target: EtcdMember | None) -> None:
-        await self._client.put(leaving_key(local_id), b"{}", None)
+        with suppress(EtcdRefused):  # under NOSPACE, which must not keep it the leader
+            await self._client.put(leaving_key(local_id), b"{}", None)
         if target is not None:
             await self._client.move_leader(target.member_id)
             self._log.info(

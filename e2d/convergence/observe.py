@@ -7,7 +7,7 @@ time limit of its own. An answer that did not come is None in the observation.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 
 from attrs import define, evolve, field
@@ -38,6 +38,7 @@ from e2d.cluster.peers import (
 from e2d.cluster.planning import conditions
 from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.rules import store_check_seconds
+from e2d.cluster.restarts.reported import ReportedRecord
 from e2d.cluster.restarts.rules import restart_reasons
 from e2d.cluster.situation import Membership, Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
@@ -74,6 +75,7 @@ from e2d.model import (
     StoreAnswer,
     Unreadable,
 )
+from e2d.model.maintenance import Space
 from e2d.model.trust import CAFile
 
 _PROPOSAL_ID_BYTES = 16
@@ -103,6 +105,8 @@ class Observer:
     :param store_fails: as in `Observation`.
     :param jobs: the last job of each kind.
     :param instances: what discovery says now; None without a provider.
+    :param space: the room that etcd has; None where nothing is defragmented.
+    :param reported: this node's copy of a restart record that etcd could not store.
     :param watch: tells discovery which instances are silent.
     """
 
@@ -124,6 +128,8 @@ class Observer:
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
+    _space: Callable[[], Awaitable[Space]] | None = None
+    reported: ReportedRecord = field(factory=ReportedRecord)
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
@@ -157,7 +163,7 @@ class Observer:
         if self._started is None:
             self._started = self._clock.seconds()
             self._store(0.0)  # it answers while the disk is read
-        child = self._server.state()
+        child, defrag = self._server.state(), self._jobs().get(JobKind.DEFRAG)
         data = await self._examine(child)
         in_place = not isinstance(child, Serving) or await self._wal_is_in_place()
         self._data_at_start = await self._find_data_at_start(
@@ -191,6 +197,7 @@ class Observer:
             node_id=await self._node_id(data) if in_place else None,
             max_learners=self._server.max_learners(),
             quota_bytes=self._server.quota_bytes(),
+            space=await self._room(),
             member_on_record=_is_recorded(answers.status, recorded),
             pause=pause,
             gossip=self._gossip_members(ring, answers),
@@ -222,7 +229,8 @@ class Observer:
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
             restore_files=self._restore_files,
-            jobs=self._jobs(),
+            # A defragmentation that has ended since makes all these answers old.
+            jobs={**self._jobs(), **({JobKind.DEFRAG: defrag} if defrag else {})},
             seen_positions=self._positions.update(
                 self._clock.seconds(),
                 status=answers.status,
@@ -250,13 +258,18 @@ class Observer:
             had_quorum=await self._had_quorum(seen),
             data_holders=self._data_holders.update(peers, is_over),
             peers_ever_heard=heard,
-            restart_reasons=restart_reasons(situation),
             undecodable_nodes=self._peers_heard.undecodable_nodes,
             last_heard=self._last_heard.update(peers, is_over),
             reported_holders=self._peers_heard.reported_holders,
         )
-        seen = await self._look_closer(seen)
-        return evolve(seen, removed=await self._removed(seen))
+        seen = await self._look_closer(self.reported.update(seen, peers))
+        reasons = restart_reasons(Situation(seen, self._policy))
+        return evolve(seen, restart_reasons=reasons, removed=await self._removed(seen))
+
+    async def _room(self) -> Space:
+        if self._space is None:
+            return Space(quota_bytes=self._server.quota_bytes())
+        return await self._space()
 
     async def _recovery_record(self) -> tuple[RecoveryRecord, str | None]:
         try:

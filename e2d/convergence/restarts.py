@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import assert_never
 
 from attrs import define, evolve, field
 
@@ -22,11 +23,24 @@ from zope.interface import implementer
 
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.restarts.orders import with_order, without_order
-from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
+from e2d.cluster.restarts.preview import DefragPreview, preview_defrag
+from e2d.cluster.restarts.record import RESTART, RestartRecord, Task, encode_restart
+from e2d.cluster.restarts.reported import ReportedRecord
 from e2d.cluster.restarts.rules import restart_record
-from e2d.cluster.restarts.steps import ReleaseRestartLock, StopForRestart
+from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
+    ReleaseRestartLock,
+    RestartReason,
+    RestartStep,
+    StartDefrag,
+    StopForRestart,
+    Turn,
+    WriteRestartRecord,
+)
 from e2d.cluster.situation import Situation
 from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
+from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.handover import Handover
 from e2d.convergence.membership_changes import StepRefused
 from e2d.interfaces import (
@@ -34,15 +48,18 @@ from e2d.interfaces import (
     Compare,
     ConfigurationRefused,
     EtcdError,
+    IDefragControl,
     IEtcdClient,
     IEtcdServer,
-    IRestartControl,
     Put,
 )
-from e2d.model import NodeID
+from e2d.model import EtcdRole, NodeID
 
 CHANGE_LEASE_SECONDS = 60
 """By default etcd is killed 24 s after it was told to stop, and then has to start."""
+
+DEFRAG_BYTES_PER_SECOND = 20_000_000
+"""A slow disk. The lease is longer by the time that a defragmentation takes on it."""
 
 ORDER_ATTEMPTS = 3
 """Each restart writes the record twice, with seconds in between."""
@@ -56,6 +73,8 @@ class RestartRunner:
     :param client: of this node's own member.
     :param check_fresh: raises `StepRefused` if this turn's decision is too old.
     :param reload_configuration: raises `ConfigurationRefused` if it has errors.
+    :param reported: takes the writes that etcd refuses.
+    :param defrag: None where nothing is defragmented.
     :param restart_problem: returns why etcd would not start again, if that is known.
     """
 
@@ -65,44 +84,107 @@ class RestartRunner:
     _node_id: Callable[[], NodeID | None]
     _check_fresh: Callable[[], None]
     _reload_configuration: Callable[[], object]
+    _reported: ReportedRecord = field(factory=ReportedRecord)
+    _defrag: DefragJob | None = None
     _restart_problem: Callable[[], Awaitable[str | None]] = lambda: succeed(None)
 
-    async def perform(self, step: StopForRestart | ReleaseRestartLock) -> None:
+    async def perform(self, step: RestartStep) -> None:
         """
         Carry out a step.
 
         :raises StepRefused: what it was decided from no longer holds.
         :raises EtcdError: etcd refused it, or did not answer.
         """
+        match step:
+            case StopForRestart():
+                await self._stop(step)
+            case StartDefrag():
+                await self._defragment(step)
+            case DefragSpare(request):
+                await self._job().start_on_spare(request)
+            case AbortDefrag(because):
+                self._job().abort(because)
+            case ReleaseRestartLock():
+                _require_unchanged(await self._release(step.record))
+            case WriteRestartRecord(record):
+                _require_unchanged(await _write(self._client, self._reported, record))
+            case _:
+                assert_never(step)
+
+    def _job(self) -> DefragJob:
+        assert self._defrag is not None
+        return self._defrag
+
+    def _lock(self) -> ChangeLock:
         node_id = self._node_id()
         if node_id is None:
             raise StepRefused(
                 "this node's id has not been read from its data directory yet"
             )
         # An earlier e2d may have taken the lock with these words: they must not change.
-        lock = ChangeLock(self._client, node_id, "restart its etcd")
-        if isinstance(step, StopForRestart):
-            await self._stop(step, lock)
-        elif not await lock.release_earlier(*_replacing(step.record)):
-            raise StepRefused(
-                "the restart record in etcd changed after this step was planned"
-            )
+        return ChangeLock(self._client, node_id, "restart its etcd")
 
-    async def _stop(self, step: StopForRestart, lock: ChangeLock) -> None:
+    async def _release(self, record: RestartRecord) -> bool:
+        if not record.read_only:
+            return await self._lock().release_earlier(*_replacing(record))
+        await self._lock().revoke_earlier()
+        return self._reported.write(record)
+
+    async def _stop(self, step: StopForRestart) -> None:
         await self._reload(step)
-        locked = evolve(step.record, holder=step.member.member_id, pid=step.pid)
-        if not await lock.take_or_renew(CHANGE_LEASE_SECONDS, *_replacing(locked)):
+        if await self._take_turn(step, CHANGE_LEASE_SECONDS):
+            await self._hand_over(step)
+            self._check_fresh()
+            self._server.reset_failures()
+            await self._server.stop()
+
+    async def _defragment(self, step: StartDefrag) -> None:
+        seconds = CHANGE_LEASE_SECONDS + step.in_use_bytes // DEFRAG_BYTES_PER_SECOND
+        request = step.request
+        if not step.only_asks:
+            request = await self._job().possible(request)
+        if not await self._take_turn(step, seconds):
+            return
+        if request.offline:
+            await self._hand_over(step)
+        elif step.successor is not None:
+            await self._client.move_leader(step.successor.member_id)
+        await self._require_follower()
+        self._check_fresh()
+        await self._job().start(request)
+
+    async def _require_follower(self) -> None:
+        """A leader that stalls lets leases expire that are being renewed."""
+        status, members = await self._client.status(), await self._client.members()
+        voters = [each for each in members if each.role is EtcdRole.VOTER]
+        if status.leader == status.member_id and len(voters) > 1:
+            raise StepRefused("this member is still the leader")
+
+    async def _take_turn(self, step: Turn, seconds: int) -> bool:
+        """Take the lock; False if the other nodes have yet to confirm that."""
+        locked = evolve(
+            step.record,
+            holder=step.member.member_id,
+            pid=step.pid,
+            holder_task=step.reasons[0].task,
+        )
+        if step.only_asks:
+            _require_unchanged(self._reported.write(locked))
+            return False
+        if not locked.read_only and not await self._lock().take_or_renew(
+            seconds, *_replacing(locked)
+        ):
             raise StepRefused(
                 "another node is restarting its etcd or changing the membership"
             )
         members = await self._client.members()
         if {each.member_id for each in members} != step.expected_members:
             raise StepRefused("the membership changed after this step was planned")
-        if len(members) > 1:
+        return True
+
+    async def _hand_over(self, step: Turn) -> None:
+        if len(step.expected_members) > 1:
             await self._handover.hand_over(step.member.member_id, step.successor)
-        self._check_fresh()
-        self._server.reset_failures()
-        await self._server.stop()
 
     async def _reload(self, step: StopForRestart) -> None:
         """Errors end the order, so that the operator reads of them on any node."""
@@ -117,19 +199,21 @@ class RestartRunner:
             reason = (
                 f"etcd was not stopped, because it would not start again: {problem}"
             )
-        if step.member.member_id in step.record.due:
+        if RestartReason.ORDERED in step.reasons:
             ended = f"on {step.member.name}, {reason}"
-            await _write(self._client, evolve(step.record, ended=ended))
+            await _write(self._client, self._reported, evolve(step.record, ended=ended))
         raise StepRefused(reason)
 
 
-@implementer(IRestartControl)
+@implementer(IDefragControl)
 @define(eq=False, kw_only=True)
 class RestartOrders:
     """
     Writes orders to etcd.
 
     :param client: of this node's own member.
+    :param reported: takes the writes that etcd refuses.
+    :param task: what is ordered.
     :param situation: takes a turn of the loop, and returns what it has seen.
     :param wake: starts a turn of the loop.
     """
@@ -137,21 +221,33 @@ class RestartOrders:
     _client: IEtcdClient
     _situation: Callable[[], Awaitable[Situation]]
     _wake: Callable[[], None]
+    _reported: ReportedRecord = field(factory=ReportedRecord)
+    _task: Task = Task.RESTART
     _log: Logger = field(factory=Logger)
 
     async def order(self, by: str) -> tuple[int, bool]:
-        """See `IRestartControl.order`."""
-        order, written = await self._update(with_order, by)
+        """See `e2d.interfaces.IRestartControl.order`."""
+        order, written = await self._update(partial(with_order, task=self._task), by)
         if written:
-            self._log.info("A rolling restart was ordered by {by}", by=by)
+            self._log.info("A {what} was ordered by {by}", what=self._task.noun, by=by)
         return order, written
 
     async def cancel(self, by: str, order: int | None = None) -> bool:
-        """See `IRestartControl.cancel`."""
-        _, written = await self._update(partial(without_order, order=order), by)
+        """See `e2d.interfaces.IRestartControl.cancel`."""
+        decide = partial(without_order, order=order, task=self._task)
+        _, written = await self._update(decide, by)
         if written:
-            self._log.info("The rolling restart was cancelled by {by}", by=by)
+            self._log.info(
+                "The {what} was cancelled by {by}", what=self._task.noun, by=by
+            )
         return written
+
+    async def preview(self) -> DefragPreview:
+        """See `IDefragControl.preview`."""
+        preview = preview_defrag(await self._situation())
+        if isinstance(preview, Refusal):
+            raise ClusterChangeRefused(preview.reason)
+        return preview
 
     async def _update(
         self, decide: Callable[[Situation, str], RestartRecord | Refusal], by: str
@@ -164,7 +260,7 @@ class RestartOrders:
             if record == restart_record(situation.observation):
                 return record.order, False
             try:
-                written = await _write(self._client, record)
+                written = await _write(self._client, self._reported, record)
             except EtcdError as error:
                 raise ClusterChangeRefused(
                     f"{error}; check the cluster with e2d status"
@@ -178,8 +274,17 @@ class RestartOrders:
         )
 
 
-async def _write(client: IEtcdClient, record: RestartRecord) -> bool:
+def _require_unchanged(written: bool) -> None:
+    if not written:
+        raise StepRefused("the restart record changed after this step was planned")
+
+
+async def _write(
+    client: IEtcdClient, reported: ReportedRecord, record: RestartRecord
+) -> bool:
     """Write the record if it is as it was read."""
+    if record.read_only:
+        return reported.write(record)
     return (await client.transact(*_replacing(record), [])).succeeded
 
 

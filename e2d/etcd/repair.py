@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from typing import assert_never
 
-from attrs import define, evolve, field
+from attrs import define, field
 
 from twisted.application.service import Service
 from twisted.internet import defer
@@ -29,10 +29,10 @@ from e2d.cluster.maintenance.no_space import (
     repair_step,
 )
 from e2d.cluster.membership.members import title
-from e2d.cluster.situation import Situation
 from e2d.interfaces import (
     EtcdError,
     EtcdRefused,
+    IDefragmenter,
     IEtcdClient,
     ILoop,
     ISnapshotControl,
@@ -65,18 +65,15 @@ class SpaceRepair(Service):
     :param client: of this node's own member.
     :param snapshots: None if no store is configured.
     :param compacts: returns whether history may be deleted.
-    :param quota_bytes: returns the quota of the etcd that runs.
-    :param free_bytes: returns the free space on the disk of the data directory.
     :ivar doing: what it does or waits for, in a line; None if there is no alarm.
     """
 
     _clock: IReactorTime
     _loop: ILoop
     _client: IEtcdClient
+    _defragmenter: IDefragmenter
     _snapshots: ISnapshotControl | None
     _compacts: Callable[[], bool]
-    _quota_bytes: Callable[[], int]
-    _free_bytes: Callable[[], Awaitable[int]]
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
     _progress: Progress = field(default=Progress(), init=False)
@@ -118,13 +115,8 @@ class SpaceRepair(Service):
             self._work = None
 
     async def _repair(self) -> float:
-        free_bytes = await self._free_bytes()
-        fresh = await self._loop.next_situation()  # last, so that it is fresh
-        seen = evolve(fresh.observation, quota_bytes=self._quota_bytes())
-        situation = Situation(seen, fresh.policy)
-        step = repair_step(
-            situation, self._progress, compacts=self._compacts(), free_bytes=free_bytes
-        )
+        situation = await self._loop.next_situation()
+        step = repair_step(situation, self._progress, compacts=self._compacts())
         if step is None:
             self.doing = None
             return WAIT_SECONDS
@@ -148,7 +140,7 @@ class SpaceRepair(Service):
                 await self._client.move_leader(step.target.member_id)
             case Defragment():
                 self._tell("defragmenting this member")
-                await self._client.defragment()
+                await self._defragmenter.online()
             case Disarm():
                 self._tell(f"disarming the alarm of member {format_id(step.member_id)}")
                 await self._client.disarm(step.member_id, Alarm.NO_SPACE)

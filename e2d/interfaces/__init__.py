@@ -15,6 +15,7 @@ from e2d.interfaces.daemon import (
     IClusterControl,
     IDaemonControl,
     IDaemonView,
+    IDefragControl,
     IFeature,
     ILoop,
     IRecoveryControl,
@@ -24,6 +25,7 @@ from e2d.interfaces.daemon import (
     SnapshotFailed,
 )
 from e2d.interfaces.data_directory import DataDirectoryError, IEtcdDataDirectory
+from e2d.interfaces.defrag import IDefragmenter
 from e2d.interfaces.discovery import (
     DiscoveryFailed,
     DiscoveryRefused,
@@ -97,6 +99,8 @@ __all__ = [
     "IDaemonControl",
     "IDaemonReactor",
     "IDaemonView",
+    "IDefragControl",
+    "IDefragmenter",
     "IDiscovery",
     "IDiscoveryPlugin",
     "IEtcdClient",

@@ -10,6 +10,7 @@ from zope.interface import Attribute, Interface
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
+from e2d.cluster.restarts.preview import DefragPreview
 from e2d.cluster.situation import Situation
 from e2d.model import EtcdMember, Pause
 from e2d.model.trust import Stage
@@ -23,6 +24,7 @@ __all__ = [
     "IClusterControl",
     "IDaemonControl",
     "IDaemonView",
+    "IDefragControl",
     "IFeature",
     "ILoop",
     "IRecoveryControl",
@@ -241,6 +243,17 @@ class IRestartControl(Interface):
         :param order: the number of the only order to cancel; None for any.
         :return: whether such an order was under way.
         :raises ClusterChangeRefused: etcd did not take the request.
+        """
+
+
+class IDefragControl(IRestartControl):
+    """The same orders, for a defragmentation of all members."""
+
+    async def preview() -> DefragPreview:
+        """
+        What `order` would do now. Changes nothing.
+
+        :raises ClusterChangeRefused: it cannot be given.
         """
 
 

@@ -1,4 +1,4 @@
-"""Etcd's programs, run on directories that are not this node's data."""
+"""Etcd's programs, run on directories that this node's etcd does not use."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zope.interface import Interface
 
 from e2d.interfaces.etcd_client import IEtcdClient
 from e2d.interfaces.restoring import ReportProgress
-from e2d.model import NodeName, RestoredData, SurvivorSource
+from e2d.model import EtcdVersion, NodeName, RestoredData, SurvivorSource
 
 __all__ = ["SCRATCH_MEMBER", "FirstMember", "IEtcdTools"]
 
@@ -36,8 +36,15 @@ class IEtcdTools(Interface):
     and no process outlives e2d.
     """
 
-    async def check() -> None:
-        """Make sure that etcd is installed, and a restore tool of its minor version."""
+    async def check() -> EtcdVersion:
+        """
+        Make sure that etcd is installed, and a restore tool of its minor version.
+
+        :return: the version of etcd.
+        """
+
+    async def defragment(directory: str) -> None:
+        """Defragment the database in a data directory on which no etcd runs."""
 
     async def raises_revision() -> bool:
         """Whether `restore` can raise the revision."""

@@ -18,6 +18,8 @@ class JobKind(Enum):
     """Compares the keys of a restored cluster's members."""
     DRILL = "drill"
     """Restores the newest backup on trial."""
+    DEFRAG = "defrag"
+    """Defragments this node's member."""
 
 
 @frozen

@@ -10,6 +10,7 @@ from e2d.model.bootstrap import BootstrapRecord, Invitation
 from e2d.model.etcd import LogPosition
 from e2d.model.gossip import MemberRef
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
+from e2d.model.maintenance import MaintenanceReport
 from e2d.model.recovery import RecoveryState
 from e2d.model.trust import TrustReport
 
@@ -103,6 +104,7 @@ class PeerState:
     :param follows_restarts: whether its e2d knows rolling restarts.
     :param trust: its CA, and its part in a rotation; None: no TLS, or not known.
     :param instance_id: of its machine, as discovery told this run of its e2d.
+    :param maintenance: its quota, and whether it can defragment; None: an older e2d.
     """
 
     data: DataKind | None
@@ -122,6 +124,7 @@ class PeerState:
     follows_restarts: bool = False
     trust: TrustReport | None = None
     instance_id: str | None = None
+    maintenance: MaintenanceReport | None = None
 
 
 @frozen(kw_only=True)

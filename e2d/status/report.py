@@ -287,12 +287,15 @@ class RotationReport:
 @frozen(kw_only=True)
 class RestartReport:
     """
-    The last rolling restart; see `e2d.cluster.restarts.record.RestartRecord`.
+    The last rolling restart or defragmentation.
+
+    See `e2d.cluster.restarts.record.RestartRecord`.
 
     :param state: ``running``, ``blocked`` until a person acts, ``ended`` early, or
         ``done``.
     :param reason: what it waits for, or why it ended; None: it is done.
     :param restarting: the name of the member that has the lock; None: it is free.
+    :param task: ``restart`` or ``defrag``.
     """
 
     order: int
@@ -303,6 +306,12 @@ class RestartReport:
     pending: tuple[str, ...]
     restarted: tuple[str, ...]
     skipped: tuple[str, ...]
+    task: str = "restart"
+
+    @property
+    def is_ordered(self) -> bool:
+        """Whether an operator's order is under way."""
+        return bool(self.pending) and self.state in {"running", "blocked"}
 
 
 @frozen(kw_only=True)

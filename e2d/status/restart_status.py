@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
-from e2d.cluster.restarts.record import RestartRecord
-from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restart_record
+from e2d.cluster.restarts.record import RestartRecord, Task
+from e2d.cluster.restarts.rules import (
+    next_to_restart,
+    restart_obstacle,
+    restart_record,
+)
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, NodeStatus
@@ -19,8 +25,12 @@ def restart_report(situation: Situation) -> RestartReport | None:
         return None
     holder = None if record.holder is None else membership.find(record.holder)
     state, reason = _state(record, membership)
+    if holder and record.holder_task is Task.DEFRAG and not record.pending:
+        # An automatic turn has nothing to do with the members of the last order.
+        record = evolve(record, restarted=frozenset(), skipped=frozenset())
     return RestartReport(
         order=record.order,
+        task=(record.task if record.due or not holder else record.holder_task).value,
         by=record.by or None,
         state=state,
         reason=reason,
@@ -45,8 +55,9 @@ def _state(record: RestartRecord, membership: Membership) -> tuple[str, str | No
     if first.peer is not None and first.peer.status is NodeStatus.FAILED:
         return "blocked", f"etcd does not start on {name}: run e2d status there"
     if record.holder is not None:
-        return "running", f"waiting for {name} to finish its restart"
-    return "running", restart_obstacle(first, record, membership) or f"{name} is next"
+        return "running", f"waiting for {name} to finish {record.absence}"
+    obstacle = restart_obstacle(first, record.task, record, membership)
+    return "running", obstacle or f"{name} is next"
 
 
 def _names(member_ids: frozenset[MemberID], membership: Membership) -> tuple[str, ...]:

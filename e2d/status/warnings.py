@@ -29,6 +29,7 @@ class WarningCode(Enum):
     CERTIFICATE = "E2D-W42"
     API = "E2D-W43"
     KEYS_DIFFER = "E2D-W44"
+    DEFRAG = "E2D-W46"
 
 
 @frozen

@@ -17,7 +17,6 @@ from e2d import __version__
 from e2d.api.listen_addresses import exposure_warning
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
-from e2d.config.sections.maintenance import OnNoSpace
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
@@ -44,7 +43,7 @@ from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
 from e2d.tap.feature import Feature
 from e2d.tap.loop import loop_parts
-from e2d.tap.maintenance import maintenance_parts
+from e2d.tap.maintenance import MaintenanceParts, maintenance_parts
 from e2d.tap.reexec import Reexec
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
@@ -166,7 +165,13 @@ class Composition:
         etcd = etcd_parts(reactor, configuration, gossip)
         backups = self._make_backups(etcd.client, loop)
         rotation = self._make_rotation(etcd, ring, loop)
-        maintenance = self._make_maintenance(etcd, backups, loop)
+        maintenance = maintenance_parts(
+            reactor,
+            lambda: self._loaded.configuration,
+            etcd,
+            None if backups is None else backups.snapshots,
+            loop,
+        )
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
             server=etcd.server,
@@ -177,7 +182,7 @@ class Composition:
             restorer=restorer,
             claims=None if backups is None else backups.claims,
         )
-        observer = self._make_observer(etcd, ring, backups, rotation)
+        observer = self._make_observer(etcd, ring, backups, rotation, maintenance)
         turns = loop_parts(
             reactor,
             configuration,
@@ -187,6 +192,7 @@ class Composition:
             jobs=self._jobs,
             observer=observer,
             recovery=recovery,
+            defragmenter=maintenance.defragmenter,
             skipped_seconds=self._skipped_seconds,
             stop_with_failure=self._stop_with_failure,
             reload_configuration=self._reload_configuration,
@@ -224,16 +230,6 @@ class Composition:
             self._reactor, lambda: self._loaded.configuration, client, self._jobs, loop
         )
 
-    def _make_maintenance(
-        self, etcd: EtcdParts, backups: BackupParts | None, loop: ILoop
-    ) -> Feature | None:
-        if self._loaded.configuration.maintenance.on_no_space is OnNoSpace.REPORT:
-            return None
-        snapshots = None if backups is None else backups.snapshots
-        return maintenance_parts(
-            self._reactor, lambda: self._loaded.configuration, etcd, snapshots, loop
-        )
-
     def _make_rotation(
         self, etcd: EtcdParts, ring: RingParts | None, loop: ILoop
     ) -> RotationParts | None:
@@ -265,6 +261,7 @@ class Composition:
         ring: RingParts | None,
         backups: BackupParts | None,
         rotation: RotationParts | None,
+        maintenance: MaintenanceParts,
     ) -> Observer:
         discovery = None if ring is None else ring.discovery
         configuration = self._loaded.configuration
@@ -291,6 +288,7 @@ class Composition:
             store=_no_store if backups is None else backups.store_check.current_answer,
             store_fails=bool if backups is None else backups.store_fails,
             jobs=self._jobs.jobs,
+            space=maintenance.defragmenter.space,
         )
 
     def _node_report(self) -> NodeReport:

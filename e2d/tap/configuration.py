@@ -119,6 +119,7 @@ def policy_of(configuration: Configuration) -> Policy:
         max_backup_age=recovery.max_age,
         serves_at_once=recovery.serve is ServeWhen.IMMEDIATELY,
         starts_paused=recovery.observe,
+        defrag=configuration.maintenance.defrag,
     )
 
 

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from attrs import frozen
 
+from e2d.cluster.restarts.record import Task
 from e2d.config.configuration import Configuration
 from e2d.convergence.act import StepRunner
+from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.handover import Handover
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.membership_changes import MembershipChanger
@@ -21,6 +24,7 @@ from e2d.convergence.service import ConvergenceService
 from e2d.interfaces import (
     Command,
     IDaemonReactor,
+    IDefragmenter,
     IGossipRing,
 )
 from e2d.jobs import JobRunner
@@ -38,9 +42,10 @@ class LoopParts(Feature):
     _members: OperatorRequests
     _recovery: RecoveryOrders
     _restarts: RestartOrders
+    _defrags: RestartOrders
 
     def commands(self) -> Mapping[str, Command]:
-        """Those about this node, members, recoveries and rolling restarts."""
+        """Those about this node, members, recoveries, restarts and defragmentation."""
         from e2d.api import control_commands
 
         return {
@@ -48,6 +53,7 @@ class LoopParts(Feature):
             **control_commands.member_commands(self._members),
             **control_commands.recovery_commands(self._recovery),
             **control_commands.restart_commands(self._restarts),
+            **control_commands.defrag_commands(self._defrags),
         }
 
 
@@ -61,6 +67,7 @@ def loop_parts(
     jobs: JobRunner,
     observer: Observer,
     recovery: RecoveryRunner,
+    defragmenter: IDefragmenter,
     skipped_seconds: Callable[[], float],
     stop_with_failure: Callable[[str], None],
     reload_configuration: Callable[[], Sequence[str]],
@@ -90,6 +97,8 @@ def loop_parts(
             handover=handover,
             node_id=observer.node_id,
             check_fresh=changer.check_fresh,
+            reported=observer.reported,
+            defrag=DefragJob(server=etcd.server, defragmenter=defragmenter, jobs=jobs),
             restart_problem=etcd.server.restart_problem,
             reload_configuration=reload_configuration,
         ),
@@ -104,6 +113,13 @@ def loop_parts(
         server=etcd.server,
         policy=policy,
         ring=ring,
+    )
+    orders = partial(
+        RestartOrders,
+        client=etcd.client,
+        situation=loop.next_situation,
+        wake=loop.wake,
+        reported=observer.reported,
     )
     return LoopParts(
         [released(etcd.server.stop), released(jobs.stop), service],
@@ -125,7 +141,6 @@ def loop_parts(
         RecoveryOrders(
             situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
         ),
-        RestartOrders(
-            client=etcd.client, situation=loop.next_situation, wake=loop.wake
-        ),
+        orders(task=Task.RESTART),
+        orders(task=Task.DEFRAG),
     )

@@ -1,31 +1,44 @@
-"""Makes the part that repairs a full database."""
+"""Makes the parts that keep the database from filling, and repair a full one."""
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator
 
 from attrs import frozen
 
 from e2d.cluster.codes import Code
+from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
+from e2d.config.sections.maintenance import OnNoSpace
+from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
-from e2d.status.warnings import StatusWarning, coded
-from e2d.tap.etcd import EtcdParts
+from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.tap.etcd import EtcdParts, wall_clock
 from e2d.tap.feature import Feature
+from e2d.tap.restoring import make_tools
+from e2d.tap.threads import SnapshotThreads
 
 
 @frozen
 class MaintenanceParts(Feature):
-    """The repair of the alarm NOSPACE."""
+    """
+    The defragmentation, which the loop decides on, and the repair of NOSPACE.
 
-    _repair: SpaceRepair
+    :param repair: None if the alarm is only reported.
+    """
 
-    def warnings(self) -> Sequence[StatusWarning]:
-        """What the repair does, or waits for."""
-        doing = self._repair.doing
-        return coded(Code.NO_SPACE, doing and f"repair of the full database: {doing}")
+    defragmenter: Defragmenter
+    _repair: SpaceRepair | None
+    _loop: ILoop
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """What the repair does or waits for, and why a defragmentation fails."""
+        if self._repair is not None and self._repair.doing is not None:
+            doing = f"repair of the full database: {self._repair.doing}"
+            yield StatusWarning(Code.NO_SPACE, doing)
+        if (situation := self._loop.last_situation()) is not None:
+            yield from coded(WarningCode.DEFRAG, defrag_warning(situation))
 
 
 def maintenance_parts(
@@ -36,18 +49,27 @@ def maintenance_parts(
     loop: ILoop,
 ) -> MaintenanceParts:
     """:param current: returns the configuration, which a reload may change."""
-
-    def free_bytes() -> int:
-        disk = os.statvfs(etcd.directory.path)
-        return disk.f_bavail * disk.f_frsize
-
+    settings = current().maintenance
+    window = settings.window
+    defragmenter = Defragmenter(
+        data_dir=etcd.directory.path,
+        server=etcd.server,
+        client=etcd.client,
+        # They start no etcd here, so their threads are never needed.
+        tools=lambda: make_tools(
+            reactor, current(), SnapshotThreads(reactor), run_in_pool=etcd.on_disk
+        ),
+        run_in_pool=etcd.on_disk,
+        in_window=lambda: window is None or wall_clock().astimezone().time() in window,
+    )
+    if settings.on_no_space is OnNoSpace.REPORT:
+        return MaintenanceParts([], defragmenter, None, loop)
     repair = SpaceRepair(
         clock=reactor,
         loop=loop,
         client=etcd.client,
+        defragmenter=defragmenter,
         snapshots=snapshots,
         compacts=lambda: current().etcd.compaction_interval > 0,
-        quota_bytes=etcd.server.quota_bytes_in_force,
-        free_bytes=lambda: etcd.on_disk(free_bytes),
     )
-    return MaintenanceParts([repair], repair)
+    return MaintenanceParts([repair], defragmenter, repair, loop)

@@ -23,6 +23,7 @@ from e2d.model import (
     Swapping,
     Unreadable,
 )
+from e2d.model.maintenance import MaintenanceReport
 from tests.cluster.builders import (
     CLUSTER_ID,
     HOLDS,
@@ -90,6 +91,7 @@ class OwnStateTests(SynchronousTestCase):
                 paused=True,
                 unanswered=(),
                 invitation=offer,
+                maintenance=MaintenanceReport(quota_bytes=2 << 30, has_room=False),
             ),
         )
 

@@ -19,7 +19,15 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
 )
 from e2d.cluster.restarts.record import RestartRecord
-from e2d.cluster.restarts.steps import ReleaseRestartLock, RestartReason, StopForRestart
+from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
+    ReleaseRestartLock,
+    RestartReason,
+    StartDefrag,
+    StopForRestart,
+    WriteRestartRecord,
+)
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -54,6 +62,7 @@ from e2d.model import (
     RecoveryRecord,
     RestoreClaim,
 )
+from e2d.model.maintenance import DefragRequest
 from tests.cluster.builders import (
     CLUSTER_ID,
     LINEAGE,
@@ -83,6 +92,7 @@ ADD = AddMember(
     expected_members=member_ids(1),
 )
 RESTARTING = EtcdMember(member_id=MemberID(1), name="n1")
+OFFLINE = DefragRequest(offline=True, order=None, rest_seconds=1.0)
 
 LINES: dict[Step, str] = {
     StopForRestart(
@@ -93,6 +103,19 @@ LINES: dict[Step, str] = {
         expected_members=frozenset(),
         successor=None,
     ): "n1 for a restart: an operator",
+    StartDefrag(
+        member=RESTARTING,
+        pid=7,
+        reasons=(RestartReason.FRAGMENTED,),
+        record=RestartRecord(),
+        expected_members=frozenset(),
+        successor=None,
+        request=OFFLINE,
+        in_use_bytes=1,
+    ): "defragment n1 offline: much",
+    DefragSpare(OFFLINE): "stop this spare",
+    AbortDefrag("n2 is down"): "start etcd: n2 is down",
+    WriteRestartRecord(RestartRecord(), "store it"): "store it",
     ReleaseRestartLock(member=RESTARTING, record=RestartRecord()): "lock: n1",
     StartJob(RestoreClaim.of(PROPOSAL)): "record the restore (generation 2)",
     RecordRecovery(record=RecoveryRecord(), before=RecoveryRecord(), what="x"): "x",

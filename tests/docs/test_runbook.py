@@ -78,6 +78,7 @@ NOTHING_TO_TYPE = {
     "E2D-W10": "a defect of e2d is reported",
     "E2D-W13": "it ends by itself, or the disk or the network is too slow",
     "E2D-W19": "it ends by itself, or what the members say is done: other pages",
+    "E2D-W29": "it ends by itself",
     "E2D-W32": "it ends by itself within seconds",
     "E2D-W45": "the disk is repaired, or a defect of e2d is reported",
     "E2D-W22": "an address, a firewall or a certificate is mended",

@@ -1,82 +1,20 @@
 """A full database is repaired without an operator."""
 
-import contextlib
-import itertools
 import shutil
 import signal
-import threading
 
 from tests.harness.clusters import FORMING, long
+from tests.harness.full import VALUE, FullTestCase
 from tests.harness.lines import on_each_line, on_newest_line
-from tests.harness.load import Gateway, GatewayError
-from tests.harness.restores import RestoreTestCase, command
+from tests.harness.restores import command
 from tests.harness.watching import until
 
 QUOTA = {"quotaBackendBytes": "16MiB"}
-VALUE = "x" * 500_000
 PASSWORD = "not a secret"
 
 
-class NoSpaceCase(RestoreTestCase):
+class NoSpaceCase(FullTestCase):
     """Clusters with a small quota."""
-
-    def small(self, etcd, count, **keys):
-        """Start one."""
-        alone = {"requiredClusterSize": 1, "discovery": None} if count == 1 else {}
-        cluster = self.cluster(line=etcd, **alone, **keys)
-        nodes = [cluster.add("n1")] if count == 1 else cluster.prepare(count)
-        for node in nodes:
-            node.configure(etcd={**node.keys["etcd"], **QUOTA})
-            node.start()
-        cluster.await_voters(*(each.name for each in nodes))
-        self.gateway = Gateway(nodes[0].client)
-        self.addCleanup(self.gateway.close)
-        return cluster, nodes
-
-    def fill(self) -> None:
-        """Write until etcd refuses."""
-        with self.assertRaises(GatewayError) as caught:
-            for _ in range(500):
-                self.gateway.put("large", VALUE)
-        self.assertIn("space exceeded", str(caught.exception))
-
-    def fill_until(self, words, *nodes, name="large/{}") -> None:
-        """Write until a node warns with these words. The first repair may succeed."""
-        numbers = itertools.count()
-
-        def warned() -> bool:
-            with contextlib.suppress(GatewayError):
-                for _ in range(500):
-                    self.gateway.put(name.format(next(numbers)), VALUE)
-            return any(words in str(each.status()["warnings"]) for each in nodes)
-
-        until(f"a node says {words!r}", warned, FORMING, 0.5)
-
-    def await_writes(self) -> None:
-        """Wait until a write is accepted."""
-
-        def written() -> bool:
-            with contextlib.suppress(GatewayError):
-                self.gateway.put("small", "x")
-                return True
-            return False
-
-        until("writes go on", written, FORMING, 0.5)
-
-    def repeat(self, node, request, pause) -> None:
-        """Make a request again and again, whatever the answer, until the test ends."""
-        stop, gateway = threading.Event(), Gateway(node.client)
-
-        def run() -> None:
-            while not stop.wait(pause):
-                with contextlib.suppress(GatewayError):
-                    request(gateway)
-            gateway.close()
-
-        thread = threading.Thread(target=run, daemon=True)
-        thread.start()
-        self.addCleanup(thread.join)
-        self.addCleanup(stop.set)
 
     def overwrite(self, etcd, count, **keys) -> None:
         """Twice, since the second alarm must be repaired like the first."""
@@ -126,8 +64,7 @@ class ThreeNodeTests(NoSpaceCase):
         )
         until("writes go on", lambda: first.etcdctl("put", "a", "b").code == 0, FORMING)
         cluster.check(*nodes)
-        for node in nodes:
-            self.assertIn("defragmenting", node.log())
+        self.assertIn("defragmenting", "".join(each.log() for each in nodes))
 
     @long
     def test_lease_and_flood(self, etcd) -> None:

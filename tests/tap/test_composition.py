@@ -19,6 +19,7 @@ from e2d.config import HostFacts, load
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ConfigurationRefused
 from e2d.model import NodeKeys, name_key
+from e2d.model.maintenance import DefragMode
 from e2d.tap import Options
 from e2d.tap.configuration import (
     policy_of,
@@ -61,7 +62,13 @@ class PolicyTests(SynchronousTestCase):
         old = configured("evictAfter: 7m")
         self.assertEqual(
             policy_of(old),
-            evolve(ALONE, evict_after=420.0, keep_seat=420.0, joins_as_learner=False),
+            evolve(
+                ALONE,
+                evict_after=420.0,
+                keep_seat=420.0,
+                joins_as_learner=False,
+                defrag=DefragMode.OFF,
+            ),
         )
 
     def test_seeds_and_stores_are_told(self) -> None:

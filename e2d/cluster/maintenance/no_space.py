@@ -24,12 +24,20 @@ from math import inf
 from attrs import evolve, frozen
 
 from e2d.cluster.guards import paused_anywhere, two_clusters
+from e2d.cluster.maintenance.defrag import (
+    disk_problem,
+    in_use,
+    live_bytes,
+    local_obstacle,
+    report_of,
+)
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.stopping import successor
-from e2d.cluster.wording import list_names
-from e2d.model import Alarm, EtcdMember, EtcdStatus, JobKind, MemberID, Revision
+from e2d.cluster.wording import list_names, mebibytes
+from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Revision
 
 FULL = 0.9
 """Of the quota. etcd-defrag, too, disarms only when all members are below it."""
@@ -43,11 +51,6 @@ MAX_REST_SECONDS = 300.0
 The time between two defragmentations that leave the member full doubles up to this.
 Leases may expire for hours, and each raises the revision and frees almost nothing.
 """
-
-_MEBIBYTE = 1024 * 1024
-
-_WAL_BYTES = 128 * _MEBIBYTE
-"""Two files of etcd's write-ahead log: it allocates the next one in advance."""
 
 
 @frozen(kw_only=True)
@@ -159,13 +162,12 @@ def no_space_alarms(situation: Situation) -> list[MemberID]:
 
 
 def repair_step(
-    situation: Situation, progress: Progress, *, compacts: bool, free_bytes: int
+    situation: Situation, progress: Progress, *, compacts: bool
 ) -> RepairStep | None:
     """
     The next step; None if there is no alarm, or this member does not serve.
 
     :param compacts: False if all history is to be kept.
-    :param free_bytes: on the disk of the data directory.
     """
     membership, alarms = situation.membership, no_space_alarms(situation)
     if membership is None or not alarms or is_quarantined(situation):
@@ -180,17 +182,24 @@ def repair_step(
     for member_id in alarms:
         view = membership.find(member_id)
         # etcd keeps the alarm of a member that was removed.
-        if view is None or (view.local and member_id not in full):
+        if view is None or _may_disarm(view, membership):
             return Disarm(member_id)
     queue = [view for each in alarms if (view := membership.find(each)) and view.voter]
     if not queue or not queue[0].local:
         return Hold(_waits_for(queue, membership))
-    return _own_turn(membership, progress, compacts=compacts, free_bytes=free_bytes)
+    return _own_turn(membership, progress, compacts=compacts)
 
 
 def _is_full(view: MemberView, membership: Membership) -> bool:
-    limit = FULL * membership.observation.quota_bytes
+    report = report_of(view, membership) or membership.observation.space
+    limit = FULL * report.quota_bytes
     return view.answer is not None and view.answer.db_size_bytes >= limit
+
+
+def _may_disarm(view: MemberView, membership: Membership) -> bool:
+    """A voter disarms its own alarm once it has room. etcd lets no learner do that."""
+    responsible = view.local if view.voter else membership.is_coordinator
+    return responsible and view.answer is not None and not _is_full(view, membership)
 
 
 def _obstacle(membership: Membership) -> str | None:
@@ -200,7 +209,9 @@ def _obstacle(membership: Membership) -> str | None:
         return stop.reason
     if any(alarm != Alarm.NO_SPACE for _, alarm in observation.alarms or ()):
         return "etcd has raised another alarm too, which an operator must clear first"
-    if observation.keys is None or observation.keys.change is not None:
+    keys = observation.keys
+    restarts = keys and keys.restart.unstored and restart_under_way(observation)
+    if keys is None or keys.change is not None or restarts:
         return "waiting for a membership change or a restart to finish"
     # A node that has not reported may be paused.
     unfit = [
@@ -225,39 +236,33 @@ def _waits_for(queue: list[MemberView], membership: Membership) -> str:
         return f"it is the turn of {name}; if this lasts, run e2d status there"
     names = list_names(title(each.member) for each in membership.learners)
     return (
-        f"a learner ({names}) cannot be defragmented: remove it with etcdctl member"
-        " remove, and e2d adds it again afterwards"
+        f"waiting for a learner ({names}) to be defragmented; if this lasts, run e2d"
+        " status there, or remove it with etcdctl member remove, and e2d adds it again"
     )
 
 
 def _own_turn(
-    membership: Membership, progress: Progress, *, compacts: bool, free_bytes: int
+    membership: Membership, progress: Progress, *, compacts: bool
 ) -> RepairStep:
     status, observation = membership.status, membership.observation
+    quota_bytes = observation.space.quota_bytes
     # Only deletes raise the revision now, so this does not go on for ever.
     # A compaction that has ended late frees pages without a new revision.
-    dense = _in_use(status) >= FULL * status.db_size_bytes
+    dense = in_use(status) >= FULL * status.db_size_bytes
     nothing_to_gain = dense and progress.defragmented == status.revision
     if nothing_to_gain or observation.now < progress.rests_until:
-        return Hold(_still_full(status, observation.quota_bytes, compacts=compacts))
-    in_use = min(_in_use(view.answer) for view in membership.voters if view.answer)
-    needs_room = in_use > ROOMY * observation.quota_bytes
-    if compacts and needs_room and progress.compacted is None:
+        return Hold(_still_full(status, quota_bytes, compacts=compacts))
+    used = live_bytes(observation, status)
+    if compacts and used > ROOMY * quota_bytes and progress.compacted is None:
         return Compact(status.revision) if progress.saved else Save()
-    return _defragment(membership, free_bytes, in_use)
+    return _defragment(membership, used)
 
 
-def _defragment(membership: Membership, free_bytes: int, in_use: int) -> RepairStep:
-    # etcd 3.4 and 3.5 crash if the disk fills during a defragmentation (etcd#18810).
-    needed = int(1.2 * in_use) + _WAL_BYTES
-    if free_bytes < needed:
-        return Hold(
-            f"a defragmentation needs {needed // _MEBIBYTE} MiB on the disk of the data"
-            f" directory, and {free_bytes // _MEBIBYTE} MiB are free: make room there"
-        )
-    drill = membership.observation.jobs.get(JobKind.DRILL)
-    if drill is not None and drill.running:
-        return Hold("waiting for a restore drill on this node to finish")
+def _defragment(membership: Membership, in_use_bytes: int) -> RepairStep:
+    observation = membership.observation
+    obstacle = disk_problem(observation, in_use_bytes) or local_obstacle(observation)
+    if obstacle is not None:
+        return Hold(obstacle)
     if membership.leader == membership.local_id and len(membership.voters) > 1:
         # A leader that stalls lets leases expire that are being renewed.
         target = successor(membership)
@@ -265,15 +270,8 @@ def _defragment(membership: Membership, free_bytes: int, in_use: int) -> RepairS
     return Defragment(membership.status.revision)
 
 
-def _in_use(status: EtcdStatus) -> int:
-    return status.db_size_in_use_bytes or status.db_size_bytes
-
-
 def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
-    sizes = (
-        f"{status.db_size_bytes / _MEBIBYTE:.0f} of the quota's"
-        f" {quota_bytes / _MEBIBYTE:.0f} MiB"
-    )
+    sizes = f"{mebibytes(status.db_size_bytes)} of the quota's {mebibytes(quota_bytes)}"
     cause = (
         f"current keys take {sizes}. Delete keys that you do not need"
         if compacts
@@ -281,6 +279,6 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
         " etcdctl compact and etcdctl defrag"
     )
     return (
-        f"{cause}, or raise etcd.quotaBackendBytes and run e2d restart on each node;"
+        f"{cause}, or raise etcd.quotaBackendBytes and run e2d restart --rolling;"
         " e2d then continues"
     )

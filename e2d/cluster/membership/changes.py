@@ -122,8 +122,8 @@ def _change_in_progress(membership: Membership) -> Wait | None:
         if view.member_id == membership.keys.restart.holder:
             return Wait(
                 code=Code.RESTART_DUE,
-                reason=f"waiting for {title(view.member)} to come back from its"
-                " restart before changing the membership",
+                reason=f"waiting for {title(view.member)} to come back from"
+                f" {membership.keys.restart.absence} before changing the membership",
             )
     return Wait(
         code=Code.CHANGING,

@@ -1,30 +1,37 @@
-"""An operator's order for a rolling restart: given, or cancelled."""
+"""An operator's order to restart or defragment all members: given, or cancelled."""
 
 from __future__ import annotations
 
 from attrs import evolve
 
 from e2d.cluster.guards import paused_anywhere
+from e2d.cluster.maintenance.defrag import disk_needed, in_use, report_of
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.membership.requests import Refusal
-from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import UNDECODABLE, restart_record
-from e2d.cluster.situation import Situation
-from e2d.cluster.wording import list_names
+from e2d.cluster.situation import Membership, Situation
+from e2d.cluster.wording import list_names, mebibytes
 
 _NOT_KNOWN = Refusal(
     "this node cannot read the member list from etcd at the moment: see e2d status"
 )
 
 
-def with_order(situation: Situation, by: str) -> RestartRecord | Refusal:
+def with_order(
+    situation: Situation, by: str, task: Task = Task.RESTART
+) -> RestartRecord | Refusal:
     """The record with an order for all members; unchanged if one is under way."""
     record, membership = restart_record(situation.observation), situation.membership
     if record is None or membership is None:
         return _NOT_KNOWN
-    if record.due:
+    if record.due and record.task is task:
         return record
-    refusal = _refusal(record, membership.voters, situation)
+    refusal = _refusal(record, task, membership) or _older_nodes(
+        record, task, membership
+    )
+    if task is Task.DEFRAG:
+        refusal = refusal or _cannot_defragment(membership)
     if refusal is not None:
         return Refusal(refusal)
     # A learner cannot read the order: etcd answers no linearizable read there.
@@ -32,6 +39,7 @@ def with_order(situation: Situation, by: str) -> RestartRecord | Refusal:
     return evolve(
         record,
         order=record.order + 1,
+        task=task,
         by=by,
         pending=able,
         restarted=frozenset(),
@@ -41,7 +49,7 @@ def with_order(situation: Situation, by: str) -> RestartRecord | Refusal:
 
 
 def without_order(
-    situation: Situation, by: str, order: int | None = None
+    situation: Situation, by: str, order: int | None = None, task: Task = Task.RESTART
 ) -> RestartRecord | Refusal:
     """
     The record with its order cancelled. A member that restarts keeps the lock.
@@ -51,22 +59,28 @@ def without_order(
     record = restart_record(situation.observation)
     if record is None:
         return _NOT_KNOWN
-    if not record.due or order not in (None, record.order):
+    if not record.due or record.task is not task or order not in (None, record.order):
         return record
     return evolve(record, ended=f"cancelled by {by}")
 
 
-def _refusal(
-    record: RestartRecord, voters: tuple[MemberView, ...], situation: Situation
-) -> str | None:
+def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str | None:
     if record.undecodable:
         return UNDECODABLE
-    paused = paused_anywhere(situation, "etcd is not restarted")
+    if record.due:
+        other = "restart --rolling" if record.task is Task.RESTART else "defrag"
+        return (
+            f"a {record.task.noun} is under way: wait until it has ended, or run e2d"
+            f" {other} --cancel"
+        )
+    effect = "etcd is not restarted" if task is Task.RESTART else "nothing is changed"
+    paused = paused_anywhere(membership.situation, effect)
     if paused is not None:
         return f"{paused.reason}; {paused.remedy}"
+    voters = membership.voters
     for view in voters:
-        if view.member_id == record.holder:
-            # It would count as restarted, with the configuration from before the order.
+        # It would count as restarted, with the configuration from before the order.
+        if view.member_id == record.holder and record.holder_task is Task.RESTART:
             return (
                 f"{title(view.member)} is not back from an earlier restart: run e2d"
                 " status on that node"
@@ -77,6 +91,44 @@ def _refusal(
             f"e2d is unreachable on {list_names(unheard)}: start it there, or remove"
             " the member with e2d member remove"
         )
+    return None
+
+
+def _older_nodes(
+    record: RestartRecord, task: Task, membership: Membership
+) -> str | None:
+    """They take each order for one of a restart, and read none from the reports."""
+    older = [
+        title(view.member)
+        for view in membership.voters
+        if report_of(view, membership) is None
+    ]
+    if not older or (task is Task.RESTART and not record.read_only):
+        return None
+    if task is Task.RESTART:
+        what, way = "a rolling restart under the alarm NOSPACE", "e2d restart"
+    else:
+        what, way = "e2d defrag", "etcdctl defrag"
+    return (
+        f"{what} needs a newer e2d on {list_names(older)}: update it there, or run"
+        f" {way} on one node at a time"
+    )
+
+
+def _cannot_defragment(membership: Membership) -> str | None:
+    for view in membership.voters:
+        report = report_of(view, membership)
+        if view.answer is None:
+            return (
+                f"{title(view.member)} does not answer, and all voters must be healthy"
+                " for a defragmentation: see e2d status"
+            )
+        if report is not None and not report.has_room:
+            needed = mebibytes(disk_needed(in_use(view.answer)))
+            return (
+                f"{title(view.member)} needs {needed} on the disk of its data"
+                " directory, and less is free: make room there"
+            )
     return None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Set as AbstractSet
+from enum import Enum
 
 from attrs import evolve, frozen
 
@@ -19,6 +20,18 @@ MAX_TEXT = 300
 """Characters of a line. JSON takes up to twelve bytes for each."""
 
 
+class Task(Enum):
+    """What a member does in its turn."""
+
+    RESTART = "restart"
+    DEFRAG = "defrag"
+
+    @property
+    def noun(self) -> str:
+        """What messages call an order for it."""
+        return "rolling restart" if self is Task.RESTART else "defragmentation"
+
+
 @frozen(kw_only=True)
 class RestartRecord:
     """
@@ -28,7 +41,9 @@ class RestartRecord:
     :param writes: counts the writes, so that no value of the key ever comes back.
     :param holder: the member that has the lock; None: it is free.
     :param pid: of the holder's etcd before its restart.
+    :param holder_task: what the holder has the lock for.
     :param order: counts the orders; 0: there was none.
+    :param task: what the last one orders.
     :param by: who gave the last one, as ``uid 0``.
     :param pending: the members that have yet to restart for it.
     :param restarted: those that have.
@@ -36,13 +51,17 @@ class RestartRecord:
     :param ended: why the order was given up; None: it was not.
     :param stored: the bytes that were read, which a write expects; None: no key.
     :param undecodable: whether they are not understood. Nothing is restarted then.
+    :param read_only: whether etcd refuses writes, which then go to the nodes' reports.
+    :param unstored: whether this value is from the reports, and newer than ``stored``.
     """
 
     generation: int = 1
     writes: int = 0
     holder: MemberID | None = None
     pid: int = 0
+    holder_task: Task = Task.RESTART
     order: int = 0
+    task: Task = Task.RESTART
     by: str = ""
     pending: frozenset[MemberID] = frozenset()
     restarted: frozenset[MemberID] = frozenset()
@@ -50,11 +69,19 @@ class RestartRecord:
     ended: str | None = None
     stored: bytes | None = None
     undecodable: bool = False
+    read_only: bool = False
+    unstored: bool = False
 
     @property
     def due(self) -> frozenset[MemberID]:
         """The members that are still ordered to restart."""
         return self.pending if self.ended is None else frozenset()
+
+    @property
+    def absence(self) -> str:
+        """What the holder of the lock is away for."""
+        restarts = self.holder_task is Task.RESTART
+        return "its restart" if restarts else "its defragmentation"
 
     def among(self, members: AbstractSet[MemberID]) -> RestartRecord:
         """
@@ -69,7 +96,11 @@ class RestartRecord:
         if self.due:
             lost = f"member {format_id(self.holder)} was removed before it came back"
             record = evolve(record, ended=lost)
-        return evolve(record, holder=None, pid=0)
+        return record.released()
+
+    def released(self) -> RestartRecord:
+        """The record with a free lock."""
+        return evolve(self, holder=None, pid=0, holder_task=Task.RESTART)
 
 
 def encode_restart(record: RestartRecord) -> bytes:
@@ -86,6 +117,8 @@ def encode_restart(record: RestartRecord) -> bytes:
         "skipped": sorted(map(format_id, record.skipped)),
         "ended": None if record.ended is None else _line(record.ended),
     }
+    tasks = {"task": record.task, "holder_task": record.holder_task}
+    fields |= {name: e.value for name, e in tasks.items() if e is not Task.RESTART}
     return json.dumps(fields, sort_keys=True).encode()
 
 
@@ -109,6 +142,8 @@ def _decode(value: bytes) -> RestartRecord:
         holder=fields.required("holder", nullable(_member_id)),
         pid=fields.required("pid", _number),
         order=fields.required("order", _number),
+        task=fields.get("task", _task, Task.RESTART),
+        holder_task=fields.get("holder_task", _task, Task.RESTART),
         by=fields.required("by", _line),
         pending=frozenset(fields.required("pending", list_of(_member_id))),
         restarted=frozenset(fields.required("restarted", list_of(_member_id))),
@@ -119,6 +154,7 @@ def _decode(value: bytes) -> RestartRecord:
 
 
 _number = number((1 << 64) - 1)
+_task = converted(string, "a task", Task)
 _member_id = converted(string, "an id", lambda word: MemberID(_number(int(word, 16))))
 
 

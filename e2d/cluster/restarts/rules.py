@@ -1,5 +1,5 @@
 """
-When a node restarts an etcd that serves.
+When a node restarts or defragments an etcd that serves.
 
 See "One restart at a time" in docs/safety.rst. The record in etcd is all the state
 there is: a node that has the lock sees from the pid in it whether its etcd has been
@@ -8,20 +8,31 @@ restarted yet. If the new process happens to get the same pid, it is restarted a
 
 from __future__ import annotations
 
+from typing import Any
+
 from attrs import evolve
 
 from e2d.cluster.codes import Code
+from e2d.cluster.maintenance import defrag
 from e2d.cluster.membership.evidence import is_close_to_leader
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.observation import Observation
-from e2d.cluster.restarts.record import RESTART, RestartRecord
-from e2d.cluster.restarts.steps import ReleaseRestartLock, RestartReason, StopForRestart
+from e2d.cluster.restarts.record import RESTART, RestartRecord, Task
+from e2d.cluster.restarts.steps import (
+    ReleaseRestartLock,
+    RestartReason,
+    RestartStep,
+    StartDefrag,
+    StopForRestart,
+    WriteRestartRecord,
+)
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
 from e2d.cluster.trust.reloading import wants_reload
 from e2d.cluster.wording import list_names
-from e2d.model import Serving
+from e2d.model import Job, Serving
+from e2d.model.maintenance import DefragRequest
 
 SETTLE_SECONDS = 3.0
 """
@@ -36,18 +47,33 @@ UNDECODABLE = (
 
 
 def restart_reasons(situation: Situation) -> tuple[RestartReason, ...]:
-    """Why this node's etcd wants a restart. Each reason must end with the restart."""
+    """Why this node's etcd wants a turn. Each reason must end with that turn."""
+    observation = situation.observation
+    ordered, writable = _ordered_task(observation), observation.alarms == ()
     holds = {
-        RestartReason.ORDERED: _is_ordered(situation.observation),
+        RestartReason.ORDERED: ordered is Task.RESTART,
         RestartReason.CA_CHANGED: wants_reload(situation),
-        RestartReason.REFUSES_PLAINTEXT: situation.observation.refuses_plaintext,
+        RestartReason.REFUSES_PLAINTEXT: observation.refuses_plaintext,
+        RestartReason.DEFRAG_ORDERED: ordered is Task.DEFRAG,
+        RestartReason.FRAGMENTED: writable and defrag.is_due(situation),
     }
     return tuple(reason for reason in RestartReason if holds[reason])
 
 
-def _is_ordered(observation: Observation) -> bool:
+def _ordered_task(observation: Observation) -> Task | None:
     record, status = restart_record(observation), observation.status
-    return record is not None and status is not None and status.member_id in record.due
+    if record is None or status is None or status.member_id not in record.due:
+        return None
+    done = record.holder == status.member_id and _ordered_job(record, observation)
+    return None if done else record.task
+
+
+def _ordered_job(record: RestartRecord, observation: Observation) -> Job | None:
+    """The defragmentation that this node has begun for the order, if it has."""
+    last = defrag.last_job(observation)
+    if last is None or last[1].order != (record.generation, record.order):
+        return None
+    return last[0]
 
 
 def restart_record(observation: Observation) -> RestartRecord | None:
@@ -66,10 +92,8 @@ def restart_under_way(observation: Observation) -> bool:
     )
 
 
-def rolling_restart(
-    situation: Situation,
-) -> StopForRestart | ReleaseRestartLock | Wait | None:
-    """This node's part in a rolling restart; None if it has none."""
+def rolling_restart(situation: Situation) -> RestartStep | Wait | None:
+    """This node's part in a rolling restart or defragmentation; None if it has none."""
     observation, membership = situation.observation, situation.membership
     record, child = restart_record(observation), observation.child
     if membership is None or record is None or not isinstance(child, Serving):
@@ -77,48 +101,93 @@ def rolling_restart(
     local = membership.find(membership.local_id)
     if local is None or child.quarantined:
         return None
-    reasons = observation.restart_reasons
-    if record.holder == local.member_id and (record.pid != child.pid or not reasons):
+    if record.unstored and observation.alarms == () and membership.is_coordinator:
+        return WriteRestartRecord(record, "store the restart record in etcd")
+    reasons, holds = observation.restart_reasons, record.holder == local.member_id
+    task = record.holder_task if holds else next((e.task for e in reasons), None)
+    reasons = tuple(each for each in reasons if each.task is task)
+    if holds and (record.pid != child.pid or not reasons):
         return _release(local, child, record, membership)
-    if not reasons:
-        return None
-    obstacle = restart_obstacle(local, record, membership)
-    if obstacle is not None:
+    return _take_turn(local, child, reasons, record, membership) if reasons else None
+
+
+def _take_turn(
+    local: MemberView,
+    child: Serving,
+    reasons: tuple[RestartReason, ...],
+    record: RestartRecord,
+    membership: Membership,
+) -> RestartStep | Wait | None:
+    observation, task = membership.observation, reasons[0].task
+    obstacle = restart_obstacle(local, task, record, membership)
+    leads = membership.leader == local.member_id and len(membership.voters) > 1
+    turn: dict[str, Any] = {
+        "member": local.member,
+        "pid": child.pid,
+        "reasons": reasons,
+        "record": record,
+        "expected_members": membership.member_ids,
+        "successor": successor(membership) if leads else None,
+    }
+    if task is Task.RESTART:
+        if obstacle is None:
+            return StopForRestart(**turn)
         return Wait(
             code=Code.RESTART_DUE,
             reason=f"etcd is waiting for its turn to restart ({reasons[0].value}):"
             f" {obstacle}",
         )
-    leads = membership.leader == local.member_id
-    return StopForRestart(
-        member=local.member,
-        pid=child.pid,
-        reasons=reasons,
-        record=record,
-        expected_members=membership.member_ids,
-        successor=successor(membership) if leads else None,
+    ordered = RestartReason.DEFRAG_ORDERED in reasons
+    in_use = defrag.in_use(membership.status)
+    no_room = defrag.disk_problem(observation, in_use)
+    if ordered and no_room:
+        ended = evolve(record, ended=f"on {local.member.name}, {no_room}")
+        return WriteRestartRecord(ended, f"give up the defragmentation: {no_room}")
+    waits = not ordered and record.holder is None
+    obstacle = (
+        obstacle
+        or defrag.local_obstacle(observation)
+        or (defrag.followers_first(membership) if waits else None)
+        or ("no other member can lead" if leads and not turn["successor"] else None)
     )
+    if obstacle is not None:
+        reason = f"this member is waiting for its turn to be defragmented: {obstacle}"
+        return Wait(code=Code.DEFRAGMENTING, reason=reason) if ordered else None
+    request = DefragRequest(
+        offline=defrag.goes_offline(local, membership),
+        order=(record.generation, record.order) if ordered else None,
+        rest_seconds=defrag.FIRST_REST_SECONDS
+        if ordered
+        else defrag.next_rest(observation),
+    )
+    return StartDefrag(**turn, request=request, in_use_bytes=in_use)
 
 
 def _release(
     local: MemberView, child: Serving, record: RestartRecord, membership: Membership
 ) -> ReleaseRestartLock | Wait:
-    settled = membership.observation.now - child.since >= SETTLE_SECONDS
+    observation, task = membership.observation, record.holder_task
+    settled = observation.now - child.since >= SETTLE_SECONDS
     if not (settled and is_close_to_leader(local, membership)):
         return Wait(
-            code=Code.RESTART_DUE,
-            reason="the rolling restart continues once this member has caught up and"
+            code=Code.RESTART_DUE if task is Task.RESTART else Code.DEFRAGMENTING,
+            reason=f"the {task.noun} continues once this member has caught up and"
             f" served for {SETTLE_SECONDS:.0f} s",
         )
-    if record.pid != child.pid and local.member_id in record.pending:
+    job = _ordered_job(record, observation)
+    if task is Task.RESTART:
+        done = record.task is task and record.pid != child.pid
+    else:
+        done = job is not None and job.problem is None
+    if job is not None and job.problem is not None and record.due:
+        record = evolve(record, ended=f"on {local.member.name}, {job.problem}")
+    if done and local.member_id in record.pending:
         record = evolve(
             record,
             pending=record.pending - {local.member_id},
             restarted=record.restarted | {local.member_id},
         )
-    return ReleaseRestartLock(
-        member=local.member, record=evolve(record, holder=None, pid=0)
-    )
+    return ReleaseRestartLock(member=local.member, record=record.released())
 
 
 def next_to_restart(record: RestartRecord, membership: Membership) -> MemberView | None:
@@ -142,27 +211,49 @@ def next_to_restart(record: RestartRecord, membership: Membership) -> MemberView
 
 
 def restart_obstacle(
-    view: MemberView, record: RestartRecord, membership: Membership
+    view: MemberView, task: Task, record: RestartRecord, membership: Membership
 ) -> str | None:
-    """Why a member does not stop for a restart now, pauses aside; None if it may."""
+    """Why a member does not take its turn now, pauses aside; None if it may."""
     if record.undecodable:
         return UNDECODABLE
     first = next_to_restart(record, membership)
     if first is not None and first.member_id != view.member_id:
-        does = (
-            "restarts first"
-            if record.holder is None
-            else "is not back from its restart"
-        )
-        return f"{title(first.member)} {does}"
+        return f"{title(first.member)} {_goes_first(record)}"
     if record.holder is None and membership.keys.change is not None:
         return f"a membership change is under way ({membership.keys.change})"
-    if membership.observation.alarms != ():
+    if membership.observation.alarms != () and not record.read_only:
         return (
             "etcd has an active alarm, or its alarms cannot be read (see etcdctl alarm"
             " list)"
         )
-    return _needed_for_quorum(view, membership)
+    needed = _needed_for_quorum if task is Task.RESTART else defrag.cluster_obstacle
+    return _unconfirmed(record, membership) or needed(view, membership)
+
+
+def _goes_first(record: RestartRecord) -> str:
+    if record.holder is None:
+        return "restarts first" if record.task is Task.RESTART else "goes first"
+    return f"is not back from {record.absence}"
+
+
+def _unconfirmed(record: RestartRecord, membership: Membership) -> str | None:
+    """See Note [The record under NOSPACE] in `e2d.cluster.restarts.reported`."""
+    if not record.read_only:
+        return None
+    own = membership.observation.reported_restart
+    asked = record.unstored and record.holder is not None
+    missing = [
+        title(view.member)
+        for view in membership.voters
+        if (report := defrag.report_of(view, membership)) is None
+        or (asked and report.restart != own)
+    ]
+    if not missing:
+        return None
+    return (
+        f"waiting for e2d on {list_names(missing)} to agree, since etcd accepts no lock"
+        " under the alarm NOSPACE"
+    )
 
 
 def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from enum import Enum
+from typing import assert_never
 
 from attrs import frozen
 
-from e2d.cluster.restarts.record import RestartRecord
+from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.model import EtcdMember, MemberID
+from e2d.model.maintenance import DefragRequest
 
 
 class RestartReason(Enum):
@@ -18,17 +20,23 @@ class RestartReason(Enum):
         "it refuses plaintext clients although the migration to TLS is not finished"
     )
     CA_CHANGED = "its CA file has changed"
+    DEFRAG_ORDERED = "an operator requested a defragmentation"
+    FRAGMENTED = "much of its database file is unused"
+
+    @property
+    def task(self) -> Task:
+        """What the member does in its turn. A defragmentation may need no restart."""
+        defrags = self in {RestartReason.DEFRAG_ORDERED, RestartReason.FRAGMENTED}
+        return Task.DEFRAG if defrags else Task.RESTART
 
 
 @frozen(kw_only=True)
-class StopForRestart:
+class Turn:
     """
-    Read the configuration, take the lock, hand leadership over, and stop etcd.
-
-    The next turn starts it, as it starts any member that is down.
+    A step that takes the lock, and hands leadership over.
 
     :param record: as it is now.
-    :param pid: of the etcd to stop.
+    :param pid: of this node's etcd.
     :param successor: who is to lead; None unless this member does.
     """
 
@@ -38,6 +46,44 @@ class StopForRestart:
     record: RestartRecord
     expected_members: frozenset[MemberID]
     successor: EtcdMember | None
+
+    @property
+    def only_asks(self) -> bool:
+        """Whether it ends with the lock, which the other nodes have yet to confirm."""
+        record = self.record
+        asked = record.unstored and record.holder == self.member.member_id
+        return record.read_only and not asked
+
+
+@frozen(kw_only=True)
+class StopForRestart(Turn):
+    """
+    Read the configuration, take the turn, and stop etcd.
+
+    The loop then starts it, as it starts any member that is down.
+    """
+
+
+@frozen(kw_only=True)
+class StartDefrag(Turn):
+    """Take the turn, stop etcd if the request says so, and start the job."""
+
+    request: DefragRequest
+    in_use_bytes: int
+
+
+@frozen
+class DefragSpare:
+    """Stop a learner, and start the job."""
+
+    request: DefragRequest
+
+
+@frozen
+class AbortDefrag:
+    """End an offline defragmentation, so that etcd can start."""
+
+    because: str
 
 
 @frozen(kw_only=True)
@@ -52,9 +98,51 @@ class ReleaseRestartLock:
     record: RestartRecord
 
 
-def describe_restart(step: StopForRestart | ReleaseRestartLock) -> str:
+@frozen
+class WriteRestartRecord:
+    """
+    Write the record, and leave the lock as it is.
+
+    :param what: the change, for people.
+    """
+
+    record: RestartRecord
+    what: str
+
+
+RestartStep = (
+    StopForRestart
+    | StartDefrag
+    | DefragSpare
+    | AbortDefrag
+    | ReleaseRestartLock
+    | WriteRestartRecord
+)
+
+
+def describe_restart(step: RestartStep) -> str:
     """A step in a line."""
-    if isinstance(step, ReleaseRestartLock):
-        return f"release the restart lock: {step.member.name} is serving"
-    reasons = "; ".join(each.value for each in step.reasons)
-    return f"stop etcd on {step.member.name} for a restart: {reasons}"
+    match step:
+        case StopForRestart() | StartDefrag():
+            reasons = "; ".join(each.value for each in step.reasons)
+            line = f"{_describe_turn(step)}: {reasons}"
+        case DefragSpare():
+            line = f"stop this spare to defragment it: {RestartReason.FRAGMENTED.value}"
+        case AbortDefrag():
+            line = f"abort the defragmentation and start etcd: {step.because}"
+        case ReleaseRestartLock():
+            line = f"release the restart lock: {step.member.name} is serving"
+        case WriteRestartRecord():
+            line = step.what
+        case _:
+            assert_never(step)
+    return line
+
+
+def _describe_turn(step: StopForRestart | StartDefrag) -> str:
+    name = step.member.name
+    if step.only_asks:
+        return f"ask the other nodes to confirm that it is the turn of {name}"
+    if isinstance(step, StopForRestart):
+        return f"stop etcd on {name} for a restart"
+    return f"defragment {name} {'offline' if step.request.offline else 'online'}"

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import re
+from datetime import time
 from enum import Enum
 
 from attrs import frozen
 
+from e2d.config.document import Node, Scalar
 from e2d.config.keys import key
-from e2d.config.kinds import Choice
+from e2d.config.kinds import Choice, Kind, Written
+from e2d.config.problems import Findings
+from e2d.model.maintenance import DefragMode, Window
 
 
 class OnNoSpace(Enum):
@@ -17,10 +22,52 @@ class OnNoSpace(Enum):
     REPORT = "report"
 
 
+_TIME = "(?:[01][0-9]|2[0-3]):[0-5][0-9]"
+_WINDOW = f"{_TIME}-{_TIME}"
+
+
+class _WindowKind(Kind[Window]):
+    def read(self, node: Node, key: str, findings: Findings) -> Window | None:
+        if isinstance(node, Scalar) and re.fullmatch(_WINDOW, node.text):
+            start, end = map(time.fromisoformat, node.text.split("-"))
+            if start != end:
+                return Window(start, end)
+        self.refuse(node, key, findings)
+        return None
+
+    def write(self, value: object) -> Written:
+        return str(value)
+
+    def schema(self) -> dict[str, object]:
+        return {"type": "string", "pattern": f"^{_WINDOW}$"}
+
+    @property
+    def words(self) -> str:
+        return "two different times of day, such as `02:00-05:00`"
+
+
 @frozen(kw_only=True)
 class Maintenance:
     """What e2d does about the size of etcd's database."""
 
+    defrag: DefragMode = key(
+        "maintenance.defrag",
+        Choice(choices=DefragMode, booleans={False: DefragMode.OFF}),
+        default=DefragMode.AUTO,
+        old=DefragMode.OFF,
+        about="How e2d defragments this member when that pays. `auto` stops etcd for "
+        "it if the cluster has three or more voters. `online` never stops etcd: use "
+        "it if clients know only one member.",
+    )
+    window: Window | None = key(
+        "maintenance.window",
+        _WindowKind(),
+        default=None,
+        default_words="always",
+        none_word="always",
+        about="When an automatic defragmentation may begin, in local time. A database "
+        "that is nearly full does not wait for it.",
+    )
     on_no_space: OnNoSpace = key(
         "maintenance.onNoSpace",
         Choice(choices=OnNoSpace),

@@ -119,6 +119,11 @@ class EtcdClient:
         """Why TLS failed at the last call; empty if it did not."""
         return self._connection.tls_error
 
+    @property
+    def snapshot_open(self) -> bool:
+        """Whether a stream of `snapshot` is open."""
+        return bool(self._snapshots)
+
     # -- the member and its cluster ---------------------------------------------
 
     async def status(self) -> EtcdStatus:

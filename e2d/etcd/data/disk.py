@@ -21,10 +21,16 @@ def disk_error(error: OSError, path: str, action: str) -> DataDirectoryError:
     return DataDirectoryError(explain_error(error, path, action))
 
 
-def is_disk_full(path: str) -> bool:
-    """Whether the disk has no room for a crash log; False if that is not known."""
+def free_bytes(path: str) -> int | None:
+    """The room that e2d and etcd may use on a disk; None if that is not known."""
     try:
         disk = os.statvfs(path)
     except OSError:
-        return False
-    return disk.f_bavail * disk.f_frsize < _MINIMUM_FREE_BYTES
+        return None
+    return disk.f_bavail * disk.f_frsize
+
+
+def is_disk_full(path: str) -> bool:
+    """Whether the disk has no room for a crash log; False if that is not known."""
+    free = free_bytes(path)
+    return free is not None and free < _MINIMUM_FREE_BYTES

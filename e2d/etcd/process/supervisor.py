@@ -175,7 +175,7 @@ class EtcdSupervisor:
         """See `IEtcdServer.quota_bytes`."""
         return self._settings.quota_bytes
 
-    def quota_bytes_in_force(self) -> int:
+    def running_quota_bytes(self) -> int:
         """The quota that etcd was started with, which a reload does not change."""
         return self._launcher.quota_bytes
 

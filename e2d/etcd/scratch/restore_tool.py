@@ -26,7 +26,7 @@ _RESTORE_SECONDS = 3 * 3600.0
 @frozen
 class RestoreTool:
     """
-    A program that restores snapshots.
+    A program that restores snapshots, and defragments data that no etcd uses.
 
     :param can_bump: whether it has ``--bump-revision``, as from 3.4.27 and 3.5.10 on.
     """
@@ -47,6 +47,11 @@ class RestoreTool:
             *flags,
         ]
         await self._runner.output(command, "restore the snapshot", _RESTORE_SECONDS)
+
+    async def defragment(self, directory: str) -> None:
+        """:raises JobFailed: the program failed."""
+        command = [self.path, "defrag", f"--data-dir={directory}"]
+        await self._runner.output(command, "defragment the database", _RESTORE_SECONDS)
 
 
 def restore_tool_candidates(etcd: str, path: str) -> list[str]:
@@ -81,8 +86,8 @@ async def find_restore_tool(
     name = "etcdctl" if etcd.version.line < (3, 5) else "etcdutl"
     raise JobFailed(
         f"{name} {etcd.version.major}.{etcd.version.minor} is needed to restore"
-        f" snapshots, but was not found beside {etcd.path} or on"
-        f" PATH{''.join(problems[:1])}: install it (Debian: apt install etcd-client)"
+        f" snapshots and to defragment offline, but was not found beside {etcd.path} or"
+        f" on PATH{''.join(problems[:1])}: install it (Debian: apt install etcd-client)"
     )
 
 

@@ -67,10 +67,15 @@ class EtcdTools:
     _make_token: Callable[[], str]
     _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
 
-    async def check(self) -> None:
+    async def check(self) -> EtcdVersion:
         """See `IEtcdTools.check`."""
         self._found = None
         await self._find_tool()
+        return (await self._find_etcd()).version
+
+    async def defragment(self, directory: str) -> None:
+        """See `IEtcdTools.defragment`."""
+        await (await self._find_tool()).defragment(directory)
 
     async def raises_revision(self) -> bool:
         """See `IEtcdTools.raises_revision`."""

@@ -51,6 +51,7 @@ from e2d.model import (
     proposal_problem,
 )
 from e2d.model.instances import read_instance_id
+from e2d.model.maintenance import MaintenanceReport
 from e2d.model.trust import TrustReport
 
 MAX_STORE_BYTES = 64
@@ -148,13 +149,11 @@ def _optional_values(state: PeerState) -> Sequence[object]:
     """The last values, without those at the end that have their default."""
     recovery = None if state.recovery is None else _recovery_value(state.recovery)
     trust = None if state.trust is None else state.trust.values()
-    if state.instance_id is not None:
-        return recovery, state.follows_restarts, trust, state.instance_id
-    if trust is not None:
-        return recovery, state.follows_restarts, trust
-    if state.follows_restarts:
-        return recovery, True
-    return () if recovery is None else (recovery,)
+    maintenance = None if state.maintenance is None else state.maintenance.values()
+    values = [recovery, state.follows_restarts, trust, state.instance_id, maintenance]
+    while values and (values[-1] is None or values[-1] is False):
+        values.pop()
+    return values
 
 
 def read_peer_state(value: object) -> PeerState:
@@ -203,6 +202,7 @@ def read_peer_state(value: object) -> PeerState:
         follows_restarts=follows is True,
         trust=TrustReport.from_values(next(iter(value[15:]), None)),
         instance_id=read_instance_id(next(iter(value[16:]), None)),
+        maintenance=MaintenanceReport.from_values(next(iter(value[17:]), None)),
     )
 
 

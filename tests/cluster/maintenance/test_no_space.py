@@ -21,6 +21,7 @@ from e2d.cluster.maintenance.no_space import (
 )
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, format_id
+from e2d.model.maintenance import Space
 from tests.cluster.builders import (
     THREE,
     cluster,
@@ -51,7 +52,7 @@ def seen_by(local=1, *, sizes=(990, 990, 990), in_use=990, alarms=(1, 2, 3), lea
         cluster(leader=leader),
         status=answers.pop(member_id(local)),
         answers=answers,
-        quota_bytes=QUOTA,
+        space=Space(quota_bytes=QUOTA, free_bytes=ROOM),
         alarms=tuple((format_id(member_id(each)), "NOSPACE") for each in alarms),
     )
     if local != 1:  # all that matters here of its peers is that each has reported
@@ -67,14 +68,12 @@ def later(seen, seconds, revision):
     return evolve(seen, now=seen.now + seconds, status=own)
 
 
-def follow(views, *, compacts=True, free_bytes=ROOM):
+def follow(views, *, compacts=True):
     """The steps of a node that has these views, one after the other."""
     found, progress = [], Progress()
     for seen in views:
         situation = Situation(seen, THREE)
-        found.append(
-            repair_step(situation, progress, compacts=compacts, free_bytes=free_bytes)
-        )
+        found.append(repair_step(situation, progress, compacts=compacts))
         progress = after(found[-1], progress, seen.now)
     return found
 
@@ -160,7 +159,8 @@ class StepTests(SynchronousTestCase):
 
     def test_disk(self) -> None:
         """A defragmentation writes a second copy."""
-        self.assert_holds("free", seen_by(), free_bytes=1 << 20)
+        space = Space(quota_bytes=QUOTA, free_bytes=1 << 20)
+        self.assert_holds("free", evolve(seen_by(), space=space))
 
 
 def violation(seed, rules=no_space):
@@ -180,7 +180,7 @@ def violation(seed, rules=no_space):
             stalled = dict.fromkeys(map(member_id, busy))
             seen = evolve(seen, answers={**seen.answers, **stalled})
             decided[node] = rules.repair_step(
-                Situation(seen, THREE), progress[node], compacts=True, free_bytes=ROOM
+                Situation(seen, THREE), progress[node], compacts=True
             )
             continue
         if kind == "Defragment" and node not in busy:

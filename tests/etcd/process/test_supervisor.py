@@ -289,12 +289,12 @@ class StartTests(SupervisorTests):
         self.supervisor.reconfigure(changed)
         self.assertIsInstance(self.supervisor.state(), Serving)
         self.assertNotIn("--quota-backend-bytes=12345", first.command)
-        self.assertEqual(self.supervisor.quota_bytes_in_force(), 2 * 1024**3)
+        self.assertEqual(self.supervisor.running_quota_bytes(), 2 * 1024**3)
         stopping = self._stop()
         first.end(code=0)
         self.successResultOf(stopping)
         self.assertIn("--quota-backend-bytes=12345", self._started().command)
-        self.assertEqual(self.supervisor.quota_bytes_in_force(), 12345)
+        self.assertEqual(self.supervisor.running_quota_bytes(), 12345)
 
     def test_binary_missing(self) -> None:
         """A missing etcd is a failure that says how to install one."""

@@ -1,0 +1,328 @@
+"""
+When a member is defragmented, and how. `e2d.cluster.restarts.rules` gives it its turn.
+
+See "Maintenance never costs quorum or a key" in docs/safety.rst.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from e2d.cluster.codes import Code
+from e2d.cluster.conditions import Condition, DefragPays
+from e2d.cluster.guards import paused_anywhere
+from e2d.cluster.membership.evidence import is_close_to_leader
+from e2d.cluster.membership.members import MemberView, title
+from e2d.cluster.observation import Observation
+from e2d.cluster.peers import Peer
+from e2d.cluster.restarts.steps import AbortDefrag, DefragSpare
+from e2d.cluster.situation import Membership, Situation
+from e2d.cluster.steps import Wait
+from e2d.cluster.stopping import member_serves
+from e2d.cluster.wording import duration_text, list_names, mebibytes
+from e2d.model import (
+    Absent,
+    Alarm,
+    EtcdRole,
+    EtcdStatus,
+    GossipState,
+    Job,
+    JobKind,
+    NodeStatus,
+)
+from e2d.model.maintenance import (
+    DefragMode,
+    DefragRequest,
+    MaintenanceReport,
+)
+
+UNUSED_SHARE = 0.45
+UNUSED_BYTES = 100_000_000
+"""The two thresholds of OpenShift's cluster-etcd-operator (``defragcontroller.go``)."""
+
+NEARLY_FULL = 0.8
+"""Of the quota, as in the example of ahrtr/etcd-defrag."""
+
+NEARLY_FULL_GAIN = 0.1
+"""Of the file: what a defragmentation must gain in a database that is nearly full."""
+
+ONLINE_BYTES = 10_000_000
+"""So little data is copied in about 0.2 s, which disturbs less than a restart."""
+
+SETTLE_SECONDS = 10.0
+"""A compaction frees its pages over some seconds, and not at once on all members."""
+
+FIRST_REST_SECONDS = 300.0
+MAX_REST_SECONDS = 86400.0
+"""
+A busy database fills its free pages again, and each compaction frees them anew. So the
+rest after a defragmentation grows fourfold each time, up to this.
+"""
+
+SPARE_REST_SECONDS = 10.0
+"""The rest of a spare whose size keeps the cluster from accepting writes."""
+
+_WAL_BYTES = 128 * 1024 * 1024
+"""Two files of etcd's write-ahead log: it allocates the next one in advance."""
+
+
+def in_use(status: EtcdStatus) -> int:
+    """The bytes that a defragmentation keeps."""
+    return status.db_size_in_use_bytes or status.db_size_bytes
+
+
+def live_bytes(observation: Observation, status: EtcdStatus) -> int:
+    """
+    What would remain of a member's file: the least in use on any that is as new.
+
+    All have the same data. But a member counts the pages that a compaction has freed
+    only after later writes.
+    """
+    answers = (status, observation.status, *observation.answers.values())
+    return min(in_use(e) for e in answers if e and e.revision >= status.revision)
+
+
+def pays(observation: Observation, status: EtcdStatus, quota_bytes: int) -> bool:
+    """Whether a defragmentation of a member would free enough to be worth it."""
+    size = status.db_size_bytes
+    unused = size - live_bytes(observation, status)
+    if size >= NEARLY_FULL * quota_bytes and unused >= NEARLY_FULL_GAIN * size:
+        return True
+    return unused >= max(UNUSED_BYTES, UNUSED_SHARE * size)
+
+
+def defrag_conditions(observation: Observation) -> Sequence[Condition]:
+    """Times for how long it has paid on this member."""
+    status = observation.status
+    holds = status is not None and pays(
+        observation, status, observation.space.quota_bytes
+    )
+    return (DefragPays(),) if holds else ()
+
+
+def disk_needed(in_use_bytes: int) -> int:
+    """The bytes that must be free for a second copy of so much data."""
+    return int(1.2 * in_use_bytes) + _WAL_BYTES
+
+
+def disk_problem(observation: Observation, in_use_bytes: int) -> str | None:
+    """Why the disk has no room for a second copy of so much data; None if it has."""
+    # etcd 3.4 and 3.5 crash if the disk fills during a defragmentation (etcd#18810).
+    space, needed = observation.space, disk_needed(in_use_bytes)
+    if space.free_bytes is None:
+        return "the free space on the disk of the data directory cannot be read"
+    if space.free_bytes + space.leftover_bytes >= needed:
+        return None
+    return (
+        f"a defragmentation needs {mebibytes(needed)} on the disk of the data"
+        " directory, and less is free: make room there"
+    )
+
+
+def last_job(observation: Observation) -> tuple[Job, DefragRequest] | None:
+    """The defragmentation that runs here, or else the last one."""
+    job = observation.jobs.get(JobKind.DEFRAG)
+    if job is None:
+        return None
+    assert isinstance(job.request, DefragRequest)
+    return job, job.request
+
+
+def delay(situation: Situation) -> str | None:
+    """Why this node would not defragment by itself now; None if it would."""
+    observation, status = situation.observation, situation.observation.status
+    if situation.policy.defrag is DefragMode.OFF:
+        return "maintenance.defrag is off"
+    if status is None:
+        return "etcd does not answer"
+    space, rest = observation.space, _rest_left(observation, status)
+    if not space.in_window and status.db_size_bytes < NEARLY_FULL * space.quota_bytes:
+        return "waiting for maintenance.window"
+    if rest > 0:
+        return f"the last one was recent, so the next is due in {duration_text(rest)}"
+    paused = paused_anywhere(situation, "nothing is defragmented")
+    return paused.reason if paused else disk_problem(observation, in_use(status))
+
+
+def _rest_left(observation: Observation, status: EtcdStatus) -> float:
+    last = last_job(observation)
+    if last is None:
+        return 0.0
+    job, request = last
+    urgent = status.role is EtcdRole.LEARNER and _has_alarm(status) and not job.problem
+    rest = SPARE_REST_SECONDS if urgent else request.rest_seconds
+    return job.since + rest - observation.now
+
+
+def _has_alarm(status: EtcdStatus) -> bool:
+    """A learner cannot list the alarms, but its status names them."""
+    return any(Alarm.NO_SPACE in each for each in status.errors)
+
+
+def is_due(situation: Situation) -> bool:
+    """Whether this node wants to defragment its member without an order."""
+    lasted = situation.observation.lasted(DefragPays()) or 0.0
+    return lasted >= SETTLE_SECONDS and why_not_now(situation) is None
+
+
+def why_not_now(situation: Situation) -> str | None:
+    """As `delay`, and also what the other members have to do with it."""
+    membership = situation.membership
+    local = None if membership is None else membership.find(membership.local_id)
+    if membership is None or local is None:
+        return delay(situation)
+    return delay(situation) or cluster_obstacle(local, membership)
+
+
+def defrag_warning(situation: Situation) -> str | None:
+    """Why a defragmentation that would pay has failed, or cannot be done."""
+    observation, status = situation.observation, situation.observation.status
+    if status is None or not pays(observation, status, observation.space.quota_bytes):
+        return None
+    last = last_job(observation)
+    if last is not None and last[0].problem is not None:
+        return f"the last defragmentation of this member failed: {last[0].problem}"
+    if situation.policy.defrag is DefragMode.OFF:
+        return None
+    problem = disk_problem(observation, in_use(status))
+    return problem and f"much of the database file is unused, but {problem}"
+
+
+def own_report(situation: Situation) -> MaintenanceReport:
+    """What this node tells the others."""
+    observation, status = situation.observation, situation.observation.status
+    return MaintenanceReport(
+        quota_bytes=observation.space.quota_bytes,
+        may_stop=situation.policy.defrag is not DefragMode.ONLINE,
+        has_room=not disk_problem(observation, 0 if status is None else in_use(status)),
+        ready=delay(situation) is None,
+        restart=observation.reported_restart,
+    )
+
+
+def report_of(view: MemberView, membership: Membership) -> MaintenanceReport | None:
+    """What the node of a member says; None if it is unreachable or an older e2d."""
+    if view.local:
+        return own_report(membership.situation)
+    state = None if view.peer is None else view.peer.state
+    return None if state is None else state.maintenance
+
+
+def goes_offline(view: MemberView, membership: Membership) -> bool:
+    """Whether a voter is stopped for its defragmentation."""
+    report = report_of(view, membership)
+    large = view.answer is not None and in_use(view.answer) > ONLINE_BYTES
+    spared = len(membership.voters) >= 3  # noqa: PLR2004 - a quorum without it
+    return large and spared and report is not None and report.may_stop
+
+
+def next_rest(observation: Observation) -> float:
+    """The rest after an automatic defragmentation that begins now."""
+    last = last_job(observation)
+    if last is None or observation.now - last[0].since > 2 * MAX_REST_SECONDS:
+        return FIRST_REST_SECONDS
+    return min(4 * last[1].rest_seconds, MAX_REST_SECONDS)
+
+
+def cluster_obstacle(view: MemberView, membership: Membership) -> str | None:
+    """Why a voter is not defragmented now, as far as any node can tell."""
+    unfit = [
+        title(each.member)
+        for each in membership.voters
+        if each.member_id != view.member_id and not _is_healthy(each, membership)
+    ]
+    if unfit:
+        return f"waiting until etcd and e2d are healthy on {list_names(unfit)}"
+    wants_voter = len(membership.voters) < membership.size or membership.replacing
+    if membership.unstarted or (membership.learners and wants_voter):
+        return "a new member is joining the cluster"
+    return None
+
+
+def _is_healthy(view: MemberView, membership: Membership) -> bool:
+    """Its e2d must run too: only that could say that it is paused, or has stopped."""
+    keeps_up = member_serves(view, membership) and is_close_to_leader(view, membership)
+    return keeps_up and (view.local or _serves(view.peer))
+
+
+def local_obstacle(observation: Observation) -> str | None:
+    """What this node has to finish before it defragments."""
+    if observation.space.snapshot_open:
+        return "a snapshot of this member is being taken"
+    drill = observation.jobs.get(JobKind.DRILL)
+    if drill is not None and drill.running:
+        return "a restore drill is running on this node"
+    return None
+
+
+def followers_first(membership: Membership) -> str | None:
+    """Why the leader waits: it is last, so that leadership moves only once."""
+    if membership.leader != membership.local_id:
+        return None
+    for view in membership.voters:
+        report, answer = report_of(view, membership), view.answer
+        if view.local or not (report and report.ready and answer):
+            continue
+        if pays(membership.observation, answer, report.quota_bytes):
+            return f"{title(view.member)} is defragmented before the leader"
+    return None
+
+
+# -- rules of the loop --------------------------------------------------------------
+
+
+def await_defrag(situation: Situation) -> AbortDefrag | Wait | None:
+    """
+    Do nothing else while the job runs. Above all, do not start etcd on its files.
+
+    A stopped voter returns at once if the cluster seems to lose another one.
+    """
+    observation, last = situation.observation, last_job(situation.observation)
+    if last is None or not last[0].running:
+        return None
+    stopped = isinstance(observation.child, Absent)
+    lost = _lost_voters(situation) if stopped else ()
+    if lost and observation.space.defragmenting:
+        return AbortDefrag(f"{list_names(lost)} stopped serving in the meantime")
+    how = "is stopped" if stopped else "does not answer"
+    return Wait(
+        code=Code.DEFRAGMENTING,
+        reason=f"the database is being defragmented; this member {how} until then",
+    )
+
+
+def _lost_voters(situation: Situation) -> Sequence[str]:
+    known, own = situation.observation.voter_list, situation.recovery.local.member
+    voters = {} if known is None else {e.member_id: e.name for e in known.voters}
+    if own is None or voters.pop(own.member_id, None) is None:
+        return ()  # a spare
+    serving = {peer.member_id for peer in situation.peers if _serves(peer)}
+    return [str(name) for member_id, name in voters.items() if member_id not in serving]
+
+
+def _serves(peer: Peer | None) -> bool:
+    if peer is None:
+        return False
+    return peer.gossip_state is GossipState.ALIVE and peer.status is NodeStatus.RUNNING
+
+
+def defragment_spare(situation: Situation) -> DefragSpare | None:
+    """
+    Stop a spare for its defragmentation, which etcd does not do online on a learner.
+
+    It serves no client and has no vote, so it need not wait for a turn.
+    """
+    observation, status = situation.observation, situation.observation.status
+    if status is None or status.role is not EtcdRole.LEARNER:
+        return None
+    voters = sum(
+        each.running and each.holds == status.cluster_id
+        for each in situation.recovery.others
+    )
+    is_spare = voters >= situation.policy.required_size
+    stops = situation.policy.defrag is DefragMode.AUTO
+    if not (is_spare and stops and is_due(situation)):
+        return None
+    return DefragSpare(
+        DefragRequest(offline=True, order=None, rest_seconds=next_rest(observation))
+    )

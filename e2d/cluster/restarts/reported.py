@@ -1,0 +1,90 @@
+"""
+Keeps the restart record in the nodes' reports while etcd refuses writes.
+
+Note [The record under NOSPACE]
+-------------------------------
+A rolling restart is how a quota is raised, so it must work when nothing can be put into
+etcd. A node then writes the record into its own report. Each node repeats the greatest
+value that it has heard: the one with the most writes, and of those the greater bytes.
+
+That replaces etcd's comparison. A holder of the lock acts only once all other voters
+repeat its value. Two nodes that take the lock at the same moment cannot both see that,
+because the one with the greater value never repeats the other's.
+
+A reported value counts only as long as etcd holds the value that it replaces. When etcd
+accepts writes again, the coordinator stores it there, and all nodes drop their copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from attrs import define, evolve, field
+
+from e2d.cluster.observation import Observation
+from e2d.cluster.peers import Peer
+from e2d.cluster.restarts.record import RestartRecord, encode_restart, read_restart
+from e2d.model import Alarm
+from e2d.model.maintenance import ReportedRestart
+
+
+@define(eq=False)
+class ReportedRecord:
+    """This node's copy. It is not on disk: the other nodes have it too."""
+
+    _own: ReportedRestart | None = field(default=None, init=False)
+    _stored: RestartRecord = field(default=RestartRecord(), init=False)
+
+    def update(self, seen: Observation, peers: Iterable[Peer]) -> Observation:
+        """The observation with the record that counts, and with this node's copy."""
+        keys, status = seen.keys, seen.status
+        if keys is None or status is None or keys.restart.undecodable:
+            return evolve(seen, reported_restart=self._own)
+        self._stored = keys.restart
+        heard = [
+            peer.state.maintenance.restart
+            for peer in peers
+            if peer.alive
+            and peer.cluster_id == status.cluster_id
+            and peer.state
+            and peer.state.maintenance
+        ]
+        # Repeating a lock is a promise not to be away, which this member is.
+        self._adopt([] if seen.space.defragmenting else heard)
+        record = evolve(
+            self._current(),
+            stored=keys.restart.stored,
+            unstored=self._own is not None,
+            read_only={name for _, name in seen.alarms or ()} == {Alarm.NO_SPACE},
+        )
+        keys = evolve(keys, restart=record)
+        return evolve(seen, keys=keys, reported_restart=self._own)
+
+    def write(self, record: RestartRecord) -> bool:
+        """Write the record unless this node has another one by now."""
+        if record.writes != self._current().writes:
+            return False
+        self._own = ReportedRestart(self._stored.writes, encode_restart(record))
+        return True
+
+    def _adopt(self, heard: Iterable[ReportedRestart | None]) -> None:
+        before = self._current()
+        self._own = max(
+            (each for each in (self._own, *heard) if each and self._counts(each)),
+            key=lambda each: (self._decode(each).writes, each.value),
+            default=None,
+        )
+        now = self._current()
+        # A cancellation must not be lost to a write of the same moment.
+        if self._own and before.ended and now.order == before.order and not now.ended:
+            self.write(evolve(now, ended=before.ended))
+
+    def _counts(self, reported: ReportedRestart) -> bool:
+        stored = self._stored.writes
+        return reported.base == stored and self._decode(reported).writes > stored
+
+    def _current(self) -> RestartRecord:
+        return self._stored if self._own is None else self._decode(self._own)
+
+    def _decode(self, reported: ReportedRestart) -> RestartRecord:
+        return read_restart(reported.value, self._stored.generation)

@@ -1,0 +1,133 @@
+"""The implementation of `IDefragmenter`."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+
+from attrs import define, field
+
+from twisted.logger import Logger
+from zope.interface import implementer
+
+from e2d.cluster.etcd_keys import PREFIX
+from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.disk import free_bytes
+from e2d.etcd.process.supervisor import EtcdSupervisor
+from e2d.files import RunInPool
+from e2d.interfaces import EtcdError, IDefragmenter, IEtcdTools, JobFailed
+from e2d.model.maintenance import Space
+
+_TEMPORARY = "db.tmp"
+"""How the copy's name begins (``defrag`` in etcd's ``backend/backend.go``)."""
+
+
+@implementer(IDefragmenter)
+@define(eq=False, kw_only=True)
+class Defragmenter:
+    """
+    Defragments through etcd's API, or with etcd's own tool.
+
+    :param tools: makes them, for the configuration as it is now.
+    :param in_window: returns whether it is the time for maintenance.
+    :ivar counts: the defragmentations that have succeeded, ``online`` and ``offline``.
+    """
+
+    _data_dir: str
+    _server: EtcdSupervisor
+    _client: EtcdClient
+    _tools: Callable[[], IEtcdTools]
+    _run_in_pool: RunInPool
+    _in_window: Callable[[], bool]
+    _log: Logger = field(factory=Logger)
+    counts: Counter[str] = field(factory=Counter, init=False)
+    _running: int = field(default=0, init=False)
+
+    async def space(self) -> Space:
+        """See `IDefragmenter.space`."""
+        free, leftovers = await self._run_in_pool(
+            lambda: (free_bytes(self._data_dir), _leftovers(self._data_dir))
+        )
+        return Space(
+            quota_bytes=self._server.running_quota_bytes(),
+            free_bytes=free,
+            leftover_bytes=sum(leftovers.values()),
+            snapshot_open=self._client.snapshot_open,
+            defragmenting=self._running > 0,
+            in_window=self._in_window(),
+        )
+
+    async def offline_problem(self) -> str | None:
+        """See `IDefragmenter.offline_problem`."""
+        try:
+            installed = await self._tools().check()
+        except JobFailed as error:
+            return str(error)
+        running = (await self._client.status()).version
+        if running.partition("-")[0] != str(installed):
+            return f"a restart would replace etcd {running} with {installed}"
+        return await self._server.restart_problem()
+
+    async def online(self) -> None:
+        """See `IDefragmenter.online`."""
+        async with self._working("online"):
+            await self._clear_beside_etcd()
+            try:
+                await self._client.defragment()
+            except EtcdError:
+                with suppress(EtcdError):
+                    await self._clear_beside_etcd()
+                raise
+
+    async def offline(self) -> None:
+        """See `IDefragmenter.offline`."""
+        async with self._working("offline"):
+            await self._remove(await self._list())
+            try:
+                await self._tools().defragment(self._data_dir)
+            finally:
+                await self._remove(await self._list())
+
+    @asynccontextmanager
+    async def _working(self, how: str) -> AsyncIterator[None]:
+        self._running += 1
+        try:
+            yield
+        finally:
+            self._running -= 1
+        self.counts[how] += 1
+
+    async def _clear_beside_etcd(self) -> None:
+        # etcd exits if its copy vanishes. But it answers no read while it writes one.
+        paths = await self._list()
+        if paths:
+            await self._client.get_serializable(PREFIX)
+            await self._remove(paths)
+
+    async def _list(self) -> Sequence[str]:
+        return list(await self._run_in_pool(lambda: _leftovers(self._data_dir)))
+
+    async def _remove(self, paths: Sequence[str]) -> None:
+        for path in paths:
+            with suppress(OSError):  # etcd deletes it at its next start
+                await self._run_in_pool(partial(os.unlink, path))
+                self._log.info(
+                    "Deleted {path}, left by a defragmentation that did not finish",
+                    path=path,
+                )
+
+
+def _leftovers(data_dir: str) -> dict[str, int]:
+    """The temporary files beside the database, with the bytes that each takes."""
+    try:
+        with os.scandir(os.path.join(data_dir, "member", "snap")) as entries:
+            return {
+                each.path: each.stat().st_blocks * 512
+                for each in entries
+                if each.name.startswith(_TEMPORARY)
+            }
+    except OSError:
+        return {}

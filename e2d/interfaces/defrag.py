@@ -1,0 +1,40 @@
+"""The defragmentation of this node's member."""
+
+from __future__ import annotations
+
+from zope.interface import Interface
+
+from e2d.model.maintenance import Space
+
+__all__ = ["IDefragmenter"]
+
+
+class IDefragmenter(Interface):
+    """
+    Defragments this node's database, and tells how much room it has.
+
+    Both ways delete the temporary files of earlier attempts first, and their own after
+    a failure. The caller makes sure that the cluster can do without the member.
+    """
+
+    async def space() -> Space:
+        """What is known now. Never fails."""
+
+    async def offline_problem() -> str | None:
+        """Why etcd should not be stopped for `offline`, in a line; None if it may."""
+
+    async def online() -> None:
+        """
+        Have etcd defragment itself. It answers no request meanwhile.
+
+        :raises EtcdError: it has failed, or a snapshot is being taken.
+        """
+
+    async def offline() -> None:
+        """
+        Defragment the files of the stopped etcd. They are whole at any moment.
+
+        A call that is cancelled ends when its process has.
+
+        :raises JobFailed: the database is as it was.
+        """

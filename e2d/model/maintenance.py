@@ -1,0 +1,133 @@
+"""The room that etcd's database has, and its defragmentation."""
+
+from __future__ import annotations
+
+from datetime import time
+from enum import Enum
+
+from attrs import frozen
+
+
+class DefragMode(Enum):
+    """``maintenance.defrag``."""
+
+    AUTO = "auto"
+    ONLINE = "online"
+    OFF = "off"
+
+
+@frozen
+class Window:
+    """A part of each day. It may span midnight."""
+
+    start: time
+    end: time
+
+    def __contains__(self, moment: time) -> bool:
+        """Whether a time of day is inside."""
+        if self.start < self.end:
+            return self.start <= moment < self.end
+        return moment >= self.start or moment < self.end
+
+    def __str__(self) -> str:
+        """``02:00-05:00``."""
+        return f"{self.start:%H:%M}-{self.end:%H:%M}"
+
+
+@frozen(kw_only=True)
+class Space:
+    """
+    What maintenance knows of this node, beyond etcd's status.
+
+    :param quota_bytes: of the etcd that runs. A reload does not change it.
+    :param free_bytes: on the disk of the database; None if it is not known.
+    :param leftover_bytes: in temporary files of a defragmentation.
+    :param snapshot_open: whether e2d is reading a snapshot from this member.
+    :param defragmenting: whether e2d is defragmenting this member.
+    :param in_window: whether it is the time for maintenance.
+    """
+
+    quota_bytes: int
+    free_bytes: int | None = None
+    leftover_bytes: int = 0
+    snapshot_open: bool = False
+    defragmenting: bool = False
+    in_window: bool = True
+
+
+@frozen(kw_only=True)
+class DefragRequest:
+    """
+    The request of a job that defragments this node's member.
+
+    :param offline: whether etcd is to be stopped for it.
+    :param order: the cluster's generation and the number of the operator's order; None
+        if e2d has decided on it.
+    :param rest_seconds: for how long afterwards e2d decides on no other.
+    """
+
+    offline: bool
+    order: tuple[int, int] | None
+    rest_seconds: float
+
+
+@frozen
+class ReportedRestart:
+    """
+    A value of the restart record that etcd could not store.
+
+    :param base: the count of writes of the value in etcd that it replaces.
+    """
+
+    base: int
+    value: bytes
+
+
+@frozen(kw_only=True)
+class MaintenanceReport:
+    """
+    What a node tells the others.
+
+    :param quota_bytes: of its etcd.
+    :param may_stop: whether it may stop its etcd for a defragmentation.
+    :param has_room: whether its disk has room for one.
+    :param ready: whether it would defragment by itself now, if that paid.
+    """
+
+    quota_bytes: int
+    may_stop: bool = True
+    has_room: bool = True
+    ready: bool = False
+    restart: ReportedRestart | None = None
+
+    def values(self) -> list[object]:
+        """The report as it is sent."""
+        restart = self.restart
+        return [
+            *(self.quota_bytes, self.may_stop, self.has_room, self.ready),
+            None if restart is None else [restart.base, restart.value],
+        ]
+
+    @classmethod
+    def from_values(cls, values: object) -> MaintenanceReport | None:
+        """None if they are not understood: such a node counts as an older one."""
+        match values:
+            case [int(quota), bool(stops), bool(room), bool(ready), restart, *_] if (
+                quota > 0
+            ):
+                return cls(
+                    quota_bytes=quota,
+                    may_stop=stops,
+                    has_room=room,
+                    ready=ready,
+                    restart=_reported_restart(restart),
+                )
+        return None
+
+
+def _reported_restart(values: object) -> ReportedRestart | None:
+    match values:
+        case [int(base), bytes(value), *_]:
+            return ReportedRestart(base, value)
+        case _:
+            return None

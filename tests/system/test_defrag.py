@@ -1,0 +1,126 @@
+"""Members are defragmented one at a time, by themselves or by ``e2d defrag``."""
+
+import json
+import re
+
+from tests.harness.clusters import FORMING, long
+from tests.harness.full import FullTestCase
+from tests.harness.lines import on_each_line, on_newest_line
+from tests.harness.restores import command
+from tests.harness.watching import until
+
+MB = 1_000_000
+
+
+class DefragCase(FullTestCase):
+    """Clusters with 12 MB of data, which is too much to defragment online."""
+
+    def fragmented(self, etcd, count, quota="48MiB", **keys):
+        """Start one whose file is nearly full, and more than half unused."""
+        cluster, nodes = self.small(etcd, count, quota, **keys)
+        cluster.write(nodes[0])
+        self.fragment(nodes[0], kept=12 * MB, size=41 * MB)
+        return cluster, nodes
+
+    def await_shrunk(self, *nodes) -> None:
+        """Wait until the files have only the data, and no member has the lock."""
+
+        def shrunk() -> bool:
+            found = [each.status() for each in nodes]
+            members = [each["cluster"]["member"] for each in found]
+            small = all(each and each["db_size_bytes"] < 15 * MB for each in members)
+            return small and not any((e["restart"] or {}).get("reason") for e in found)
+
+        until("all are defragmented", shrunk, 2 * FORMING, 0.5)
+
+    def automatic(self, etcd) -> None:
+        """Offline; leadership moves once, so the leader was last."""
+        cluster, nodes = self.fragmented(etcd, 3)
+        pids, term = [each.etcd_pid() for each in nodes], self.term(nodes[0])
+        self.await_shrunk(*nodes)
+        self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
+        self.assertEqual(self.term(nodes[0]), term + 1)
+        for node in nodes:
+            self.assertEqual(len(re.findall("defragment n. offline", node.log())), 1)
+        cluster.check(*nodes)
+        cluster.check_logs()
+
+    def term(self, node) -> int:
+        """The term of Raft."""
+        [answer] = json.loads(node.ctl("endpoint", "status", "-w", "json"))
+        return answer["Status"]["raftTerm"]
+
+
+@on_newest_line
+class NewestTests(DefragCase):
+    """On the newest etcd."""
+
+    def test_command(self, etcd) -> None:
+        """It shows a preview, obeys each node's mode, and clears what was left."""
+        cluster, nodes = self.fragmented(etcd, 3, "1GiB")
+        leader, *followers = cluster.leader_first()
+        leftover = leader.data / "member/snap/db.tmp.1"
+        leftover.write_bytes(b"x" * 5000)
+        cluster.await_looks(2, *nodes)
+        lines = command(nodes[0], "defrag", "--dry-run").out.splitlines()
+        self.assertRegex(lines[4], rf"{leader.name} \(the leader\): .* MB, .* unused")
+        self.assertIn("offline", lines[5])
+        self.assertEqual(nodes[0].e2d("defrag").code, 2)
+        pids = [each.etcd_pid() for each in nodes]
+        done = command(followers[0], "defrag", "--yes")
+        order = re.findall(r"(n.) was defragmented", done.err)
+        self.assertEqual((len(order), order[-1]), (3, leader.name))
+        self.await_shrunk(*nodes)
+        self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
+        self.assertFalse(leftover.exists())
+        cluster.check(*nodes)
+        cluster.check_logs()
+
+    @long
+    def test_online(self, etcd) -> None:
+        """With ``online`` no etcd is stopped."""
+        cluster, nodes = self.fragmented(etcd, 3, maintenance={"defrag": "online"})
+        pids = [each.etcd_pid() for each in nodes]
+        self.await_shrunk(*nodes)
+        self.assertEqual([each.etcd_pid() for each in nodes], pids)
+        cluster.check(*nodes)
+        cluster.check_logs()
+
+
+@on_each_line
+class LongTests(DefragCase):
+    """On each release line of etcd."""
+
+    @long
+    def test_automatic(self, etcd) -> None:
+        """Three nodes need no operator."""
+        self.automatic(etcd)
+
+    @long
+    def test_one_node(self, etcd) -> None:
+        """The only member is never stopped for it."""
+        cluster, [node] = self.fragmented(etcd, 1)
+        pid = node.etcd_pid()
+        self.await_shrunk(node)
+        self.assertEqual(node.etcd_pid(), pid)
+        cluster.check(node)
+        cluster.check_logs()
+
+    @long
+    def test_raise_the_quota(self, etcd) -> None:
+        """A rolling restart works under the alarm, and is in etcd afterwards."""
+        cluster, nodes = self.small(etcd, 3, snapshot=self.directory())
+        cluster.write(nodes[0])
+        self.fill_until("Delete keys", *nodes)
+        for node in nodes:
+            node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "64MiB"})
+        pids = [each.etcd_pid() for each in nodes]
+        command(nodes[1], "restart", "--rolling", "--yes")
+        self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
+        self.await_writes()
+        stored = until(
+            "the record is stored",
+            lambda: nodes[0].all("/.e2d/restart").get("/.e2d/restart"),
+        )
+        self.assertEqual(len(json.loads(stored)["restarted"]), 3)
+        cluster.check(*nodes)
