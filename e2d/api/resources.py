@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import Protocol
 from urllib.parse import unquote_to_bytes
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
@@ -79,6 +79,15 @@ class ReadHandlers:
     def status(self, _accept: str) -> Answer:
         """Answer everything about this node."""
         return json_answer(status_document(self._view.report()))
+
+    def private_status(self, _accept: str) -> Answer:
+        """Answer the status for the control socket, where warnings may name keys."""
+        report = self._view.report()
+        warnings = tuple(
+            evolve(each, text=each.private_text or each.text)
+            for each in report.warnings
+        )
+        return json_answer(status_document(evolve(report, warnings=warnings)))
 
     def decisions(self, _accept: str) -> Answer:
         """Answer the last decisions, oldest first."""

@@ -76,9 +76,11 @@ class ApiService(Service):
     ) -> None:
         self._reactor = reactor
         self._settings = settings
-        reads = read_pages(ReadHandlers(view).by_path())
+        handlers = ReadHandlers(view)
+        reads = read_pages(handlers.by_path())
+        private = reads | read_pages({"/status": handlers.private_status})
         self._tcp_connections = self._bounded(reads)
-        self._socket_connections = self._bounded(reads | command_pages(commands))
+        self._socket_connections = self._bounded(private | command_pages(commands))
         control_socket = ControlSocket(
             reactor, settings.socket, _as_server_factory(self._socket_connections)
         )

@@ -24,6 +24,7 @@ from e2d.cluster.maintenance.no_space import (
     Queue,
     RepairStep,
     Save,
+    StillFull,
     after,
     no_space_alarms,
     repair_step,
@@ -66,6 +67,7 @@ class SpaceRepair(Service):
     :param snapshots: None if no store is configured.
     :param compacts: returns whether history may be deleted.
     :ivar doing: what it does or waits for, in a line; None if there is no alarm.
+    :ivar still_full: whether it waits for an operator to make room.
     """
 
     _clock: IReactorTime
@@ -76,6 +78,7 @@ class SpaceRepair(Service):
     _compacts: Callable[[], bool]
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
+    still_full: bool = field(default=False, init=False)
     _progress: Progress = field(default=Progress(), init=False)
     _work: Deferred[float] | None = field(default=None, init=False)
     _repeater: Repeater = field(init=False)
@@ -102,7 +105,7 @@ class SpaceRepair(Service):
         last = self._loop.last_situation()
         if last is None or not no_space_alarms(last):
             if last is not None and last.observation.alarms is not None:
-                self._progress, self.doing = Progress(), None
+                self._progress, self.doing, self.still_full = Progress(), None, False
             return IDLE_SECONDS
         self._work = Deferred.fromCoroutine(self._repair())
         try:
@@ -117,6 +120,7 @@ class SpaceRepair(Service):
     async def _repair(self) -> float:
         situation = await self._loop.next_situation()
         step = repair_step(situation, self._progress, compacts=self._compacts())
+        self.still_full = isinstance(step, StillFull)
         if step is None:
             self.doing = None
             return WAIT_SECONDS

@@ -34,10 +34,15 @@ class WarningCode(Enum):
 
 @frozen
 class StatusWarning:
-    """One line of the status, with the code for ``e2d explain``."""
+    """
+    One line of the status, with the code for ``e2d explain``.
+
+    :param private_text: replaces the text on the control socket. It may name keys.
+    """
 
     code: WarningCode | Code
     text: str
+    private_text: str | None = None
 
     def __str__(self) -> str:
         """The line as the JSON has it."""

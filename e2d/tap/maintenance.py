@@ -11,6 +11,7 @@ from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.etcd.defrag import Defragmenter
+from e2d.etcd.largest_prefixes import LargestPrefixes
 from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
 from e2d.status.warnings import StatusWarning, WarningCode, coded
@@ -31,12 +32,15 @@ class MaintenanceParts(Feature):
     defragmenter: Defragmenter
     _repair: SpaceRepair | None
     _loop: ILoop
+    _largest: LargestPrefixes | None = None
 
     def warnings(self) -> Iterator[StatusWarning]:
         """What the repair does or waits for, and why a defragmentation fails."""
         if self._repair is not None and self._repair.doing is not None:
             doing = f"repair of the full database: {self._repair.doing}"
             yield StatusWarning(Code.NO_SPACE, doing)
+        if self._largest is not None:
+            yield from self._largest.warnings()
         if (situation := self._loop.last_situation()) is not None:
             yield from coded(WarningCode.DEFRAG, defrag_warning(situation))
 
@@ -72,4 +76,10 @@ def maintenance_parts(
         snapshots=snapshots,
         compacts=lambda: current().etcd.compaction_interval > 0,
     )
-    return MaintenanceParts([repair], defragmenter, repair, loop)
+    largest = LargestPrefixes(
+        clock=reactor,
+        loop=loop,
+        client=etcd.client,
+        still_full=lambda: repair.still_full,
+    )
+    return MaintenanceParts([repair, largest], defragmenter, repair, loop, largest)

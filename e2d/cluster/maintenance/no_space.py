@@ -123,6 +123,11 @@ class Hold:
     reason: str
 
 
+@frozen
+class StillFull(Hold):
+    """Wait for an operator, since the repair has made no room."""
+
+
 RepairStep = Queue | Save | Compact | HandOver | Defragment | Disarm | Hold
 
 
@@ -251,7 +256,7 @@ def _own_turn(
     dense = in_use(status) >= FULL * status.db_size_bytes
     nothing_to_gain = dense and progress.defragmented == status.revision
     if nothing_to_gain or observation.now < progress.rests_until:
-        return Hold(_still_full(status, quota_bytes, compacts=compacts))
+        return StillFull(_still_full(status, quota_bytes, compacts=compacts))
     used = live_bytes(observation, status)
     if compacts and used > ROOMY * quota_bytes and progress.compacted is None:
         return Compact(status.revision) if progress.saved else Save()

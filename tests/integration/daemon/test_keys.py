@@ -41,7 +41,7 @@ class FullTests(DaemonTestCase):
         return node
 
     def test_largest_prefixes(self, etcd: EtcdLine) -> None:
-        """They are named, and one that is printed can be given as ``--prefix``."""
+        """They are named, but not to everybody, and can be given as ``--prefix``."""
         node = self.full(etcd)
         done = node.e2d("keys", "top")
         self.assertEqual((done.code, done.err), (0, ""))
@@ -55,6 +55,11 @@ class FullTests(DaemonTestCase):
         self.assertEqual(
             (total["keys"], total["size_bytes"]), (1, len(ODD.encode()) + 8)
         )
+
+        node.wait_status("the keys are counted", lambda s: "names the" in str(s))
+        self.assertIn("/registry/events/", node.e2d("status").out)
+        for text in (node.get("/status")[1], node.get("/metrics")[1], node.log()):
+            self.assertNotIn("/registry/", text)
 
         node.stop()
         done = node.e2d("keys", "top")

@@ -1,0 +1,152 @@
+"""
+Names the largest prefixes in the status, while current keys keep the database full.
+
+Note [Key names are private]
+----------------------------
+Names of keys may hold customers' names or tokens, and etcd shows them only to clients
+with a certificate or a login. So they are only in the status on the control socket, and
+neither on ``api.addr`` nor in the log or the metrics.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from math import inf
+
+from attrs import define, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.cluster.codes import Code
+from e2d.cluster.maintenance.no_space import no_space_alarms
+from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
+from e2d.etcd.key_scan import Counted, KeyScan, count_keys
+from e2d.interfaces import EtcdError, IEtcdClient, ILoop
+from e2d.services import Repeater
+from e2d.status.warnings import StatusWarning
+
+LOOK_SECONDS = 1.0
+"""Between two looks at the repair and the loop, which cost nothing."""
+
+REST_SECONDS = 60.0
+REST_FACTOR = 10
+"""
+After a scan, the next one waits that long, and that many times as long as the scan
+took. Leases that expire raise the revision all the time.
+"""
+
+NAMED = 3
+"""How many prefixes fit into a warning."""
+
+_MEBIBYTE = 1024 * 1024
+
+
+@define(eq=False, kw_only=True)
+class LargestPrefixes(Service):
+    """
+    Counts the keys beside the repair, which does not wait for it.
+
+    :param client: of this node's own member.
+    :param still_full: returns whether the repair waits for an operator to make room.
+    """
+
+    _clock: IReactorTime
+    _loop: ILoop
+    _client: IEtcdClient
+    _still_full: Callable[[], bool]
+    _result: Counted | EtcdError | None = field(default=None, init=False)
+    _scan: Deferred[None] | None = field(default=None, init=False)
+    _rests_until: float = field(default=-inf, init=False)
+    _repeater: Repeater = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(
+            clock=self._clock, turn=self._turn, retry_seconds=REST_SECONDS
+        )
+
+    def startService(self) -> None:
+        """Look every second whether a scan is needed."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Stop reading."""
+        super().stopService()
+        stopped = self._repeater.stop()
+        if self._scan is not None:
+            self._scan.cancel()
+        return stopped
+
+    def warnings(self) -> list[StatusWarning]:
+        """What was found; see Note [Key names are private]."""
+        result = self._result
+        if not self._still_full():
+            return []
+        if isinstance(result, Counted) and result.top.largest:
+            public = "e2d status on this node names the largest prefixes"
+            return [StatusWarning(Code.NO_SPACE, public, private_text=_text(result))]
+        if isinstance(result, EtcdError):
+            text = f"could not find the largest prefixes: {result}; run e2d keys top"
+            return [StatusWarning(Code.NO_SPACE, text)]
+        if self._scan is not None:
+            return [StatusWarning(Code.NO_SPACE, "looking for the largest prefixes")]
+        return []
+
+    async def _turn(self) -> float:
+        if self._alarm_is_gone():
+            self._result, self._rests_until = None, -inf
+        elif self._is_due():
+            began = self._clock.seconds()
+            self._scan = Deferred.fromCoroutine(self._count())
+            try:
+                await self._scan
+            finally:
+                self._scan, now = None, self._clock.seconds()
+                self._rests_until = now + max(REST_SECONDS, REST_FACTOR * (now - began))
+        return LOOK_SECONDS
+
+    def _alarm_is_gone(self) -> bool:
+        last = self._loop.last_situation()
+        if last is None or last.observation.alarms is None:
+            return False
+        return not no_space_alarms(last)
+
+    def _is_due(self) -> bool:
+        if not self._still_full() or self._clock.seconds() < self._rests_until:
+            return False
+        if not isinstance(self._result, Counted):
+            return True
+        last = self._loop.last_situation()
+        status = None if last is None else last.observation.status
+        return status is not None and status.revision > self._result.revision
+
+    async def _count(self) -> None:
+        def stop_if_repaired(_done: int, _total: int) -> None:
+            if self._alarm_is_gone():
+                raise CancelledError
+
+        scan, counter = (
+            KeyScan(self._clock, self._client, b""),
+            PrefixCounter(b"", None),
+        )
+        try:
+            self._result = await count_keys(scan, counter, stop_if_repaired)
+        except EtcdError as error:
+            self._result = error
+        except CancelledError:
+            self._result = None
+
+
+def _text(counted: Counted) -> str:
+    top = counted.top
+    named = ", ".join(
+        f"{escape_key(name)} ({usage.size_bytes / _MEBIBYTE:.1f} MiB)"
+        for name, usage in top.largest[:NAMED]
+    )
+    return (
+        f"the largest prefixes at revision {counted.revision} are {named}, of"
+        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values; e2d keys top"
+        " shows more"
+    )
