@@ -8,9 +8,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.restarts.record import encode_restart, read_restart
+from e2d.cluster.restarts.record import Task, encode_restart, read_restart
 
-STORED = (Path(__file__).parents[2] / "fixtures/released/restart-1.json").read_bytes()
+RELEASED = Path(__file__).parents[2] / "fixtures/released"
+STORED = (RELEASED / "restart-1.json").read_bytes()
 
 
 class RecordTests(SynchronousTestCase):
@@ -21,6 +22,14 @@ class RecordTests(SynchronousTestCase):
         record = read_restart(STORED, 1)
         self.assertEqual((record.holder, record.pid, record.due), (11, 4711, {11, 12}))
         self.assertEqual(encode_restart(record), STORED.strip().replace(b"11}", b"12}"))
+
+    def test_task(self) -> None:
+        """A defragmentation adds two fields; without them it is a restart."""
+        stored = (RELEASED / "restart-with-task-1.json").read_bytes()
+        record = read_restart(stored, 1)
+        self.assertEqual((record.task, record.holder_task), (Task.DEFRAG, Task.DEFRAG))
+        self.assertEqual(encode_restart(record), stored.strip().replace(b"11}", b"12}"))
+        self.assertEqual(read_restart(STORED, 1).task, Task.RESTART)
 
     def test_restored(self) -> None:
         """A restored cluster inherits neither the order nor the lock."""

@@ -20,6 +20,7 @@ from e2d.model import (
     NodeName,
     PeerState,
 )
+from e2d.model.maintenance import MaintenanceReport, ReportedRestart
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
 
 NAMES = [
@@ -69,6 +70,17 @@ class ReadingTests(SynchronousTestCase):
         self.assertEqual(peer_state_values(state), [*before, "i-1"])
         self.assertEqual(read_peer_state([*before, "i-1"]), state)
         for junk in (1, "", "i-1\n", "i" * 65, ["i-1"]):
+            self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
+
+    def test_maintenance(self) -> None:
+        """It is value 17. One that is not understood costs nothing else."""
+        report = MaintenanceReport(quota_bytes=9, restart=ReportedRestart(3, b"{}"))
+        state = evolve(PEER_STATE, maintenance=report)
+        before = [*values(), None, False, None, None]
+        sent = [9, True, True, False, [3, b"{}"]]
+        self.assertEqual(peer_state_values(state), [*before, sent])
+        self.assertEqual(read_peer_state([*before, [*sent, "newer"]]), state)
+        for junk in (1, [], [0, *sent[1:]], ["9", *sent[1:]]):
             self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
 
     def test_newer_version(self) -> None:
