@@ -24,8 +24,7 @@ class FullTests(DaemonTestCase):
         authority = TestAuthority.make(node.root, datetime.now(UTC))  # noqa: TID251 - etcd looks at the real date
         node.configure(caCert=str(authority.ca), caKey=str(authority.write_key()))
         login = {"user": "root", "password": "secret"}
-        settings = {"quotaBackendBytes": "1MiB", "auth": login}
-        node.configure(etcd={**node.keys["etcd"], **settings})
+        node.configure(etcd={**node.keys["etcd"], "auth": login})
         node.serve()
         root = authority.issue("root")
         tls = (f"--cacert={authority.ca}", f"--cert={root.cert}", f"--key={root.key}")
@@ -33,10 +32,14 @@ class FullTests(DaemonTestCase):
             self.assertEqual(node.etcdctl(*tls, *words.split()).code, 0)
         self.assertEqual(node.etcdctl(*tls, "auth", "enable").code, 0)
         self.assertEqual(node.etcdctl(*tls, "put", f"{ODD}key", "value").code, 0)
-        for number in range(200):
+        for number in range(6):
             key = f"/registry/{('events', 'events', 'pods')[number % 3]}/{number}"
-            if node.etcdctl(*tls, "put", key, "x" * 120_000).code:
-                break
+            self.assertEqual(node.etcdctl(*tls, "put", key, "x" * 120_000).code, 0)
+        # Well below the size of the keys, so that no repair can succeed.
+        node.stop()
+        node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "512KiB"})
+        node.serve()
+        self.assertIn("space exceeded", node.etcdctl(*tls, "put", "a", "b").err)
         node.wait_status("the alarm", lambda status: status["writable"] is False)
         return node
 
