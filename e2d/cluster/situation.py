@@ -151,7 +151,7 @@ class Membership:
 
     @property
     def replacing(self) -> bool:
-        """Whether a person asked to remove a member once another has caught up."""
+        """Whether an operator asked to remove a member once another has caught up."""
         asked = self.keys.removal_requests.items()
         return any(each.replace and self.find(of) is not None for of, each in asked)
 
@@ -163,7 +163,7 @@ class Membership:
 
     @property
     def size(self) -> int:
-        """The size in force: how many voters there are to be."""
+        """The target size: how many voters there are to be."""
         known = self.recorded_size
         return self.policy.required_size if known is None else known.size
 

@@ -18,7 +18,7 @@ from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.convergence.loop_state import LoopState
 from e2d.interfaces import IDaemonView, IEtcdServer, IFeature, IGossipRing
-from e2d.model import GossipState, Job, JobKind, Serving
+from e2d.model import GossipState, Job, JobKind, RingView, Serving
 from e2d.status.node_status import (
     EtcdIdentity,
     child_report,
@@ -81,6 +81,7 @@ class Reporter:
     def _own_report(self) -> Report:
         situation, now = self._loop.last_situation(), self._clock.seconds()
         observation = None if situation is None else situation.observation
+        view = None if self._ring is None else self._ring.view()
         report = Report(
             at=self._wall_clock(),
             node=self._node,
@@ -91,13 +92,13 @@ class Reporter:
             loop=self._loop.health.report(now),
             pause=None,
             safe_to_stop=False,
-            ring=self._ring_report(now, observation),
+            ring=None if view is None else self._ring_report(view, now, observation),
             jobs=job_reports(self._jobs().values(), now),
         )
         if situation is None:
             return report
         seen, keys = situation.observation, self._loop.last_keys
-        ring = () if self._ring is None else self._ring.view().members or ()
+        ring = () if view is None else view.members or ()
         return evolve(
             report,
             node=evolve(self._node, name=seen.local_name, node_id=seen.node_id),
@@ -124,11 +125,8 @@ class Reporter:
             yield from feature.warnings()
 
     def _ring_report(
-        self, now: float, observation: Observation | None
-    ) -> RingReport | None:
-        if self._ring is None:
-            return None
-        view = self._ring.view()
+        self, view: RingView, now: float, observation: Observation | None
+    ) -> RingReport:
         local = None if observation is None else observation.local_name
         if view.members is not None and observation is not None:
             names = {each.name for each in view.members}

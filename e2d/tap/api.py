@@ -9,7 +9,7 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from attrs import field, frozen
+from attrs import define, field, frozen
 
 from twisted.application.service import IService
 
@@ -41,6 +41,13 @@ def socket_of(configuration: Configuration) -> SocketLocation:
     )
 
 
+@define(eq=False)
+class _LateService:
+    """Holds the API's service, which is made after its frozen feature."""
+
+    service: ApiService | None = None
+
+
 @frozen
 class ApiParts(Feature):
     """
@@ -52,12 +59,12 @@ class ApiParts(Feature):
     _reactor: IDaemonReactor
     _configuration: Configuration
     _reload_if_changed: Callable[[], None]
-    _made: list[ApiService] = field(factory=list, init=False)
+    _api: _LateService = field(factory=_LateService, init=False)
 
     def warnings(self) -> Iterator[StatusWarning]:
         """Which listeners are not open."""
-        for service in self._made:
-            yield from coded(WarningCode.API, *service.warnings)
+        if self._api.service is not None:
+            yield from coded(WarningCode.API, *self._api.service.warnings)
 
     def serving(
         self, view: IDaemonView, features: Sequence[IFeature], server: IEtcdServer
@@ -95,8 +102,8 @@ class ApiParts(Feature):
             socket=socket_of(self._configuration),
             link_directories=link_directories(os.geteuid(), runtime_directory),
         )
-        self._made[:] = [ApiService(self._reactor, view, commands, settings)]
-        return self._made[0]
+        self._api.service = ApiService(self._reactor, view, commands, settings)
+        return self._api.service
 
     def _make_notifier(self, view: IDaemonView) -> IService:
         from e2d.api.systemd import NotifySocket, SystemdNotifier
