@@ -4,7 +4,14 @@ groups:
   - name: e2d-critical
     rules:
       - alert: E2dNoQuorum
-        expr: max by (job) (e2d_etcd_ready) == 0
+        # With one or two voters, nobody serves during a defragmentation. It gets ten minutes.
+        expr: >-
+          max by (job) (e2d_etcd_ready) == 0
+          unless on (job) (
+            e2d_defrag_running == 1
+            and min_over_time(e2d_defrag_running[10m]) == 0
+            and max_over_time(e2d_cluster_size[15m]) < 3
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -38,10 +45,26 @@ groups:
           summary: "{{ $labels.job }} is lost, and e2d is about to restore it."
           manual: runbook/E2D-W23
       - alert: E2dDatabaseFull
-        expr: max by (job) (e2d_etcd_alarm{alarm="NOSPACE"}) == 1
+        # e2d gets time to repair it. With maintenance.onNoSpace: report, remove "for".
+        # A member does not list its alarms while it is being defragmented.
+        expr: >-
+          max by (job) (
+            e2d_etcd_alarm{alarm="NOSPACE"}
+            or max_over_time(e2d_etcd_alarm{alarm="NOSPACE"}[15m])
+              and on (job, instance) e2d_etcd_ready == 0
+          ) == 1
+        for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} refuses writes: its database is full (NOSPACE)."
+          manual: disasters/full
+      - alert: E2dDiskNearlyFull
+        # etcd stops if it cannot allocate the next 64 MB of its log.
+        expr: e2d_disk_free_bytes < 128 * 1024^2
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of etcd on {{ $labels.instance }} is nearly full."
           manual: disasters/full
   - name: e2d-warning
     rules:
@@ -83,12 +106,35 @@ groups:
           summary: "etcd on {{ $labels.instance }} denies e2d access."
           manual: runbook/E2D-W11
       - alert: E2dDatabaseLarge
-        expr: e2d_etcd_db_size_bytes > 0.8 * 2 * 1024^3  # 2 GiB: etcd.quotaBackendBytes
+        # The least in use is what compactions and defragmentations do not free.
+        expr: min_over_time(e2d_etcd_db_size_in_use_bytes[10m]) > 0.8 * e2d_etcd_quota_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The database on {{ $labels.instance }} is near its quota."
-          manual: disasters/full
+          summary: "The database on {{ $labels.instance }} is near its quota: run e2d keys top."
+          manual: runbook/E2D-W47
+      - alert: E2dDatabaseFillingUp
+        # The last condition tells growth from one large import.
+        expr: >-
+          predict_linear(min_over_time(e2d_etcd_db_size_in_use_bytes[1h])[6h:10m], 86400)
+            > e2d_etcd_quota_bytes
+          and min_over_time(e2d_etcd_db_size_in_use_bytes[1h]) > 0.5 * e2d_etcd_quota_bytes
+          and min_over_time(e2d_etcd_db_size_in_use_bytes[1h])
+            > 1.005 * min_over_time(e2d_etcd_db_size_in_use_bytes[1h] offset 1h)
+        for: 90m
+        labels: {severity: warning}
+        annotations:
+          summary: "The database on {{ $labels.instance }} will be full within a day: run e2d keys top."
+          manual: runbook/E2D-W47
+      - alert: E2dDiskTooSmall
+        expr: >-
+          e2d_disk_free_bytes
+          < 1.2 * max_over_time(e2d_etcd_db_size_in_use_bytes[15m]) + 128 * 1024^2
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk on {{ $labels.instance }} has no room for a defragmentation."
+          manual: runbook/E2D-W46
       - alert: E2dRestored
         expr: >-
           max by (job) (e2d_cluster_generation)

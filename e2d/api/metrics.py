@@ -33,7 +33,7 @@ from e2d.model import (
     RingTraffic,
 )
 from e2d.status.document import pause_in_force
-from e2d.status.report import Report
+from e2d.status.report import Report, SpaceReport
 from e2d.status.ring_report import RingReport
 
 CHILD_STATES = (
@@ -60,6 +60,7 @@ class ReportCollector(Collector):
         yield from _loop(report)
         yield from _child(report)
         yield from _cluster(report)
+        yield from _space(report.space)
         yield from _plan(report)
         yield from _snapshots(report)
         yield from _drills(report)
@@ -337,6 +338,32 @@ def _status(status: EtcdStatus) -> Iterator[Metric]:
             "Bytes of the database file that are in use.",
             status.db_size_in_use_bytes,
         )
+
+
+def _space(space: SpaceReport) -> Iterator[Metric]:
+    if space.quota_bytes is not None:
+        yield _gauge(
+            "e2d_etcd_quota_bytes", "The quota of the running etcd.", space.quota_bytes
+        )
+    if space.disk_free_bytes is not None:
+        yield _gauge(
+            "e2d_disk_free_bytes",
+            "Free space on the disk of the data directory.",
+            space.disk_free_bytes,
+        )
+    yield _gauge(
+        "e2d_defrag_running",
+        "Whether e2d is defragmenting this member.",
+        space.defragmenting,
+    )
+    family = CounterMetricFamily(
+        "e2d_defrags_total",
+        "Defragmentations of this member that succeeded.",
+        labels=["method"],
+    )
+    for method, count in space.defrags.items():
+        family.add_metric([method], count)
+    yield family
 
 
 def _plan(report: Report) -> Iterator[Metric]:

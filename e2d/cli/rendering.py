@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from e2d.cli.database_rows import database_rows
 from e2d.cli.member_table import member_rows
 from e2d.cli.recovery_rows import job_row, recovery_rows
 from e2d.cli.ring_summary import ring_lines
@@ -79,7 +80,7 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *section("stop", [_stop(status)]),
         *section("gossip", [] if ring is None else ring_lines(ring)),
         *section("certs", _certificates(status)),
-        *section("database", _database(cluster)),
+        *section("database", database_rows(status)),
         *section("etcd", _etcd(status.etcd)),
         *section("e2d", _loop(status)),
         *section("node", [_node(status)]),
@@ -239,16 +240,6 @@ def _certificates(status: Status) -> list[str]:
     for each in status.certificates:
         kinds.setdefault(format_days_left(each.days_left), []).append(each.kind)
     return [f"{', '.join(names)}: {left}" for left, names in kinds.items()]
-
-
-def _database(cluster: Cluster) -> list[str]:
-    member = cluster.member
-    if member is None:
-        return []
-    sizes = format_size(member.db_size_bytes)
-    if member.db_size_in_use_bytes is not None:
-        sizes += f", {format_size(member.db_size_in_use_bytes)} in use"
-    return [f"{sizes}; revision {member.revision}"]
 
 
 def _etcd(etcd: ChildReport) -> list[str]:

@@ -35,6 +35,7 @@ from e2d.status.report import (
     RestartReport,
     RotationReport,
     SnapshotReport,
+    SpaceReport,
 )
 from e2d.status.ring_report import RingReport
 
@@ -191,6 +192,7 @@ class Status:
     recovery: RecoveryReport = RecoveryReport()
     ca_rotation: RotationReport | None = None
     restart: RestartReport | None = None
+    space: SpaceReport | None = None
     discovery: DiscoveryReport | None = None
     certificates: tuple[Certificate, ...] = ()
     jobs: tuple[JobReport, ...] = ()
@@ -231,6 +233,7 @@ def status_of(report: Report) -> Status:
         recovery=report.recovery,
         ca_rotation=report.ca_rotation,
         restart=report.restart,
+        space=report.space,
         discovery=report.discovery,
         certificates=tuple(
             Certificate(e.kind, e.path, e.expires_at, (e.expires_at - report.at) / day)

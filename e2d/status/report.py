@@ -315,6 +315,42 @@ class RestartReport:
 
 
 @frozen(kw_only=True)
+class MemberSpace:
+    """The database of one member. An older e2d does not report its quota."""
+
+    member_id: str
+    name: str
+    size_bytes: int | None
+    in_use_bytes: int | None
+    quota_bytes: int | None
+
+
+@frozen(kw_only=True)
+class SpaceReport:
+    """
+    The room in this member's database and on its disk.
+
+    :param quota_bytes: of the etcd that runs; None: it has none.
+    :param growing: None: not known.
+    :param full_in_seconds: at the present rate; None unless it is growing.
+    :param members: None: no quorum proved the list.
+    :param defrag_frees_bytes: None unless a defragmentation would pay.
+    :param defrag_waits_for: why that one does not begin; None: it awaits its turn.
+    :param defrags: how many have succeeded since e2d was started, by method.
+    """
+
+    quota_bytes: int | None = None
+    disk_free_bytes: int | None = None
+    growing: bool | None = None
+    full_in_seconds: float | None = None
+    members: tuple[MemberSpace, ...] | None = None
+    defrag_frees_bytes: int | None = None
+    defrag_waits_for: str | None = None
+    defragmenting: bool = False
+    defrags: Mapping[str, int] = field(factory=lambda: {"offline": 0, "online": 0})
+
+
+@frozen(kw_only=True)
 class Report:
     """
     The whole status, at one moment.
@@ -347,6 +383,7 @@ class Report:
     jobs: tuple[JobReport, ...] = ()
     restart: RestartReport | None = None
     ca_rotation: RotationReport | None = None
+    space: SpaceReport = SpaceReport()
 
     @property
     def ready(self) -> bool:

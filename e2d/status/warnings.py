@@ -30,6 +30,7 @@ class WarningCode(Enum):
     API = "E2D-W43"
     KEYS_DIFFER = "E2D-W44"
     DEFRAG = "E2D-W46"
+    NEARLY_FULL = "E2D-W47"
 
 
 @frozen

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
 from e2d.etcd.defrag import Defragmenter
+from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.largest_prefixes import LargestPrefixes
 from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
+from e2d.status.report import Report
+from e2d.status.space_status import space_report, space_warning
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.etcd import EtcdParts, wall_clock
 from e2d.tap.feature import Feature
@@ -32,10 +35,18 @@ class MaintenanceParts(Feature):
     defragmenter: Defragmenter
     _repair: SpaceRepair | None
     _loop: ILoop
+    _watch: GrowthWatch
     _largest: LargestPrefixes | None = None
 
+    def report(self, report: Report) -> Report:
+        """Adds the sizes, the growth and the free disk."""
+        if (situation := self._loop.last_situation()) is None:
+            return report
+        space = space_report(situation, self._watch.growth, self.defragmenter.counts)
+        return evolve(report, space=space)
+
     def warnings(self) -> Iterator[StatusWarning]:
-        """What the repair does or waits for, and why a defragmentation fails."""
+        """Of the repair, of a defragmentation that fails, and of too little room."""
         if self._repair is not None and self._repair.doing is not None:
             doing = f"repair of the full database: {self._repair.doing}"
             yield StatusWarning(Code.NO_SPACE, doing)
@@ -43,6 +54,9 @@ class MaintenanceParts(Feature):
             yield from self._largest.warnings()
         if (situation := self._loop.last_situation()) is not None:
             yield from coded(WarningCode.DEFRAG, defrag_warning(situation))
+            compacts = self._watch.compaction_interval() > 0
+            filling = space_warning(situation, self._watch.growth, compacts=compacts)
+            yield from coded(WarningCode.NEARLY_FULL, filling)
 
 
 def maintenance_parts(
@@ -66,8 +80,13 @@ def maintenance_parts(
         run_in_pool=etcd.on_disk,
         in_window=lambda: window is None or wall_clock().astimezone().time() in window,
     )
+    watch = GrowthWatch(
+        clock=reactor,
+        loop=loop,
+        compaction_interval=lambda: current().etcd.compaction_interval,
+    )
     if settings.on_no_space is OnNoSpace.REPORT:
-        return MaintenanceParts([], defragmenter, None, loop)
+        return MaintenanceParts([watch], defragmenter, None, loop, watch)
     repair = SpaceRepair(
         clock=reactor,
         loop=loop,
@@ -82,4 +101,5 @@ def maintenance_parts(
         client=etcd.client,
         still_full=lambda: repair.still_full,
     )
-    return MaintenanceParts([repair, largest], defragmenter, repair, loop, largest)
+    services = [watch, repair, largest]
+    return MaintenanceParts(services, defragmenter, repair, loop, watch, largest)

@@ -24,9 +24,11 @@ from e2d.status.report import (
     DrillReport,
     JobReport,
     MemberReport,
+    MemberSpace,
     RecoveryReport,
     Report,
     SnapshotReport,
+    SpaceReport,
 )
 from e2d.status.ring_report import RingClash
 from simulation.fake_daemon import FakeDaemon, gossiping_report
@@ -45,6 +47,9 @@ def complete_report() -> Report:
     assert report.ring is not None
     seat = MemberReport(member_id=cluster.status.member_id, health="well")
     clash = RingClash(name="n2", held="a", claimed="b", ours=False, seconds_ago=1.0)
+    sizes = MemberSpace(
+        member_id="1", name="n1", size_bytes=2, in_use_bytes=1, quota_bytes=9
+    )
     # Reasons are keys as well; which there are is no promise.
     reasons = {"reason": 1}
     traffic = evolve(
@@ -65,6 +70,7 @@ def complete_report() -> Report:
             drill=DrillReport(), store="file:///b/", interval=60.0, last_seconds=1.0
         ),
         recovery=RecoveryReport(generation=2),
+        space=SpaceReport(quota_bytes=9, disk_free_bytes=9, members=(sizes,)),
         certificates=(
             CertificateExpiry(kind="ca", path="ca.crt", expires_at=report.at),
         ),

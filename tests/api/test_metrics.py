@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
+from e2d.status.report import SpaceReport
 from simulation.fake_daemon import starting_report
 from tests.api.reads import ReadsCase
 
@@ -45,6 +48,18 @@ class MetricsTests(ReadsCase):
         self.daemon.current = starting_report()
         self.assertIsNone(self.sample("e2d_etcd_revision"))
         self.assertIsNone(self.sample('e2d_etcd_members{role="voter"}'))
+
+    def test_metrics_space(self) -> None:
+        """The counters begin at 0; the quota and the disk appear once known."""
+        self.daemon.current = starting_report()
+        self.assertEqual(self.sample('e2d_defrags_total{method="online"}'), "0.0")
+        self.assertEqual(self.sample('e2d_defrags_total{method="offline"}'), "0.0")
+        self.assertIsNone(self.sample("e2d_disk_free_bytes"))
+        space = SpaceReport(quota_bytes=9, disk_free_bytes=0, defragmenting=True)
+        self.daemon.current = evolve(starting_report(), space=space)
+        self.assertEqual(self.sample("e2d_etcd_quota_bytes"), "9.0")
+        self.assertEqual(self.sample("e2d_disk_free_bytes"), "0.0")
+        self.assertEqual(self.sample("e2d_defrag_running"), "1.0")
 
     def test_metrics_alarm(self) -> None:
         """A raised alarm names its member."""

@@ -73,6 +73,11 @@ class NewestTests(DefragCase):
         self.await_shrunk(*nodes)
         self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
         self.assertFalse(leftover.exists())
+        space = leader.status()["space"]
+        self.assertEqual(space["defrags"], {"offline": 1, "online": 0})
+        self.assertGreater(space["disk_free_bytes"], 0)
+        rows = re.findall(r"(n.) +1\d\S* MB .* quota 1.1 GB", leader.e2d("status").out)
+        self.assertEqual(sorted(rows), sorted(each.name for each in nodes))
         cluster.check(*nodes)
         cluster.check_logs()
 

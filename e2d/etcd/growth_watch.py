@@ -1,0 +1,52 @@
+"""Feeds `e2d.cluster.maintenance.growth` with what the loop sees."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import define, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.cluster.maintenance.defrag import in_use
+from e2d.cluster.maintenance.growth import SAMPLE_SECONDS, Growth, Sample
+from e2d.interfaces import ILoop
+from e2d.services import Repeater
+
+
+@define(eq=False, kw_only=True)
+class GrowthWatch(Service):
+    """
+    Samples the loop's last situation, and so asks etcd nothing.
+
+    :param compaction_interval: returns it, in seconds.
+    """
+
+    _clock: IReactorTime
+    _loop: ILoop
+    compaction_interval: Callable[[], float]
+    growth: Growth = field(factory=Growth, init=False)
+    _repeater: Repeater = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(clock=self._clock, turn=self._turn)
+
+    def startService(self) -> None:
+        """Take a sample every few seconds."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Take no more."""
+        super().stopService()
+        return self._repeater.stop()
+
+    async def _turn(self) -> float:
+        last = self._loop.last_situation()
+        seen = None if last is None else last.observation
+        if seen and seen.status and seen.space.quota_bytes > 0:
+            sample = Sample(seen.now, in_use(seen.status))
+            self.growth.add(sample, seen.space.quota_bytes, self.compaction_interval())
+        return SAMPLE_SECONDS

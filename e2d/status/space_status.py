@@ -1,0 +1,97 @@
+"""The room in the database and on the disk, as the status reports it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import inf
+
+from e2d.cluster.maintenance import defrag
+from e2d.cluster.maintenance.growth import Growth
+from e2d.cluster.maintenance.no_space import no_space_alarms
+from e2d.cluster.membership.members import MemberView
+from e2d.cluster.situation import Membership, Situation
+from e2d.cluster.wording import mebibytes
+from e2d.model import EtcdRole, EtcdStatus, format_id
+from e2d.model.maintenance import DefragMode
+from e2d.status.report import MemberSpace, SpaceReport
+
+
+def space_report(
+    situation: Situation, growth: Growth, defrags: Mapping[str, int]
+) -> SpaceReport:
+    """:param defrags: how many have succeeded, by method."""
+    observation, membership = situation.observation, situation.membership
+    space, status = observation.space, observation.status
+    seconds = None if status is None else growth.full_in_seconds
+    unused = _worth_freeing(situation)
+    return SpaceReport(
+        quota_bytes=space.quota_bytes if space.quota_bytes > 0 else None,
+        disk_free_bytes=space.free_bytes,
+        growing=None if seconds is None else seconds < inf,
+        full_in_seconds=None if seconds is None or seconds == inf else round(seconds),
+        members=None
+        if membership is None
+        else tuple(_member(each, membership) for each in membership.members),
+        defrag_frees_bytes=unused,
+        defrag_waits_for=_waits_for(situation, status) if status and unused else None,
+        defragmenting=space.defragmenting,
+        defrags={each: defrags.get(each, 0) for each in ("offline", "online")},
+    )
+
+
+def _member(view: MemberView, membership: Membership) -> MemberSpace:
+    answer, report = view.answer, defrag.report_of(view, membership)
+    return MemberSpace(
+        member_id=format_id(view.member_id),
+        name=view.member.name,
+        size_bytes=None if answer is None else answer.db_size_bytes,
+        in_use_bytes=None if answer is None else answer.db_size_in_use_bytes,
+        quota_bytes=report.quota_bytes if report and report.quota_bytes > 0 else None,
+    )
+
+
+def _worth_freeing(situation: Situation) -> int | None:
+    observation, status = situation.observation, situation.observation.status
+    if status is None or observation.space.defragmenting or no_space_alarms(situation):
+        return None  # the plan or the repair says what happens
+    if not defrag.pays(observation, status, observation.space.quota_bytes):
+        return None
+    return status.db_size_bytes - defrag.live_bytes(observation, status)
+
+
+def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
+    membership = situation.membership
+    if reason := defrag.why_not_now(situation):
+        return reason
+    if status.role is EtcdRole.LEARNER:
+        online = situation.policy.defrag is DefragMode.ONLINE
+        return "etcd cannot defragment a learner online" if online else None
+    if membership is None:
+        return "waiting for quorum"
+    local = defrag.local_obstacle(situation.observation)
+    return local or defrag.followers_first(membership)
+
+
+def space_warning(
+    situation: Situation, growth: Growth, *, compacts: bool
+) -> str | None:
+    """
+    That the database is nearly full, or will be, and e2d cannot prevent it.
+
+    :param compacts: False if all history is to be kept.
+    """
+    status, quota = (
+        situation.observation.status,
+        situation.observation.space.quota_bytes,
+    )
+    if no_space_alarms(situation) or not (growth.nearly_full or growth.full_soon):
+        return None
+    state = "is nearly full" if growth.nearly_full else "may be full within a day"
+    if status is not None:
+        state += f" ({mebibytes(defrag.in_use(status))} of {mebibytes(quota)} in use)"
+    history = "" if compacts else "set compactionInterval so that history is removed, "
+    return (
+        f"the database {state}, and a full one refuses writes. Run e2d keys top to see"
+        f" what fills it. Then delete keys, {history}or raise etcd.quotaBackendBytes"
+        " and run e2d restart --rolling"
+    )
