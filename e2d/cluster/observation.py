@@ -15,6 +15,7 @@ from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.cluster.restarts.steps import RestartReason
 from e2d.model import (
     Address,
+    Alarm,
     BootstrapProposal,
     BootstrapRecord,
     CertificateFinding,
@@ -207,6 +208,19 @@ class Observation:
     def cannot_act(self) -> bool:
         """Whether this node cannot change the membership although etcd serves here."""
         return not self.data_in_place or self.denied is not None
+
+    def alarmed(self, alarm: Alarm) -> list[MemberID]:
+        """The members that are known to have an alarm, the lowest id first."""
+        return sorted(
+            MemberID(int(member_id, 16))
+            for member_id, raised in self.alarms or ()
+            if raised == alarm
+        )
+
+    @property
+    def only_full(self) -> bool:
+        """Whether NOSPACE is raised, and no other alarm."""
+        return {name for _, name in self.alarms or ()} == {Alarm.NO_SPACE}
 
     def lasted(self, condition: Condition) -> float | None:
         """

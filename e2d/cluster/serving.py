@@ -228,11 +228,9 @@ def _restart_when_full(situation: Situation) -> Step | None:
     return None if isinstance(step, Wait | Halt) else step
 
 
-def _raised(observation: Observation, alarm: str) -> str:
+def _raised(observation: Observation, alarm: Alarm) -> str:
     """The ids of the members that raised an alarm; empty if none is known to have."""
-    return ", ".join(
-        member_id for member_id, raised in observation.alarms or () if raised == alarm
-    )
+    return ", ".join(map(format_id, observation.alarmed(alarm)))
 
 
 def requests_denied(situation: Situation) -> Wait | None:

@@ -20,10 +20,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.cluster.codes import Code
-from e2d.cluster.maintenance.no_space import no_space_alarms
 from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
 from e2d.etcd.key_scan import Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdError, IEtcdClient, ILoop
+from e2d.model import Alarm
 from e2d.services import Repeater
 from e2d.status.warnings import StatusWarning
 
@@ -111,7 +111,7 @@ class LargestPrefixes(Service):
         last = self._loop.last_situation()
         if last is None or last.observation.alarms is None:
             return False
-        return not no_space_alarms(last)
+        return not last.observation.alarmed(Alarm.NO_SPACE)
 
     def _is_due(self) -> bool:
         if not self._still_full() or self._clock.seconds() < self._rests_until:

@@ -26,7 +26,6 @@ from e2d.cluster.maintenance.no_space import (
     Save,
     StillFull,
     after,
-    no_space_alarms,
     repair_step,
 )
 from e2d.cluster.membership.members import title
@@ -40,6 +39,7 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.model import Alarm, Revision, format_id
+from e2d.rpc.errors import is_compacted
 from e2d.services import Repeater, shielded
 
 IDLE_SECONDS = 2.0
@@ -53,9 +53,6 @@ RETRY_SECONDS = 10.0
 
 SAVE_SECONDS = 30.0
 """How long a compaction waits for a snapshot. A slower one goes on meanwhile."""
-
-_COMPACTED = "required revision has been compacted"
-"""The end of the message of etcd's ``ErrCompacted``."""
 
 
 @define(eq=False, kw_only=True)
@@ -103,7 +100,7 @@ class SpaceRepair(Service):
 
     async def _turn(self) -> float:
         last = self._loop.last_situation()
-        if last is None or not no_space_alarms(last):
+        if last is None or not last.observation.alarmed(Alarm.NO_SPACE):
             if last is not None and last.observation.alarms is not None:
                 self._progress, self.doing, self.still_full = Progress(), None, False
             return IDLE_SECONDS
@@ -175,7 +172,7 @@ class SpaceRepair(Service):
         try:
             await self._client.compact(revision)
         except EtcdRefused as error:
-            if not error.message.endswith(_COMPACTED):
+            if not is_compacted(error.message):
                 raise
 
     def _tell(self, doing: str) -> None:

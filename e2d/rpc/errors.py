@@ -97,6 +97,11 @@ def is_denial(details: str) -> bool:
     return any(words in details for words in _DENIED)
 
 
+def is_compacted(details: str) -> bool:
+    """Whether a call failed with etcd's ``ErrCompacted``."""
+    return "required revision has been compacted" in details
+
+
 def is_from_etcd(details: str) -> bool:
     """Whether etcd itself wrote this text, so the connection works."""
     return details.startswith(_ETCD_PREFIXES)

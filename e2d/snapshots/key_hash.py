@@ -6,9 +6,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import KeyHash, Manifest
 from e2d.interfaces import EtcdRefused, IEtcdClient
 from e2d.model import Revision
-
-_COMPACTED = "required revision has been compacted"
-"""The end of the message of etcd's ``ErrCompacted``."""
+from e2d.rpc.errors import is_compacted
 
 
 async def hash_keys(client: IEtcdClient, revision: Revision) -> KeyHash | None:
@@ -22,7 +20,7 @@ async def hash_keys(client: IEtcdClient, revision: Revision) -> KeyHash | None:
     try:
         value, compacted = await client.hash_kv(revision)
     except EtcdRefused as error:
-        if _COMPACTED in error.message:
+        if is_compacted(error.message):
             return None
         raise
     return KeyHash(value=value, revision=revision, compact_revision=compacted)

@@ -159,11 +159,7 @@ def after(step: RepairStep, progress: Progress, now: float) -> Progress:
 
 def no_space_alarms(situation: Situation) -> list[MemberID]:
     """The members that have the alarm NOSPACE, the lowest id first."""
-    return sorted(
-        MemberID(int(member_id, 16))
-        for member_id, alarm in situation.observation.alarms or ()
-        if alarm == Alarm.NO_SPACE
-    )
+    return situation.observation.alarmed(Alarm.NO_SPACE)
 
 
 def repair_step(
@@ -174,7 +170,8 @@ def repair_step(
 
     :param compacts: False if all history is to be kept.
     """
-    membership, alarms = situation.membership, no_space_alarms(situation)
+    membership = situation.membership
+    alarms = situation.observation.alarmed(Alarm.NO_SPACE)
     if membership is None or not alarms or is_quarantined(situation):
         return None
     obstacle = _obstacle(membership)
@@ -212,7 +209,7 @@ def _obstacle(membership: Membership) -> str | None:
     stop = paused_anywhere(situation, "nothing is changed") or two_clusters(situation)
     if stop is not None:
         return stop.reason
-    if any(alarm != Alarm.NO_SPACE for _, alarm in observation.alarms or ()):
+    if not observation.only_full:
         return "etcd has raised another alarm too, which an operator must clear first"
     keys = observation.keys
     restarts = keys and keys.restart.unstored and restart_under_way(observation)

@@ -89,7 +89,7 @@ def _let_clients_in(situation: Situation) -> Step | None:
     observation, membership = situation.observation, situation.membership
     status = observation.status
     assert membership is not None
-    if any(alarm == Alarm.NO_SPACE for _, alarm in observation.alarms or ()):
+    if observation.alarmed(Alarm.NO_SPACE):
         return _enter(
             situation,
             RestorePhase.COMPARE,

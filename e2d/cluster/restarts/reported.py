@@ -24,7 +24,6 @@ from attrs import define, evolve, field
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
 from e2d.cluster.restarts.record import RestartRecord, encode_restart, read_restart
-from e2d.model import Alarm
 from e2d.model.maintenance import ReportedRestart
 
 
@@ -55,7 +54,7 @@ class ReportedRecord:
             self._current(),
             stored=keys.restart.stored,
             unstored=self._own is not None,
-            read_only={name for _, name in seen.alarms or ()} == {Alarm.NO_SPACE},
+            read_only=seen.only_full,
         )
         keys = evolve(keys, restart=record)
         return evolve(seen, keys=keys, reported_restart=self._own)
