@@ -110,11 +110,24 @@ def _judge_local_etcd(status: Status) -> Pending | None:
     return Pending() if between_runs else None
 
 
+def _judge_record(status: Status) -> Pending | None:
+    return Pending() if status.restart is None and status.plan.kind != "halt" else None
+
+
 async def _withdraw(kind: Round, daemon: DaemonClient, answer: Document) -> str | None:
     if not answer.get("new"):
         return None  # another command gave the order
     click.echo(f"cancelling the {kind.noun}; Ctrl-C again exits at once", err=True)
-    if not await daemon.withdraw_restarts(answer["order"], kind.task):
+    try:
+        cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
+    except click.ClickException:  # in its own turn this node has no etcd to write to
+        click.echo("waiting for etcd on this node to answer", err=True)
+        with suppress(NoProgress):
+            await poll_status(
+                daemon, _judge_record, every=POLL_SECONDS, limit=kind.limit
+            )
+        cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
+    if not cancelled:
         return f"the {kind.noun} had ended already; see e2d status"
     return (
         f"the {kind.noun} is cancelled; a member that is {kind.doing} now finishes"

@@ -9,9 +9,10 @@ import click
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
+from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.rolling_restart import follow_restarts
+from e2d.cli.rolling_restart import DEFRAG, follow_restarts, order_and_follow
 from e2d.status.document import Status, status_of
 from tests.cli.test_following import ShowingDaemon
 from tests.status.test_document import full_report
@@ -91,3 +92,46 @@ class FollowTests(SynchronousTestCase):
         """It is no success if a member was left out."""
         self.show(status("done", skipped=("n3",)))
         self.assertIn("n3: run e2d restart", self.failure())
+
+
+class OrderedDaemon(ShowingDaemon):
+    """It takes an order, and withdraws it only while it can read the record."""
+
+    async def order_restarts(self, _task: str) -> dict[str, object]:
+        """The second order."""
+        return {"order": 2, "new": True}
+
+    async def withdraw_restarts(self, _order: int, _task: str) -> bool:
+        """Refuse while etcd is away."""
+        if self.shown.restart is None:
+            raise click.ClickException("cannot read the member list")
+        return True
+
+
+class InterruptTests(SynchronousTestCase):
+    """Ctrl-C during the turn of the node where the command runs."""
+
+    def setUp(self) -> None:
+        """Interrupt it."""
+        self.enterContext(redirect_stderr(io.StringIO()))
+        self.daemon = OrderedDaemon(MemoryReactorClock())
+        self.daemon.shown = evolve(status("running"), restart=None)
+        self.command = Deferred.fromCoroutine(order_and_follow(DEFRAG, self.daemon))
+        self.command.cancel()
+
+    def said(self) -> str:
+        """The line that the command ends with."""
+        return str(self.failureResultOf(self.command, click.ClickException).value)
+
+    def test_waits_for_etcd(self) -> None:
+        """The order is withdrawn as soon as etcd is back."""
+        self.daemon.reactor.advance(60.0)
+        self.assertNoResult(self.command)
+        self.daemon.shown = status("running")
+        self.daemon.reactor.advance(1.0)
+        self.assertIn("is cancelled", self.said())
+
+    def test_not_for_ever(self) -> None:
+        """If etcd stays away, the command says that the order stands."""
+        self.daemon.reactor.advance(DEFRAG.limit + 1)
+        self.assertIn("could not be withdrawn", self.said())
