@@ -1,9 +1,14 @@
-"""Repairs a full database, by the steps of `e2d.cluster.maintenance.no_space`."""
+"""
+Repairs a full database, by the steps of `e2d.cluster.maintenance.no_space`.
+
+While there is no alarm, it compacts early instead. So the two never overlap.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from typing import assert_never
 
 from attrs import define, field
@@ -22,6 +27,7 @@ from e2d.cluster.maintenance.no_space import (
     Hold,
     Progress,
     Queue,
+    Recount,
     RepairStep,
     Save,
     StillFull,
@@ -29,24 +35,25 @@ from e2d.cluster.maintenance.no_space import (
     repair_step,
 )
 from e2d.cluster.membership.members import title
+from e2d.cluster.situation import Situation
+from e2d.etcd.compaction import IDLE_SECONDS, EarlyCompaction, compact
+from e2d.etcd.recount import RECOUNT_SECONDS, recount_when_full
 from e2d.interfaces import (
     EtcdError,
-    EtcdRefused,
     IDefragmenter,
     IEtcdClient,
     ILoop,
     ISnapshotControl,
     SnapshotFailed,
 )
-from e2d.model import Alarm, Revision, format_id
-from e2d.rpc.errors import is_compacted
+from e2d.model import Alarm, format_id
 from e2d.services import Repeater, shielded
 
-IDLE_SECONDS = 2.0
-"""Between two looks at the loop's last situation, which cost nothing."""
-
 WAIT_SECONDS = 1.0
-"""Between two turns of the loop while the alarm is raised."""
+"""Between two looks while the repair waits."""
+
+EAGER_SECONDS = 15.0
+"""For how long each look of a wait takes a turn of the loop. Most waits are shorter."""
 
 RETRY_SECONDS = 10.0
 """After a step that failed."""
@@ -78,15 +85,21 @@ class SpaceRepair(Service):
     still_full: bool = field(default=False, init=False)
     _progress: Progress = field(default=Progress(), init=False)
     _work: Deferred[float] | None = field(default=None, init=False)
+    _eager_until: float = field(default=-inf, init=False)
+    _recounted: float = field(default=-inf, init=False)
+    _early: EarlyCompaction = field(init=False)
     _repeater: Repeater = field(init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._early = EarlyCompaction(
+            clock=self._clock, loop=self._loop, client=self._client, log=self._log
+        )
         self._repeater = Repeater(
             clock=self._clock, turn=self._turn, retry_seconds=RETRY_SECONDS
         )
 
     def startService(self) -> None:
-        """Look for the alarm every few seconds."""
+        """Look at the database every second."""
         super().startService()
         self._repeater.start()
 
@@ -100,42 +113,58 @@ class SpaceRepair(Service):
 
     async def _turn(self) -> float:
         last = self._loop.last_situation()
-        if last is None or not last.observation.alarmed(Alarm.NO_SPACE):
-            if last is not None and last.observation.alarms is not None:
-                self._progress, self.doing, self.still_full = Progress(), None, False
+        if last is None:
             return IDLE_SECONDS
-        self._work = Deferred.fromCoroutine(self._repair())
+        full = last.observation.alarmed(Alarm.NO_SPACE)
+        work = self._repair(last) if full else self._prevent(last)
+        self._work = Deferred.fromCoroutine(work)
         try:
             return await self._work
         except (CancelledError, EtcdError, OSError) as error:
-            if self.running:
+            if self.running and full:
                 self._tell(f"the last step failed, and e2d retries: {error}")
-            return RETRY_SECONDS
+            elif self.running:  # the loop reports that etcd fails
+                self._log.debug("The early compaction failed: {why}", why=str(error))
+            return RETRY_SECONDS if full else IDLE_SECONDS
         finally:
             self._work = None
 
-    async def _repair(self) -> float:
-        situation = await self._loop.next_situation()
-        step = repair_step(situation, self._progress, compacts=self._compacts())
+    async def _prevent(self, last: Situation) -> float:
+        if last.observation.alarms is not None:
+            self._progress, self.doing, self.still_full = Progress(), None, False
+        return await self._early.look() if self._compacts() else IDLE_SECONDS
+
+    async def _repair(self, last: Situation) -> float:
+        step = repair_step(last, self._progress, compacts=self._compacts())
+        if not isinstance(step, Hold) or self._clock.seconds() < self._eager_until:
+            situation = await self._loop.next_situation()
+            step = repair_step(situation, self._progress, compacts=self._compacts())
         self.still_full = isinstance(step, StillFull)
         if step is None:
             self.doing = None
             return WAIT_SECONDS
+        said = self.doing
         await self._perform(step)
-        self._progress = after(step, self._progress, self._clock.seconds())
+        now = self._clock.seconds()
+        if self.doing != said or not isinstance(step, Hold):
+            self._eager_until = now + EAGER_SECONDS
+        self._progress = after(step, self._progress, now)
         return WAIT_SECONDS if isinstance(step, Hold | HandOver) else 0.0
 
     async def _perform(self, step: RepairStep) -> None:  # noqa: C901 - a case a step
         match step:
             case Hold():
                 self._tell(step.reason)
+                due = self._clock.seconds() >= self._recounted + RECOUNT_SECONDS
+                if isinstance(step, Recount) and due:
+                    await self._recount()
             case Queue():
                 for each in step.member_ids:
                     await self._client.raise_alarm(each, Alarm.NO_SPACE)
             case Save():
                 await self._save()
             case Compact():
-                await self._compact(step.revision)
+                await self._compact(step)
             case HandOver():
                 self._tell(f"transferring the leadership to {title(step.target)}")
                 await self._client.move_leader(step.target.member_id)
@@ -167,13 +196,16 @@ class SpaceRepair(Service):
                 why=str(error),
             )
 
-    async def _compact(self, revision: Revision) -> None:
-        self._tell(f"compacting the history up to revision {revision}")
-        try:
-            await self._client.compact(revision)
-        except EtcdRefused as error:
-            if not is_compacted(error.message):
-                raise
+    async def _compact(self, step: Compact) -> None:
+        part = "the older part of the history" if step.keep else "all history"
+        self._tell(f"compacting {part}")
+        if revision := await compact(self._client, step.revision, step.keep):
+            self._tell(f"compacted the history up to revision {revision}")
+        await self._recount()
+
+    async def _recount(self) -> None:
+        self._recounted = self._clock.seconds()
+        await recount_when_full(self._clock, self._client)
 
     def _tell(self, doing: str) -> None:
         if doing != self.doing:

@@ -7,11 +7,10 @@ from math import inf
 
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.maintenance.growth import Growth
-from e2d.cluster.maintenance.no_space import no_space_alarms
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import mebibytes
-from e2d.model import EtcdRole, EtcdStatus, format_id
+from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import MemberSpace, SpaceReport
 
@@ -52,7 +51,8 @@ def _member(view: MemberView, membership: Membership) -> MemberSpace:
 
 def _worth_freeing(situation: Situation) -> int | None:
     observation, status = situation.observation, situation.observation.status
-    if status is None or observation.space.defragmenting or no_space_alarms(situation):
+    full = observation.alarmed(Alarm.NO_SPACE)
+    if status is None or observation.space.defragmenting or full:
         return None  # the plan or the repair says what happens
     if not defrag.pays(observation, status, observation.space.quota_bytes):
         return None
@@ -84,7 +84,8 @@ def space_warning(
         situation.observation.status,
         situation.observation.space.quota_bytes,
     )
-    if no_space_alarms(situation) or not (growth.nearly_full or growth.full_soon):
+    full = situation.observation.alarmed(Alarm.NO_SPACE)
+    if full or not (growth.nearly_full or growth.full_soon):
         return None
     state = "is nearly full" if growth.nearly_full else "may be full within a day"
     if status is not None:

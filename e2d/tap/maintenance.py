@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 
 from attrs import evolve, frozen
 
+from twisted.application.service import IService
+
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
@@ -13,8 +15,10 @@ from e2d.config.sections.maintenance import OnNoSpace
 from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.largest_prefixes import LargestPrefixes
+from e2d.etcd.recount import Recounts
 from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
+from e2d.model.maintenance import DefragMode
 from e2d.status.report import Report
 from e2d.status.space_status import space_report, space_warning
 from e2d.status.warnings import StatusWarning, WarningCode, coded
@@ -85,8 +89,11 @@ def maintenance_parts(
         loop=loop,
         compaction_interval=lambda: current().etcd.compaction_interval,
     )
+    services: list[IService] = [watch]
+    if settings.defrag is not DefragMode.OFF:
+        services.append(Recounts(clock=reactor, loop=loop, client=etcd.client))
     if settings.on_no_space is OnNoSpace.REPORT:
-        return MaintenanceParts([watch], defragmenter, None, loop, watch)
+        return MaintenanceParts(services, defragmenter, None, loop, watch)
     repair = SpaceRepair(
         clock=reactor,
         loop=loop,
@@ -101,5 +108,5 @@ def maintenance_parts(
         client=etcd.client,
         still_full=lambda: repair.still_full,
     )
-    services = [watch, repair, largest]
+    services += [repair, largest]
     return MaintenanceParts(services, defragmenter, repair, loop, watch, largest)

@@ -7,7 +7,7 @@ import threading
 
 from tests.harness.clusters import FORMING
 from tests.harness.load import Gateway, GatewayError
-from tests.harness.restores import RestoreTestCase
+from tests.harness.restores import RestoreTestCase, command
 from tests.harness.watching import until
 
 VALUE = "x" * 500_000
@@ -25,16 +25,19 @@ class FullTestCase(RestoreTestCase):
             node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": quota})
             node.start()
         cluster.await_voters(*(each.name for each in nodes))
-        self.gateway = Gateway(nodes[0].client)
+        self.gateway, self._leader = Gateway(nodes[0].client), cluster.leader
         self.addCleanup(self.gateway.close)
         return cluster, nodes
 
     def fill(self) -> None:
-        """Write until etcd refuses."""
+        """Overwrite a key until etcd refuses, in a pause: else e2d may be in time."""
+        coordinator = self._leader()
+        command(coordinator, "pause")
         with self.assertRaises(GatewayError) as caught:
             for _ in range(500):
                 self.gateway.put("large", VALUE)
         self.assertIn("space exceeded", str(caught.exception))
+        command(coordinator, "resume")
 
     def fill_until(self, words, *nodes, name="large/{}") -> None:
         """Write until a node warns with these words. The first repair may succeed."""

@@ -1,7 +1,9 @@
-"""A full database is repaired without an operator."""
+"""A database is kept from filling, and a full one is repaired without an operator."""
 
+import json
 import shutil
 import signal
+from uuid import uuid4
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.full import VALUE, FullTestCase
@@ -29,7 +31,32 @@ class NoSpaceCase(FullTestCase):
         # A member whose file lags behind may be under 90 %, and is left alone.
         logs = "".join(each.log() for each in nodes)
         self.assertGreaterEqual(logs.count("defragmenting"), 2)
+        self.assertNotIn("all history", logs)
         cluster.check_logs("E2D-W12")
+
+    def write(self, count) -> None:
+        """Overwrite a key with 50 kB. Wait for e2d, so that its speed is no matter."""
+        for _ in range(count):
+            self.gateway.put("large", VALUE[:50_000])
+            until("there is room", lambda: self.sizes()[1] < 0.72 * 2**25, FORMING)
+
+    def has_history(self, node, revisions=None) -> bool:
+        """Whether so many of the last revisions can be read; by default all."""
+        newest = json.loads(node.ctl("get", "a", "-w", "json"))["header"]["revision"]
+        oldest = 1 if revisions is None else newest - revisions
+        return node.etcdctl("get", "a", f"--rev={oldest}").code == 0
+
+    def flood(self, etcd, count) -> None:
+        """Overwrites of more than the quota raise no alarm; recent history stays."""
+        cluster, nodes = self.small(etcd, count, "32MiB")
+        cluster.write(nodes[0])
+        self.write(800)
+        self.assertTrue(self.has_history(nodes[0], 100))
+        self.assertFalse(self.has_history(nodes[0]))
+        logs = [each.log() for each in nodes]
+        self.assertIn("Compacted the history early", "".join(logs))
+        self.assertNotIn("NOSPACE", "".join(logs))
+        cluster.check(*nodes)
 
 
 @on_newest_line
@@ -39,6 +66,10 @@ class ThreeNodeTests(NoSpaceCase):
     def test_overwrites(self, etcd) -> None:
         """With a store, which gets a snapshot first."""
         self.overwrite(etcd, 3, snapshot=self.directory())
+
+    def test_compacts_early(self, etcd) -> None:
+        """One node is enough to show it."""
+        self.flood(etcd, 1)
 
     @long
     def test_tls_and_authentication(self, etcd) -> None:
@@ -56,12 +87,15 @@ class ThreeNodeTests(NoSpaceCase):
         for each in nodes:
             each.options = (*each.options, f"--user=root:{PASSWORD}")
         cluster.write(first)
+        coordinator = cluster.leader()
+        command(coordinator, "pause")
         until(
             "the database is full",
             lambda: "space exceeded" in first.etcdctl("put", "a", "x" * 130_000).err,
             10 * FORMING,
             0,
         )
+        command(coordinator, "resume")
         until("writes go on", lambda: first.etcdctl("put", "a", "b").code == 0, FORMING)
         cluster.check(*nodes)
         self.assertIn("defragmenting", "".join(each.log() for each in nodes))
@@ -138,6 +172,7 @@ class ThreeNodeTests(NoSpaceCase):
 
         full = until("n4 is a learner", learner, FORMING)
         cluster.await_looks(2, spare)
+        self.fill()
         self.fill_until("a learner (n4", *voters, name="large")
         voters[0].ctl("member", "remove", full)
         self.await_writes()
@@ -152,6 +187,39 @@ class LongTests(NoSpaceCase):
     def test_three_nodes(self, etcd) -> None:
         """Without a store."""
         self.overwrite(etcd, 3)
+
+    @long
+    def test_compacts_early(self, etcd) -> None:
+        """With three nodes."""
+        self.flood(etcd, 3)
+
+    @long
+    def test_keeps_history(self, etcd) -> None:
+        """New keys fill 85 % of the quota, and no history is lost for that."""
+        cluster, [node] = self.small(etcd, 1)
+        cluster.await_looks(2, node)
+        while self.sizes()[1] < 0.85 * 16 * 2**20:
+            self.gateway.put(f"large/{uuid4()}", VALUE[:100_000])
+        cluster.await_looks(3, node)
+        self.assertTrue(self.has_history(node))
+
+    @long
+    def test_interval_zero(self, etcd) -> None:
+        """All history is kept, before the alarm and under it."""
+        _, [node] = self.small(etcd, 1, compactionInterval="0s")
+        self.fill_until("compactionInterval is 0", node, name="large")
+        self.assertTrue(self.has_history(node))
+
+    @long
+    def test_idle_after_a_compaction(self, etcd) -> None:
+        """Freed pages are noticed without another write."""
+        _, [node] = self.small(etcd, 1)
+        while self.sizes()[0] < 14 * 2**20:
+            self.gateway.put(f"large/{uuid4()}", VALUE)
+        answer = json.loads(node.ctl("del", "--prefix", "large/", "-w", "json"))
+        revision = answer["header"]["revision"]
+        node.ctl("compact", str(revision))
+        until("it is defragmented", lambda: self.sizes()[0] < 2**20, 2 * FORMING, 0.5)
 
     @long
     def test_new_keys(self, etcd) -> None:

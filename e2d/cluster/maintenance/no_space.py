@@ -31,19 +31,17 @@ from e2d.cluster.maintenance.defrag import (
     local_obstacle,
     report_of,
 )
+from e2d.cluster.maintenance.history import ENOUGH, REPAIR_STEPS, smallest_quota
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.stopping import successor
-from e2d.cluster.wording import list_names, mebibytes
+from e2d.cluster.wording import duration_text, list_names, mebibytes
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Revision
 
 FULL = 0.9
 """Of the quota. etcd-defrag, too, disarms only when all members are below it."""
-
-ROOMY = 0.5
-"""Of the quota. With so little in use, a defragmentation is enough: history is kept."""
 
 FIRST_REST_SECONDS = 10.0
 MAX_REST_SECONDS = 300.0
@@ -51,6 +49,8 @@ MAX_REST_SECONDS = 300.0
 The time between two defragmentations that leave the member full doubles up to this.
 Leases may expire for hours, and each raises the revision and frees almost nothing.
 """
+
+_RAISE = "or raise etcd.quotaBackendBytes and run e2d restart --rolling"
 
 
 @frozen(kw_only=True)
@@ -61,7 +61,9 @@ class Progress:
     :param queued: the revision at which it has raised the alarms of full members. It
         does that once, since a member with a larger quota disarms its alarm again.
     :param saved: whether it has tried to take a snapshot.
-    :param compacted: up to which revision it has compacted since it last defragmented.
+    :param partial: how many compactions it has done that keep some history.
+    :param compacted: up to which revision it has compacted all history since it last
+        defragmented.
     :param defragmented: up to which revision it has reclaimed the space of deletes.
     :param rest_seconds: for how long it does not begin again after a defragmentation.
     :param rests_until: when that ends, on the reactor's clock.
@@ -69,6 +71,7 @@ class Progress:
 
     queued: Revision | None = None
     saved: bool = False
+    partial: int = 0
     compacted: Revision | None = None
     defragmented: Revision | None = None
     rest_seconds: float = 0.0
@@ -90,9 +93,10 @@ class Save:
 
 @frozen
 class Compact:
-    """Delete the history below a revision."""
+    """Delete the history below a revision, except for a part of its revisions."""
 
     revision: Revision
+    keep: float = 0.0
 
 
 @frozen
@@ -128,6 +132,11 @@ class StillFull(Hold):
     """Wait for an operator, since the repair has made no room."""
 
 
+@frozen
+class Recount(Hold):
+    """Wait, and make sure that the bytes in use are true: the end depends on them."""
+
+
 RepairStep = Queue | Save | Compact | HandOver | Defragment | Disarm | Hold
 
 
@@ -139,7 +148,8 @@ def after(step: RepairStep, progress: Progress, now: float) -> Progress:
         case Save():
             return evolve(progress, saved=True)
         case Compact():
-            return evolve(progress, compacted=step.revision)
+            partial = evolve(progress, partial=progress.partial + 1)
+            return partial if step.keep else evolve(progress, compacted=step.revision)
         case Defragment():
             rest = min(
                 2 * progress.rest_seconds or FIRST_REST_SECONDS, MAX_REST_SECONDS
@@ -155,11 +165,6 @@ def after(step: RepairStep, progress: Progress, now: float) -> Progress:
             return Progress()
         case _:
             return progress
-
-
-def no_space_alarms(situation: Situation) -> list[MemberID]:
-    """The members that have the alarm NOSPACE, the lowest id first."""
-    return situation.observation.alarmed(Alarm.NO_SPACE)
 
 
 def repair_step(
@@ -187,9 +192,11 @@ def repair_step(
         if view is None or _may_disarm(view, membership):
             return Disarm(member_id)
     queue = [view for each in alarms if (view := membership.find(each)) and view.voter]
-    if not queue or not queue[0].local:
-        return Hold(_waits_for(queue, membership))
-    return _own_turn(membership, progress, compacts=compacts)
+    if queue and not queue[0].local:
+        name = title(queue[0].member)
+        return Hold(f"it is the turn of {name}; if this lasts, run e2d status there")
+    turn = _own_turn if queue else _for_learners
+    return turn(membership, progress, compacts=compacts)
 
 
 def _is_full(view: MemberView, membership: Membership) -> bool:
@@ -232,12 +239,16 @@ def _obstacle(membership: Membership) -> str | None:
     return None
 
 
-def _waits_for(queue: list[MemberView], membership: Membership) -> str:
-    if queue:
-        name = title(queue[0].member)
-        return f"it is the turn of {name}; if this lasts, run e2d status there"
+def _for_learners(
+    membership: Membership, progress: Progress, *, compacts: bool
+) -> RepairStep:
+    """A learner cannot compact, and a voter with a larger quota has had no turn."""
+    full = any(_is_full(each, membership) for each in membership.learners)
+    helps = full and membership.is_coordinator
+    if helps and compacts and (step := _compaction(membership, progress)):
+        return step
     names = list_names(title(each.member) for each in membership.learners)
-    return (
+    return (Recount if helps else Hold)(
         f"waiting for a learner ({names}) to be defragmented; if this lasts, run e2d"
         " status there, or remove it with etcdctl member remove, and e2d adds it again"
     )
@@ -252,18 +263,38 @@ def _own_turn(
     # A compaction that has ended late frees pages without a new revision.
     dense = in_use(status) >= FULL * status.db_size_bytes
     nothing_to_gain = dense and progress.defragmented == status.revision
-    if nothing_to_gain or observation.now < progress.rests_until:
+    resting = observation.now < progress.rests_until
+    # Without compactions, deletes make no room.
+    if nothing_to_gain or (resting and dense and not compacts):
         return StillFull(_still_full(status, quota_bytes, compacts=compacts))
-    used = live_bytes(observation, status)
-    if compacts and used > ROOMY * quota_bytes and progress.compacted is None:
-        return Compact(status.revision) if progress.saved else Save()
-    return _defragment(membership, used)
+    if resting:
+        return StillFull(
+            "keys or history were deleted since the last defragmentation, and e2d tries"
+            f" again within {duration_text(progress.rest_seconds)}. If the database"
+            f" stays full, delete more keys, {_RAISE}"
+        )
+    step = _compaction(membership, progress) if compacts else None
+    return step or _defragment(membership)
 
 
-def _defragment(membership: Membership, in_use_bytes: int) -> RepairStep:
+def _compaction(membership: Membership, progress: Progress) -> RepairStep | None:
+    """See Note [As little as helps] in `e2d.cluster.maintenance.history`."""
+    status, observation = membership.status, membership.observation
+    roomy = live_bytes(observation, status) <= ENOUGH * smallest_quota(membership)
+    if roomy or progress.compacted is not None:
+        return None
+    if not progress.saved:
+        return Save()
+    if observation.space.snapshot_open:  # it keeps all pages in use
+        return Hold("a snapshot of this member is being taken")
+    return Compact(status.revision, REPAIR_STEPS[progress.partial])
+
+
+def _defragment(membership: Membership) -> RepairStep:
     observation = membership.observation
-    obstacle = disk_problem(observation, in_use_bytes) or local_obstacle(observation)
-    if obstacle is not None:
+    if problem := disk_problem(observation, in_use(membership.status)):
+        return Recount(problem)
+    if obstacle := local_obstacle(observation):
         return Hold(obstacle)
     if membership.leader == membership.local_id and len(membership.voters) > 1:
         # A leader that stalls lets leases expire that are being renewed.
@@ -280,7 +311,4 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
         else f"keys and their history take {sizes}, and compactionInterval is 0. Run"
         " etcdctl compact and etcdctl defrag"
     )
-    return (
-        f"{cause}, or raise etcd.quotaBackendBytes and run e2d restart --rolling;"
-        " e2d then continues"
-    )
+    return f"{cause}, {_RAISE}; e2d then continues"

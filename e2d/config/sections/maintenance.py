@@ -73,7 +73,9 @@ class Maintenance:
         Choice(choices=OnNoSpace),
         default=OnNoSpace.REPAIR,
         old=OnNoSpace.REPORT,
-        about="What e2d does when etcd's database is full. `repair` compacts the "
-        "history, unless `compactionInterval` is 0, defragments each member, and "
-        "disarms the alarm. Use the same value on all nodes.",
+        about="What e2d does when etcd's database fills up. `repair` compacts old "
+        "history early, from 70 % of the quota on. If the database is full all the "
+        "same, it compacts as far as needed, defragments each member, and disarms the "
+        "alarm. It never compacts if `compactionInterval` is 0. Use the same value on "
+        "all nodes.",
     )

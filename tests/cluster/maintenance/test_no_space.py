@@ -8,24 +8,28 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.maintenance import no_space
+from e2d.cluster.maintenance.defrag import disk_needed
 from e2d.cluster.maintenance.no_space import (
     Compact,
     Defragment,
     Disarm,
     HandOver,
+    Hold,
     Progress,
     Queue,
+    Recount,
     Save,
     after,
     repair_step,
 )
 from e2d.cluster.situation import Situation
-from e2d.model import DataKind, format_id
+from e2d.model import DataKind, EtcdRole, format_id
 from e2d.model.maintenance import Space
 from tests.cluster.builders import (
     THREE,
     cluster,
     holder,
+    member,
     member_id,
     member_ref,
     says,
@@ -36,6 +40,7 @@ from tests.simulation.changed import load_changed
 
 QUOTA = 1000
 ROOM = 1 << 40
+PARTIAL = [Compact(12, 1 / 2), Compact(12, 1 / 2), Compact(12, 1 / 4)]
 
 
 def seen_by(local=1, *, sizes=(990, 990, 990), in_use=990, alarms=(1, 2, 3), leader=3):
@@ -89,7 +94,7 @@ class StepTests(SynchronousTestCase):
 
     def assert_holds(self, word, seen, **options) -> None:
         """It waits before it would defragment, and says why."""
-        found = steps(seen, 3, **options)
+        found = steps(seen, 6, **options)
         self.assertNotIn(Defragment(12), found)
         self.assertIn(word, found[-1].reason)
 
@@ -99,22 +104,22 @@ class StepTests(SynchronousTestCase):
 
     def test_once(self) -> None:
         """If the database stays full, it names the ways out and does no more."""
-        *done, held = steps(seen_by(alarms=(1,)), 5)
+        *done, held = steps(seen_by(alarms=(1,)), 8)
         others = Queue((member_id(2), member_id(3)), 12)
-        self.assertEqual(done, [others, Save(), Compact(12), Defragment(12)])
+        self.assertEqual(done, [others, Save(), *PARTIAL, Compact(12), Defragment(12)])
         self.assertRegex(held.reason, "Delete keys.*quotaBackendBytes")
 
     def test_deletes_after_the_compaction(self) -> None:
         """Keys that are deleted just before the defragmentation are not overlooked."""
         seen = seen_by()
-        found = follow([seen, seen, later(seen, 1, 13), later(seen, 60, 13)])
-        self.assertEqual(found[1:], [Compact(12), Defragment(13), Compact(13)])
+        found = follow([*[seen] * 5, later(seen, 1, 13), later(seen, 60, 13)])
+        self.assertEqual(found[4:], [Compact(12), Defragment(13), Compact(13)])
 
     def test_room_appears_late(self) -> None:
         """A compaction that ends after the defragmentation makes it try again."""
         seen = seen_by()
-        found = follow([seen, seen, seen, later(seen_by(in_use=100), 60, 12)])
-        self.assertEqual(found[2:], [Defragment(12), Defragment(12)])
+        found = follow([*[seen] * 6, later(seen_by(in_use=100), 60, 12)])
+        self.assertEqual(found[5:], [Defragment(12), Defragment(12)])
 
     def test_leases_expire(self) -> None:
         """An hour of small deletes does not stall the member all the time."""
@@ -126,6 +131,38 @@ class StepTests(SynchronousTestCase):
         """It does not compact if that is switched off, or not needed."""
         self.assertEqual(steps(seen_by(), 1, compacts=False), [Defragment(12)])
         self.assertEqual(steps(seen_by(in_use=400), 1), [Defragment(12)])
+
+    def test_as_far_as_needed(self) -> None:
+        """It stops compacting as soon as there is enough room."""
+        found = follow([seen_by(), seen_by(), seen_by(in_use=700), seen_by(in_use=600)])
+        self.assertEqual(found, [Save(), *PARTIAL[:2], Defragment(12)])
+
+    def test_snapshot_stream(self) -> None:
+        """While one is open no step would seem to help, and all history would go."""
+        space = Space(quota_bytes=QUOTA, free_bytes=ROOM, snapshot_open=True)
+        found = steps(evolve(seen_by(), space=space), 6)
+        self.assertEqual({type(each) for each in found}, {Save, Hold})
+
+    def test_rest_after_deletes(self) -> None:
+        """It does not ask for deletes as if there had been none."""
+        seen = seen_by()
+        held = follow([*[seen] * 6, later(seen, 1, 13)])[-1]
+        self.assertIn("were deleted", held.reason)
+
+    def test_only_a_learner(self) -> None:
+        """The coordinator compacts for it, though no voter has a turn."""
+        seen = seen_by(sizes=(800, 800, 990), alarms=(3,), leader=1)
+        learner = member(3, role=EtcdRole.LEARNER)
+        found = steps(evolve(seen, members=(*seen.members[:2], learner)), 6)
+        self.assertEqual(found[:5], [Save(), *PARTIAL, Compact(12)])
+        self.assertIsInstance(found[5], Recount)
+
+    def test_disk_for_own_data(self) -> None:
+        """Another member's smaller figure does not count for this disk."""
+        seen = seen_by(in_use=100)
+        space = Space(quota_bytes=QUOTA, free_bytes=disk_needed(500))
+        own = evolve(seen.status, db_size_in_use_bytes=990)
+        self.assert_holds("free", evolve(seen, status=own, space=space))
 
     def test_leader(self) -> None:
         """It hands the leadership over first."""

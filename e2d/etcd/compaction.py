@@ -1,0 +1,146 @@
+"""Compacts a part of the history, as `e2d.cluster.maintenance.history` decides."""
+
+from __future__ import annotations
+
+from attrs import define, field
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.cluster.etcd_keys import PREFIX
+from e2d.cluster.maintenance.defrag import in_use
+from e2d.cluster.maintenance.history import (
+    EARLY_STEPS,
+    ENOUGH,
+    Filling,
+    first_kept,
+    may_compact_early,
+    mostly_new_keys,
+    smallest_quota,
+)
+from e2d.cluster.wording import mebibytes
+from e2d.etcd.recount import recount
+from e2d.interfaces import EtcdRefused, IEtcdClient, ILoop
+from e2d.model import Revision
+from e2d.rpc.errors import is_compacted
+
+IDLE_SECONDS = 1.0
+"""Between two looks at the loop's last situation, which cost nothing."""
+
+FAST_SECONDS = 0.25
+"""Between two requests for the member's status while the database grows fast."""
+
+
+async def oldest_revision(client: IEtcdClient, newest: Revision) -> Revision:
+    """The oldest revision that can be read. etcd's status does not tell it."""
+    low, high = 1, int(newest)
+    while low < high:
+        middle = (low + high) // 2
+        try:
+            await client.page(PREFIX, PREFIX + b"\0", 1, Revision(middle))
+        except EtcdRefused as error:
+            if not is_compacted(error.message):
+                raise
+            low = middle + 1
+        else:
+            high = middle
+    return Revision(low)
+
+
+async def compact(
+    client: IEtcdClient, newest: Revision, keep: float
+) -> Revision | None:
+    """
+    Compact the history, but keep a part of its revisions.
+
+    :return: up to which revision; None if there was nothing to compact.
+    """
+    oldest = await oldest_revision(client, newest)
+    revision = first_kept(oldest, newest, keep)
+    if revision <= oldest:
+        return None
+    try:
+        await client.compact(revision)
+    except EtcdRefused as error:
+        if not is_compacted(error.message):  # etcd's own compaction came first
+            raise
+        return None
+    return revision
+
+
+@define(eq=False, kw_only=True)
+class EarlyCompaction:
+    """
+    Keeps history from filling the quota.
+
+    :param client: of this node's own member.
+    """
+
+    _clock: IReactorTime
+    _loop: ILoop
+    _client: IEtcdClient
+    _log: Logger
+    _filling: Filling = field(factory=Filling, init=False)
+
+    async def look(self) -> float:
+        """
+        Compact if that is due, and return the seconds until the next look.
+
+        :raises EtcdError: etcd failed.
+        """
+        last = self._loop.last_situation()
+        if last is None or (membership := last.membership) is None:
+            return IDLE_SECONDS
+        if not membership.is_coordinator:
+            self._filling = Filling()
+            return IDLE_SECONDS
+        filling, quota_bytes = self._filling, smallest_quota(membership)
+        filling.note(last.observation.now, in_use(membership.status), quota_bytes)
+        if not may_compact_early(last):
+            return IDLE_SECONDS
+        fast = filling.is_fast(self._clock.seconds())
+        if fast:
+            await self._measure(quota_bytes)
+        if filling.is_due(quota_bytes):
+            await self._attempt(quota_bytes)
+        return FAST_SECONDS if fast else IDLE_SECONDS
+
+    async def _measure(self, quota_bytes: int) -> int:
+        used = in_use(await self._client.status())
+        self._filling.note(self._clock.seconds(), used, quota_bytes)
+        return used
+
+    async def _attempt(self, quota_bytes: int) -> None:
+        before, reached = await self._measure(quota_bytes), None
+        if not self._filling.is_due(quota_bytes):
+            return
+        try:
+            if await self._mostly_new_keys():
+                return
+            for keep in EARLY_STEPS:
+                if not may_compact_early(await self._loop.next_situation()):
+                    break
+                newest = (await self._client.status()).revision
+                reached = await compact(self._client, newest, keep) or reached
+                await recount(self._clock, self._client)
+                if await self._measure(quota_bytes) <= ENOUGH * quota_bytes:
+                    break
+        finally:
+            self._filling.attempted()
+            if reached is not None:
+                self._log.info(
+                    "Compacted the history early, up to revision {revision}, because"
+                    " {used} of etcd's quota of {quota} were in use. To keep more"
+                    " history, raise etcd.quotaBackendBytes",
+                    revision=reached,
+                    used=mebibytes(before),
+                    quota=mebibytes(quota_bytes),
+                )
+
+    async def _mostly_new_keys(self) -> bool:
+        now = await self._client.page(b"\0", b"\0", 1, None)
+        oldest = await oldest_revision(self._client, now.revision)
+        then = await self._client.page(b"\0", b"\0", 1, oldest)
+        return mostly_new_keys(
+            added_keys=now.count - then.count, revisions=now.revision - oldest
+        )

@@ -1,0 +1,90 @@
+"""
+Makes the members count the pages that a compaction has freed.
+
+Note [The bytes in use lag]
+---------------------------
+A member counts freed pages only after its next commit to the database, and an idle or
+full cluster has none. Only the member that was asked for a physical compaction is right
+at once, and only from 3.5 on. Reads, deletes of missing keys and repeated alarms commit
+nothing. A new lease does, on all members, and so does a new alarm. Neither raises the
+revision, so neither causes a snapshot. (Tried on 3.4, 3.5 and 3.6, with a learner.)
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from attrs import define, field
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.cluster.maintenance.history import wants_recount
+from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, ILoop
+from e2d.model import Alarm, MemberID
+from e2d.services import Repeater
+
+RECOUNT_SECONDS = 30.0
+"""Between two recounts, since e2d does not learn of the compactions of others."""
+
+COMMIT_SECONDS = 0.2
+"""Twice ``defaultBatchInterval`` in etcd's ``backend/backend.go``."""
+
+_NOBODY = MemberID(1)
+"""The ids of members are hashes, so none has this one."""
+
+
+async def recount(clock: IReactorTime, client: IEtcdClient) -> None:
+    """Grant a lease without keys, which expires by itself."""
+    with suppress(EtcdRefused):  # the database is full
+        await client.grant_lease(1)
+    await deferLater(clock, COMMIT_SECONDS)
+
+
+async def recount_when_full(clock: IReactorTime, client: IEtcdClient) -> None:
+    """
+    Raise and disarm the alarm of no member, since etcd refuses leases under NOSPACE.
+
+    If this node dies in between, any repair disarms it, like that of a removed member.
+    """
+    await client.raise_alarm(_NOBODY, Alarm.NO_SPACE)
+    await client.disarm(_NOBODY, Alarm.NO_SPACE)
+    await deferLater(clock, COMMIT_SECONDS)
+
+
+@define(eq=False, kw_only=True)
+class Recounts(Service):
+    """
+    Lets the members of an idle cluster see that a defragmentation pays.
+
+    :param client: of this node's own member.
+    """
+
+    _clock: IReactorTime
+    _loop: ILoop
+    _client: IEtcdClient
+    _repeater: Repeater = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._repeater = Repeater(
+            clock=self._clock, turn=self._turn, retry_seconds=RECOUNT_SECONDS
+        )
+
+    def startService(self) -> None:
+        """Look twice a minute."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Stop after the request that is under way."""
+        super().stopService()
+        return self._repeater.stop()
+
+    async def _turn(self) -> float:
+        last = self._loop.last_situation()
+        if last is not None and wants_recount(last):
+            with suppress(EtcdError):  # the loop reports that etcd fails
+                await recount(self._clock, self._client)
+        return RECOUNT_SECONDS
