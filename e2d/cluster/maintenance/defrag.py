@@ -234,7 +234,9 @@ def cluster_obstacle(view: MemberView, membership: Membership) -> str | None:
     if unfit:
         return f"waiting until etcd and e2d are healthy on {list_names(unfit)}"
     wants_voter = len(membership.voters) < membership.size or membership.replacing
-    if membership.unstarted or (membership.learners and wants_voter):
+    joins = membership.unstarted or (membership.learners and wants_voter)
+    # Under the alarm it gets no further, and the repair waits for an order to end.
+    if joins and not membership.observation.only_full:
         return "a new member is joining the cluster"
     return None
 
@@ -310,7 +312,8 @@ def defragment_spare(situation: Situation) -> DefragSpare | None:
     """
     Stop a spare for its defragmentation, which etcd does not do online on a learner.
 
-    It serves no client and has no vote, so it need not wait for a turn.
+    It serves no client and has no vote, so it need not wait for a turn. Under the alarm
+    NOSPACE that goes for any learner: none is promoted until it has room.
     """
     observation, status = situation.observation, situation.observation.status
     if status is None or status.role is not EtcdRole.LEARNER:
@@ -319,7 +322,7 @@ def defragment_spare(situation: Situation) -> DefragSpare | None:
         each.running and each.holds == status.cluster_id
         for each in situation.recovery.others
     )
-    is_spare = voters >= situation.policy.required_size
+    is_spare = voters >= situation.policy.required_size or _has_alarm(status)
     stops = situation.policy.defrag is DefragMode.AUTO
     if not (is_spare and stops and is_due(situation)):
         return None
