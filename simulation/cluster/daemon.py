@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
 from attrs import define, evolve, field, frozen
@@ -23,7 +24,9 @@ from twisted.internet.task import Clock, deferLater
 from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 
 from e2d.cluster.policy import Policy
+from e2d.cluster.restarts.record import Task
 from e2d.convergence.act import StepRunner
+from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.handover import Handover
 from e2d.convergence.loop_state import LoopState
@@ -36,6 +39,7 @@ from e2d.convergence.reporter import Reporter
 from e2d.convergence.restarts import RestartOrders, RestartRunner
 from e2d.convergence.service import ConvergenceService
 from e2d.discovery.service import DiscoveryService
+from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
@@ -50,6 +54,7 @@ from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.store_check import StoreCheck
 from simulation.cluster.backups import Backups, make_backups
+from simulation.cluster.defragmenter import FakeDefragmenter
 from simulation.cluster.ring import NodeContext
 from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
 from simulation.etcd.peers import WorldPeers
@@ -80,6 +85,8 @@ class DaemonParts:
     recovery: type[RecoveryRunner] = RecoveryRunner
     orders: type[RecoveryOrders] = RecoveryOrders
     restarts: type[RestartRunner] = RestartRunner
+    defrag: type[DefragJob] = DefragJob
+    repair: type[SpaceRepair] = SpaceRepair
     duties: type[SnapshotDuties] = SnapshotDuties
     store_check: type[StoreCheck] = StoreCheck
     claims: type[StoreClaims] = StoreClaims
@@ -101,10 +108,13 @@ _MAY_BE_LATE = frozenset(
     {
         "add_learner",
         "add_voter",
+        "compact",
         "delete",
+        "disarm",
         "grant_lease",
         "promote",
         "put",
+        "raise_alarm",
         "remove",
         "revoke_lease",
         "transact",
@@ -218,6 +228,8 @@ class SimulatedDaemon:
     server: WorldServer = field(init=False)
     orders: RecoveryOrders = field(init=False)
     restarts: RestartOrders = field(init=False)
+    defrags: RestartOrders = field(init=False)
+    defragmenter: FakeDefragmenter = field(init=False)
     _jobs: JobRunner = field(init=False)
     _backups: Backups | None = field(default=None, init=False)
     _discovery: DiscoveryService | None = field(default=None, init=False)
@@ -247,6 +259,16 @@ class SimulatedDaemon:
             self._discovery.startService()
         for each in () if self._backups is None else self._backups.services:
             each.startService()
+        if self.simulation.maintained:
+            self.parts.repair(
+                clock=self.clock,
+                loop=self.loop,
+                client=self.client(self.simulation.world.client(self.host.name)),
+                defragmenter=self.defragmenter,
+                snapshots=None,
+                compacts=lambda: True,
+                log=self._logger,
+            ).startService()
 
     def wake(self) -> None:
         """Start a turn of the loop."""
@@ -324,7 +346,7 @@ class SimulatedDaemon:
         if simulation.latency:
             await self._travel()
         if self.dead or self.paused_at is not None:
-            await self._wait()
+            await self.running()
         if isinstance(answer, EtcdError):
             raise answer
         return answer
@@ -340,7 +362,7 @@ class SimulatedDaemon:
 
         clock.callLater(DEADLINE_SECONDS + late, lambda: Deferred.fromCoroutine(land()))
         await deferLater(clock, DEADLINE_SECONDS)
-        await self._wait()
+        await self.running()
         raise EtcdUnavailable("etcd", "deadline exceeded")
 
     async def _travel(self) -> None:
@@ -348,7 +370,8 @@ class SimulatedDaemon:
         seconds = simulation.random.uniform(0.0, simulation.latency)
         await deferLater(simulation.world.clock, seconds)
 
-    async def _wait(self) -> None:
+    async def running(self) -> None:
+        """Return when this daemon runs: never, if it is dead."""
         while self.dead or self.paused_at is not None:
             goes_on: Deferred[None] = Deferred()
             self._held.append(goes_on)
@@ -383,6 +406,7 @@ class SimulatedDaemon:
         client = self.client(world.client(name))
         peers = cast("IEtcdPeers", _Peers(self, world.peers(name)))
         backups = self._backups
+        self.defragmenter = FakeDefragmenter(self, client)
         observer = parts.observer(
             clock=self.clock,
             wall_clock=self.wall_clock,
@@ -398,6 +422,7 @@ class SimulatedDaemon:
             instances=self._discovery.current if self._discovery else None,
             watch=self._discovery.watch if self._discovery else lambda _ids: None,
             jobs=self._jobs.jobs,
+            space=self.defragmenter.space if self.simulation.maintained else None,
             log=self._logger,
         )
         changer = parts.changer(
@@ -409,12 +434,15 @@ class SimulatedDaemon:
             log=self._logger,
         )
         handover = parts.handover(clock=self.clock, client=client, log=self._logger)
-        self.restarts = RestartOrders(
+        orders = partial(
+            RestartOrders,
             client=client,
             situation=self.loop.next_situation,
             wake=self.wake,
+            reported=observer.reported,
             log=self._logger,
         )
+        self.restarts, self.defrags = orders(), orders(task=Task.DEFRAG)
         step_runner = parts.step_runner(
             clock=self.clock,
             server=self.server,
@@ -431,6 +459,13 @@ class SimulatedDaemon:
                 node_id=observer.node_id,
                 check_fresh=changer.check_fresh,
                 reload_configuration=tuple,
+                reported=observer.reported,
+                defrag=parts.defrag(
+                    server=self.server,
+                    defragmenter=self.defragmenter,
+                    jobs=self._jobs,
+                    log=self._logger,
+                ),
             ),
         )
         self._compose_beside_loop(observer, step_runner, directory)

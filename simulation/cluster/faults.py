@@ -37,6 +37,9 @@ LOSSES = (0.1, 0.3, 0.6)
 DELAYS = (0.05, 0.4, 1.2)
 """In seconds, one way: below the probe timeout of the ring, near it and above it."""
 
+_STEPS = frozenset({"compact", "disarm", "grant_lease", "move_leader", "raise_alarm"})
+"""The calls with which a node begins a step of maintenance, or prepares one."""
+
 
 @define(eq=False)
 class Faults:
@@ -235,6 +238,41 @@ class Faults:
 
         simulation.calls.append(pause)
         self._after(LONGEST_CUT, partial(simulation.calls.remove, pause))
+
+    def _ambush(self) -> None:
+        """The next node that acts is hit a few requests later, in the middle of it."""
+        simulation = self._simulation
+        left = simulation.random.randrange(1, 9)
+        actors: list[SimulatedDaemon] = []
+
+        def count(daemon: SimulatedDaemon, call: str, begins: bool) -> None:
+            nonlocal left
+            if not actors and call in _STEPS:
+                actors.append(daemon)
+            left -= daemon in actors and not begins
+            if not left or not self._injecting:
+                simulation.calls.remove(count)
+            if not left and self._injecting and not daemon.dead:
+                self._hit(daemon.host)
+
+        simulation.calls.append(count)
+
+    def _hit(self, host: Host) -> None:
+        """Its e2d is killed, or stands still while another machine is down."""
+        simulation, other = self._simulation, self._one()
+        seconds = simulation.random.choice((UNNOTICED, *MOMENTS))
+        simulation.pause(host)
+        if other is host:
+            self._note(f"kill acting e2d: {host.number}")
+            self._after(0.0, partial(simulation.kill, host))
+            self._after(seconds, partial(self._start, host))
+            return
+        self._note(
+            f"freeze acting e2d: {host.number} for {seconds}; {other.number} down"
+        )
+        self._after(seconds, partial(simulation.resume, host))
+        self._after(0.1, partial(self._crash, other))
+        self._after(seconds + 2.0, partial(self._start, other))
 
     def _freeze_etcd(self) -> None:
         host, seconds = self._one(), self._simulation.random.choice(PAUSES)

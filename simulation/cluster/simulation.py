@@ -118,6 +118,7 @@ class ClusterSimulation:
     :param rules: of the etcd release line.
     :param walls: factor for the errors of wall clocks; 0 makes them right.
     :param make_ring: makes the gossip ring.
+    :param maintained: whether daemons defragment, and repair a full database.
     :ivar cloud: the provider of daemons that start; None: they have none.
     :ivar late: the part of all changes, 0 to 1, that take effect after their callers
         timed out.
@@ -138,6 +139,7 @@ class ClusterSimulation:
     rules: Rules = LINE
     walls: float = 1.0
     make_ring: MakeRing = instant_ring
+    maintained: bool = False
     random: Random = field(init=False)
     world: EtcdWorld = field(init=False)
     ring: SimulatedRing = field(init=False)

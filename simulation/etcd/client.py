@@ -97,7 +97,6 @@ class FakeEtcdClient:
         leader = self._cluster.leader_seen_by(node)
         errors = () if leader is not None else ("etcdserver: no leader",)
         alarms = sorted(f"memberID:{who} alarm:{what} " for who, what in replica.alarms)
-        size = replica.store.size_bytes
         index = node.index(self._cluster.clock.seconds())
         return EtcdStatus(
             cluster_id=self._cluster.cluster_id,
@@ -109,8 +108,8 @@ class FakeEtcdClient:
             raft_index=index,
             raft_applied_index=index,
             version=str(self._cluster.rules.version),
-            db_size_bytes=size,
-            db_size_in_use_bytes=size,
+            db_size_bytes=replica.store.file_bytes,
+            db_size_in_use_bytes=replica.store.in_use_bytes,
             errors=(*errors, *alarms),
         )
 
@@ -212,8 +211,12 @@ class FakeEtcdClient:
         self._append(_sound(lambda store: store.compact(revision)))
 
     async def defragment(self) -> None:
-        """Nothing to do."""
+        """It goes on if the caller gives up."""
         await self._as_voter()
+        process = await self.reach()
+        seconds = self._world.defrag_seconds(self._node)
+        process.defragment(seconds)
+        await self._cluster.ready(self._node, seconds + self.timeout, quorum=False)
 
     # -- keys -----------------------------------------------------------------------
 
@@ -234,7 +237,7 @@ class FakeEtcdClient:
         await self._as_voter()
         check_size(key, value)
         await self._with_quorum()
-        return self._append(_roomy(lambda s: s.put(Put(key, value, lease))))
+        return self._write(lambda store: store.put(Put(key, value, lease)))
 
     async def delete(self, key: bytes, range_end: bytes | None) -> int:
         """With quorum."""
@@ -266,10 +269,11 @@ class FakeEtcdClient:
         check_transaction(conditions, then, otherwise)
         await self._with_quorum()
         puts = [o for o in (*then, *otherwise) if isinstance(o, Put)]
-        guard = _roomy if puts else _sound
-        return self._append(
-            guard(lambda store: store.transact(conditions, then, otherwise))
-        )
+
+        def change(store: Store) -> TxnResult:
+            return store.transact(conditions, then, otherwise)
+
+        return self._write(change) if puts else self._append(_sound(change))
 
     # -- leases ---------------------------------------------------------------------
 
@@ -277,7 +281,7 @@ class FakeEtcdClient:
         """With quorum."""
         await self._with_quorum()
         lease = self._cluster.new_lease()
-        self._append(_roomy(lambda store: store.grant(lease, ttl)))
+        self._write(lambda store: store.grant(lease, ttl))
         self._cluster.renew(lease, self._node.replica.store.leases[lease])
         return lease
 
@@ -352,7 +356,12 @@ class FakeEtcdClient:
             raise EtcdUnavailable(self.endpoint, "deadline exceeded")
 
     def _append(self, entry: Callable[[Replica], _T]) -> _T:
-        result = self._cluster.append(self._node, entry)
+        return self._answer(self._cluster.append(self._node, entry))
+
+    def _write(self, change: Callable[[Store], _T]) -> _T:
+        return self._answer(self._cluster.write(self._node, change))
+
+    def _answer(self, result: _T) -> _T:
         if self._world.loses_an_answer():
             raise EtcdUnavailable(self.endpoint, "connection lost")
         return result
@@ -424,14 +433,6 @@ class FakeEtcdClient:
 def _sound(change: Callable[[Store], _T]) -> Callable[[Replica], _T]:
     def entry(replica: Replica) -> _T:
         replica.must_be_sound()
-        return change(replica.store)
-
-    return entry
-
-
-def _roomy(change: Callable[[Store], _T]) -> Callable[[Replica], _T]:
-    def entry(replica: Replica) -> _T:
-        replica.must_have_space()
         return change(replica.store)
 
     return entry

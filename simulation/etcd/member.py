@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from attrs import define, evolve, field, frozen
 
+from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.interfaces import EtcdRefused
 from e2d.model import ClusterID, EtcdMember, EtcdRole, EtcdVersion, MemberID, Revision
 from simulation.etcd.store import Store
@@ -311,6 +312,10 @@ class FakeEtcd:
         once, but reports less and does not count as up to date.)
     :ivar joined_at: when it began to catch up.
     :ivar received: bytes that its process received from each peer.
+    :ivar quota_bytes: of its process.
+    :ivar defragmenting: whether it does. It then takes part in Raft, but answers no
+        client.
+    :ivar streams: its open snapshot streams.
     """
 
     member_id: MemberID
@@ -327,6 +332,9 @@ class FakeEtcd:
     leads: bool = field(default=False, init=False)
     admits: bool = field(default=True, init=False)
     received: dict[MemberID, float] = field(factory=dict, init=False)
+    quota_bytes: int = field(default=DEFAULT_QUOTA_BYTES, init=False)
+    defragmenting: bool = field(default=False, init=False)
+    streams: set[object] = field(factory=set, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.replica = Replica(MemberList(self.rules))
@@ -380,8 +388,11 @@ class FakeEtcd:
         if not self._is_behind(leader):
             self.log.clear()
             self.replica = Replica(MemberList(self.rules))
+        is_new = not self.log
         for logged in leader.log[len(self.log) :]:
             self.extend(logged)
+        if is_new:  # it gets a copy of the leader's file
+            self.replica.store.defragment(leader.replica.store.file_bytes)
         self.term = leader.term
 
     def tell(self) -> None:

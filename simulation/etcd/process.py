@@ -208,6 +208,7 @@ class FakeProcess:
     :ivar serving: whether it has served clients.
     :ivar ended: why it exited; None while it runs, or if it was told to stop.
     :ivar running: whether it still exists.
+    :ivar quota_bytes: as it was configured at the start.
     """
 
     _world: EtcdWorld
@@ -215,6 +216,7 @@ class FakeProcess:
     pid: int
     _start: EtcdStart
     since: float = field(init=False)
+    quota_bytes: int = field(init=False)
     node: FakeEtcd | None = field(default=None, init=False)
     consensus: FakeConsensus | None = field(default=None, init=False)
     serving: bool = field(default=False, init=False)
@@ -226,6 +228,7 @@ class FakeProcess:
 
     def __attrs_post_init__(self) -> None:
         self.since = self._world.clock.seconds()
+        self.quota_bytes = self.machine.quota_bytes
         self._booting = self._world.clock.callLater(BOOT_SECONDS, self._boot)
 
     @property
@@ -237,6 +240,24 @@ class FakeProcess:
     def quarantined(self) -> bool:
         """Whether the daemon on its machine is the only client that reaches it."""
         return self._start.quarantined
+
+    def defragment(self, seconds: float) -> None:
+        """Answer no client for so many seconds, and then have a smaller file."""
+        node, consensus = self.node, self.consensus
+        assert node is not None
+        assert consensus is not None
+
+        def end() -> None:
+            if self.running:
+                node.replica.store.defragment()
+                node.defragmenting = False
+                consensus.changed()
+
+        node.defragmenting = True
+        if seconds:
+            self._world.clock.callLater(seconds, end)
+        else:
+            end()
 
     # -- signals --------------------------------------------------------------------
 
@@ -288,7 +309,8 @@ class FakeProcess:
             self._booting = None
         if self.node is not None:
             self.node.listeners.remove(self._look)
-            self.node.running = False
+            self.node.running = self.node.defragmenting = False
+            self.node.streams.clear()
         self.machine.process = None
         self._tell_consensus()
         self._tell()
@@ -316,7 +338,7 @@ class FakeProcess:
         self.node = data.node
         self.consensus = self._world.clusters[data.cluster_id]
         self.node.running, self.node.admits = True, False
-        self.node.paused_since = None
+        self.node.paused_since, self.node.quota_bytes = None, self.quota_bytes
         self.node.received.clear()
         self.node.listeners.append(self._look)
         self.consensus.nodes[self.node.member_id] = self.node

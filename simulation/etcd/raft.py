@@ -47,6 +47,7 @@ from simulation.etcd.member import (
     Replica,
     Rules,
 )
+from simulation.etcd.store import Store
 
 __all__ = ["ELECTION_SECONDS", "FakeConsensus", "Traffic"]
 
@@ -174,7 +175,7 @@ class FakeConsensus:
         while True:
             if not node.running:
                 raise EtcdUnavailable(node.name, "connection refused")
-            serves = node.answers and node.admits
+            serves = node.answers and node.admits and not node.defragmenting
             if serves and (not quorum or self.commits(node)):
                 return
             if self.clock.seconds() >= deadline:
@@ -216,6 +217,27 @@ class FakeConsensus:
         if refusals:
             raise refusals[0]
         return results[0]
+
+    def write(self, node: FakeEtcd, change: Callable[[Store], _T]) -> _T:
+        """
+        Append a change that needs room: a put or a new lease.
+
+        The first member that applies it with a full file raises the alarm NOSPACE for
+        itself (``applyEntryNormal`` in etcd's ``server.go``).
+        """
+
+        def entry(replica: Replica) -> _T:
+            replica.must_have_space()
+            return change(replica.store)
+
+        result = self.append(node, entry)
+        for each in self._answering():
+            full = each.replica.store.file_bytes > each.quota_bytes
+            if full and not each.defragmenting and self.commits(each):
+                alarm = (each.member_id, "NOSPACE")
+                self.append(each, lambda replica: replica.alarms.add(alarm))  # noqa: B023 - the last turn
+                break
+        return result
 
     def hand_over(self, leader: FakeEtcd, target: MemberID) -> bool:
         """

@@ -213,7 +213,7 @@ class WorldServer:
 
     def quota_bytes(self) -> int:
         """See `IEtcdServer.quota_bytes`."""
-        return DEFAULT_QUOTA_BYTES
+        return self._machine.quota_bytes
 
     def max_learners(self) -> int:
         """See `IEtcdServer.max_learners`."""

@@ -28,7 +28,7 @@ from e2d.interfaces import (
 )
 from e2d.model import LeaseID, Revision
 
-__all__ = ["Store", "check_size", "check_transaction"]
+__all__ = ["Store", "check_size", "check_transaction", "value_of_size"]
 
 _MAX_OPERATIONS = 128
 _MAX_REQUEST = 1_572_864
@@ -36,6 +36,17 @@ _MAX_TTL = 9_000_000_000
 _MIN_TTL = 2
 _SECTOR = 512
 _COMMA = ", "
+_DECLARED = b"bytes:"
+
+
+def value_of_size(size_bytes: int) -> bytes:
+    """A short value that counts as so many bytes in the database file."""
+    return b"%s%d" % (_DECLARED, size_bytes)
+
+
+def _declared(item: KeyValue) -> int:
+    value = item.value
+    return int(value[len(_DECLARED) :]) if value.startswith(_DECLARED) else 0
 
 
 def _selects(key: bytes, range_end: bytes | None) -> Callable[[bytes], bool]:
@@ -57,6 +68,8 @@ class Store:
     _history: dict[bytes, list[KeyValue]] = field(factory=dict, init=False)
     _events: list[Event] = field(factory=list, init=False)
     _rows_bytes: int = field(default=0, init=False)
+    _declared_bytes: int = field(default=0, init=False)
+    _grown_to: int = field(default=0, init=False)
 
     # -- reading --------------------------------------------------------------------
 
@@ -130,6 +143,16 @@ class Store:
         body = len(names) + sum(len(str(each)) for each in numbers) + rows
         return body + (-body % _SECTOR)
 
+    @property
+    def in_use_bytes(self) -> int:
+        """The size of the keys and their history; see `value_of_size`."""
+        return self.size_bytes + self._declared_bytes
+
+    @property
+    def file_bytes(self) -> int:
+        """The most that was in use since the last `defragment`."""
+        return max(self._grown_to, self.in_use_bytes)
+
     @classmethod
     def load(cls, snapshot: bytes) -> Store:
         """
@@ -190,6 +213,7 @@ class Store:
         if revision <= self.compacted:
             raise _refusal("OUT_OF_RANGE", "mvcc: required revision has been compacted")
         self._check_revision(revision)
+        self._grown_to = self.file_bytes
         self.compacted_before, self.compacted = self.compacted, revision
         for key, versions in list(self._history.items()):
             old = [item for item in versions if item.mod_revision <= revision]
@@ -201,9 +225,13 @@ class Store:
             else:
                 del self._history[key]
         self._events = [e for e in self._events if e.item.mod_revision >= revision]
-        self._rows_bytes = sum(
-            _row_bytes(item) for versions in self._history.values() for item in versions
-        )
+        items = [item for versions in self._history.values() for item in versions]
+        self._rows_bytes = sum(map(_row_bytes, items))
+        self._declared_bytes = sum(map(_declared, items))
+
+    def defragment(self, file_bytes: int = 0) -> None:
+        """Shrink the file. Unlike all other changes, this is one replica's own."""
+        self._grown_to = file_bytes
 
     def grant(self, lease: LeaseID, ttl: int) -> None:
         """As `IEtcdClient.grant_lease`."""
@@ -272,6 +300,7 @@ class Store:
     def _keep(self, item: KeyValue) -> None:
         self._history.setdefault(item.key, []).append(item)
         self._rows_bytes += _row_bytes(item)
+        self._declared_bytes += _declared(item)
 
     def _lines(self, rows: Sequence[object]) -> Mapping[str, object]:
         return {

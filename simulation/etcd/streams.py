@@ -101,13 +101,19 @@ class FakeByteSource:
     _node: FakeEtcd
     _rest: bytes
 
+    def __attrs_post_init__(self) -> None:
+        self._node.streams.add(self)
+
     async def read(self) -> bytes:
         """Return 32 KiB."""
         if self._rest and not self._node.running:
             raise EtcdUnavailable(self._node.name, "connection lost")
         piece, self._rest = self._rest[:_PIECE], self._rest[_PIECE:]
+        if not piece:
+            self._node.streams.discard(self)
         return piece
 
     async def close(self) -> None:
         """Drop the rest."""
         self._rest = b""
+        self._node.streams.discard(self)

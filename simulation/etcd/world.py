@@ -43,6 +43,7 @@ from attrs import define, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.interfaces import EtcdRefused, IEtcdClient, IEtcdDataDirectory, Put
 from e2d.model import (
     ClusterID,
@@ -60,14 +61,7 @@ from simulation.etcd.data_directory import (
     FakeMount,
     copy_disk,
 )
-from simulation.etcd.member import (
-    RULES,
-    Entry,
-    FakeEtcd,
-    MembershipChange,
-    Replica,
-    Rules,
-)
+from simulation.etcd.member import RULES, FakeEtcd, MembershipChange, Rules
 from simulation.etcd.peers import WorldPeers
 from simulation.etcd.process import FakeProcess
 from simulation.etcd.raft import FakeConsensus
@@ -88,6 +82,8 @@ class Machine:
     :param client_url: where it serves clients.
     :ivar underneath: the disk below the mount point, visible while no other is mounted.
     :ivar unmounted: the disk that should be mounted and is not.
+    :ivar quota_bytes: for the next start of etcd.
+    :ivar free_bytes: on its disk, as far as a defragmentation is concerned.
     """
 
     name: str
@@ -97,6 +93,8 @@ class Machine:
     underneath: FakeDisk
     unmounted: FakeDisk | None = field(default=None, init=False)
     process: FakeProcess | None = field(default=None, init=False)
+    quota_bytes: int = field(default=DEFAULT_QUOTA_BYTES, init=False)
+    free_bytes: int = field(default=1 << 40, init=False)
 
     @property
     def disks(self) -> Sequence[FakeDisk]:
@@ -145,6 +143,7 @@ class EtcdWorld:
 
     :param catch_up_seconds: how long a new member takes to receive the log, at least.
     :param answers_lost: the part of all changes, 0 to 1, whose answers are lost.
+    :param defrag_bytes_per_second: the speed of all disks.
     :ivar closed: machines whose client port is closed to others.
     :ivar writes: the acknowledged writes, in order.
     """
@@ -154,6 +153,7 @@ class EtcdWorld:
     rules: Rules = RULES[(3, 5)]
     catch_up_seconds: float = 2.0
     answers_lost: float = 0.0
+    defrag_bytes_per_second: int = 50_000_000
     machines: dict[str, Machine] = field(factory=dict, init=False)
     clusters: dict[ClusterID, FakeConsensus] = field(factory=dict, init=False)
     closed: set[str] = field(factory=set, init=False)
@@ -351,7 +351,7 @@ class EtcdWorld:
         process = self.machines[name].process
         if process is None or not (process.serving and process.answers):
             return None
-        if process.quarantined:
+        if process.quarantined or (process.node and process.node.defragmenting):
             return None
         node, consensus = process.node, process.consensus
         assert node is not None
@@ -360,7 +360,7 @@ class EtcdWorld:
             return None
         key = f"user/{len(self.writes) + 1}".encode()
         try:
-            consensus.append(node, _writing(key))
+            consensus.write(node, lambda store: store.put(Put(key, b"")))
         except EtcdRefused:
             return None
         write = Write(
@@ -421,6 +421,10 @@ class EtcdWorld:
         # same.
         return self.answers_lost > 0 and self.random.random() < self.answers_lost
 
+    def defrag_seconds(self, node: FakeEtcd) -> int:
+        """How long a member's defragmentation takes: no time, if it is small."""
+        return node.replica.store.in_use_bytes // self.defrag_bytes_per_second
+
     def place(self, node: FakeEtcd, machine: Machine) -> None:
         """Note that a member runs on a machine."""
         self._places[node] = machine
@@ -480,11 +484,3 @@ class EtcdWorld:
             and write not in self._lost
             and store.get(write.key) is None
         )
-
-
-def _writing(key: bytes) -> Entry:
-    def entry(replica: Replica) -> None:
-        replica.must_have_space()
-        replica.store.put(Put(key, b""))
-
-    return entry

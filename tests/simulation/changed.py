@@ -107,4 +107,9 @@ class _Finder(MetaPathFinder, Loader):
             source = source.replace(
                 f"from e2d.{each} import", f"from {self._package}.{flat} import"
             )
+            parent, _, last = each.rpartition(".")
+            source = source.replace(
+                f"from e2d.{parent} import {last}\n",
+                f"import {self._package}.{flat} as {last}\n",
+            )
         exec(compile(source, str(path), "exec"), module.__dict__)  # noqa: S102 - ours

@@ -1,0 +1,281 @@
+"""What happens to a cluster with a large database. Each story ends with all well."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from e2d.interfaces import EtcdRefused
+from e2d.model.maintenance import DefragMode
+from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.fault_injector import DATAGRAM_FAULTS
+from simulation.cluster.full import AIMED, FAULTS, LIVE, LOSSES, MB, QUOTA, FullCluster
+from simulation.cluster.gossip_ring import gossip_ring
+from simulation.cluster.maintenance import UNNOTICED_SECONDS, node_of
+from simulation.cluster.ring import instant_ring
+from simulation.cluster.simulation import Host
+from simulation.swim.simulation import PropertyViolated
+
+FAULT_SECONDS = 45.0
+
+
+def with_faults(cluster: FullCluster) -> None:
+    """Faults of all kinds, while snapshots are taken."""
+    for host in cluster.hosts:
+        begins, lasts = (cluster.random.uniform(0.0, 30.0) for _ in range(2))
+        cluster.simulation.after(begins, partial(cluster.stream_snapshot, host, lasts))
+    faults = cluster.random.choice((FAULTS, AIMED, AIMED, LOSSES))
+    real_ring = cluster.simulation.make_ring is gossip_ring
+    cluster.faults(FAULT_SECONDS, (*faults, *(DATAGRAM_FAULTS if real_ring else ())))
+
+
+def voters(cluster: FullCluster) -> list[Host]:
+    """The hosts of the voters on which e2d runs, in random order."""
+    hosts = [
+        host
+        for host in cluster.hosts
+        if host.daemon and (node := node_of(host)) and node.votes
+    ]
+    return cluster.random.sample(hosts, len(hosts))
+
+
+def order(cluster: FullCluster, what: str, nodes: int = 1) -> None:
+    """Give an order on so many nodes at once, and again until one has taken it."""
+    for _ in range(30):
+        results = [
+            cluster.command(getattr(host.daemon, what).order("uid 0"))
+            for host in voters(cluster)[:nodes]
+        ]
+        for _ in range(100):
+            cluster.run(0.1)
+            if any(results):
+                return
+    raise PropertyViolated("order refused", f"seed {cluster.simulation.seed}")
+
+
+def soon(cluster: FullCluster, act: Callable[[], object]) -> None:
+    """Do something while there are faults, if the cluster has quorum then."""
+
+    def if_possible() -> None:
+        consensus = cluster.consensus
+        if any(map(consensus.commits, consensus.leaders())):
+            with suppress(EtcdRefused):
+                act()
+
+    cluster.simulation.after(cluster.random.uniform(0.0, 25.0), if_possible)
+
+
+def automatic(cluster: FullCluster) -> None:
+    """Most of each file is unused."""
+    cluster.fragment()
+    cluster.run(8.0)
+    with_faults(cluster)
+    cluster.until("fragmented", cluster.is_defragmented)
+
+
+def ordered(cluster: FullCluster) -> None:
+    """``e2d defrag``, which an operator repeats if it has failed."""
+    cluster.fragment()
+    order(cluster, "defrags")
+    with_faults(cluster)
+    cluster.settle()
+    if cluster.record().ended:
+        order(cluster, "defrags")
+    cluster.until("fragmented", cluster.is_defragmented)
+
+
+def repaired(cluster: FullCluster) -> None:
+    """History fills the quota."""
+    cluster.overflow()
+    with_faults(cluster)
+
+
+def ordered_when_full(cluster: FullCluster) -> None:
+    """``e2d defrag`` or a rolling restart is ordered in the middle of the repair."""
+    cluster.simulation.latency = 0.2
+    cluster.overflow()
+    cluster.run(cluster.random.uniform(0.0, 10.0))
+    order(cluster, cluster.random.choice(("defrags", "restarts")))
+    with_faults(cluster)
+
+
+def room_is_made(cluster: FullCluster) -> None:
+    """Current keys fill the quota, until a user deletes some."""
+    cluster.put(b"more", QUOTA - LIVE + MB)
+    with_faults(cluster)
+    cluster.delete(b"more")
+
+
+def full_in_defrag(cluster: FullCluster) -> None:
+    """The alarm is raised in the middle of a defragmentation."""
+    cluster.fragment()
+    if cluster.random.random() < 0.5:
+        order(cluster, "defrags")
+    else:
+        cluster.run(12.0)
+    soon(cluster, cluster.overflow)
+    with_faults(cluster)
+
+
+def full_in_restart(cluster: FullCluster) -> None:
+    """The alarm is raised in the middle of a rolling restart."""
+    order(cluster, "restarts")
+    soon(cluster, cluster.overflow)
+    with_faults(cluster)
+
+
+def _raise_quota(cluster: FullCluster) -> None:
+    cluster.put(b"more", QUOTA - LIVE + MB)
+    cluster.run(cluster.random.uniform(0.0, 15.0))
+    cluster.set_quota(2 * QUOTA)
+    order(cluster, "restarts", nodes=cluster.random.choice((1, 2)))
+
+
+def _has_new_quota(cluster: FullCluster) -> bool:
+    processes = (host.machine.process for host in cluster.hosts)
+    return all(each and each.quota_bytes > QUOTA for each in processes)
+
+
+def _finish_restart(cluster: FullCluster) -> None:
+    cluster.until("not restarted", partial(_has_new_quota, cluster))
+
+
+def quota_raised(cluster: FullCluster) -> None:
+    """A rolling restart under the alarm, ordered on one node or on two at once."""
+    _raise_quota(cluster)
+    with_faults(cluster)
+    _finish_restart(cluster)
+
+
+def disarmed(cluster: FullCluster) -> None:
+    """The same, and somebody disarms the alarm in the middle."""
+    _raise_quota(cluster)
+    soon(cluster, cluster.disarm)
+    with_faults(cluster)
+    _finish_restart(cluster)
+
+
+def cancelled(cluster: FullCluster) -> None:
+    """The same is cancelled in the middle, and a user makes room."""
+
+    def cancel() -> None:
+        for host in voters(cluster)[:1]:
+            assert host.daemon is not None
+            cluster.command(host.daemon.restarts.cancel("uid 0"))
+
+    _raise_quota(cluster)
+    soon(cluster, cancel)
+    with_faults(cluster)
+    cluster.delete(b"more")
+
+
+# -- one thing happens ----------------------------------------------------------------
+
+
+def in_step(cluster: FullCluster) -> None:
+    """For a while all nodes look at the same moments, and requests take time."""
+    cluster.simulation.latency = 0.1
+    for _ in range(10):
+        for host in cluster.hosts:
+            assert host.daemon is not None
+            host.daemon.wake()
+        cluster.run(3.0)
+    cluster.simulation.latency = 0.0
+
+
+def all_fragmented(cluster: FullCluster) -> None:
+    """All members want a defragmentation at the same moment."""
+    cluster.fragment()
+    in_step(cluster)
+    cluster.until("fragmented", cluster.is_defragmented)
+
+
+def all_full(cluster: FullCluster) -> None:
+    """The alarm ends when all have room, and not before."""
+    cluster.run(UNNOTICED_SECONDS)
+    cluster.overflow()
+    cluster.until("not writable", lambda: not cluster.leader().replica.alarms)
+    if not cluster.is_defragmented():
+        raise PropertyViolated("disarmed early", f"seed {cluster.simulation.seed}")
+
+
+def all_restart(cluster: FullCluster) -> None:
+    """A rolling restart under the alarm."""
+    cluster.simulation.latency = 0.1
+    _raise_quota(cluster)
+    in_step(cluster)
+    _finish_restart(cluster)
+
+
+def voter_down(fill: Story, cluster: FullCluster) -> None:
+    """The etcd of a voter hangs for some time before."""
+    leader = cluster.leader()
+    host = next(e for e in voters(cluster) if node_of(e) is not leader)
+    cluster.world.pause(host.name)
+    cluster.run(UNNOTICED_SECONDS)
+    fill(cluster)
+    cluster.run(30.0)
+    cluster.world.resume(host.name)
+    cluster.until("fragmented", cluster.is_defragmented)
+
+
+def voter_lost(cluster: FullCluster) -> None:
+    """Under the alarm a voter is lost and removed, and ``e2d defrag`` is run."""
+    leader = cluster.leader()
+    host = next(e for e in voters(cluster) if node_of(e) is not leader)
+    cluster.simulation.kill(host)
+    cluster.world.replace_machine(host.name)
+    host.gone = True
+    cluster.overflow()
+    cluster.run(cluster.simulation.policy.evict_after)
+    cluster.remove_lost()
+    order(cluster, "defrags")
+
+
+def slow_snapshots(cluster: FullCluster) -> None:
+    """Snapshots are read from all members."""
+    for host in cluster.hosts:
+        cluster.stream_snapshot(host, 30.0)
+    cluster.fragment()
+    cluster.until("fragmented", cluster.is_defragmented)
+
+
+def stays_full(cluster: FullCluster) -> None:
+    """Each member is defragmented once at most while current keys fill the quota."""
+    cluster.put(b"more", QUOTA - LIVE + MB)
+    cluster.run(60.0)
+    if max(cluster.checks.begun.values()) > 1:
+        raise PropertyViolated("busy", f"seed {cluster.simulation.seed}")
+    cluster.delete(b"more")
+
+
+Story = Callable[[FullCluster], None]
+
+STORIES: tuple[Story, ...] = (
+    *(automatic, ordered, repaired, room_is_made, full_in_defrag, full_in_restart),
+    *(ordered_when_full, quota_raised, disarmed, cancelled),
+)
+
+
+def tell(story: Story, seed: int, parts: DaemonParts = REAL_PARTS) -> None:
+    """Run a story. The seed also chooses the size, the mode, a spare and the ring."""
+    online, spare = seed % 4 == 2, seed % 8 == 4
+    cluster = FullCluster(
+        seed,
+        5 if seed % 6 == 5 else 3,
+        parts,
+        mode=DefragMode.ONLINE if online else DefragMode.AUTO,
+        spares=int(
+            spare and story in {automatic, repaired, full_in_defrag, voter_lost}
+        ),
+        make_ring=gossip_ring if seed % 5 == 3 else instant_ring,
+    )
+    try:
+        story(cluster)
+        cluster.settle()
+    except PropertyViolated as violation:
+        violation.add_note(cluster.story())
+        raise
+    finally:
+        cluster.simulation.end()

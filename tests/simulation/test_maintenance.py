@@ -1,0 +1,156 @@
+"""Defragmentation and the repair of a full database, in simulated clusters."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from attrs import evolve, frozen
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.full import FullCluster
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation import maintenance_stories as stories
+from tests.simulation.changed import Edit, load_changed
+from tests.simulation.cluster_mutants import COPIED
+from tests.simulation.maintenance_stories import STORIES, Story, tell
+from tests.simulation.test_restarts import ALL_WANT, NO_LOCK
+from tests.simulation.trying import LONG
+
+DEFRAG = "cluster.maintenance.defrag"
+NO_SPACE = "cluster.maintenance.no_space"
+REPORTED = "cluster.restarts.reported"
+RULES = "cluster.restarts.rules"
+
+_CLASSES = {
+    "observer": ("convergence.observe", "Observer"),
+    "service": ("convergence.service", "ConvergenceService"),
+    "step_runner": ("convergence.act", "StepRunner"),
+    "changer": ("convergence.membership_changes", "MembershipChanger"),
+    "restarts": ("convergence.restarts", "RestartRunner"),
+    "defrag": ("convergence.defrag_job", "DefragJob"),
+    "repair": ("etcd.repair", "SpaceRepair"),
+}
+
+
+def changed(*edits: Edit) -> DaemonParts:
+    """The parts of a daemon with changed sources."""
+    wanted = [module for module, _ in _CLASSES.values()]
+    modules = load_changed(str(edits), (*COPIED, *wanted), edits, wanted)
+    classes = {part: getattr(modules[m], name) for part, (m, name) in _CLASSES.items()}
+    return evolve(REAL_PARTS, **classes)
+
+
+@frozen
+class Mutant:
+    """Edits, and the story and the seed in which they break an invariant."""
+
+    edits: Sequence[Edit]
+    breaks: str
+    story: Story
+    seed: int = 1
+
+
+MUTANTS = {
+    "no_lock": Mutant([NO_LOCK], "two away", stories.all_fragmented),
+    "no_queue": Mutant(
+        [(NO_SPACE, "not queue[0].local", "not any(e.local for e in queue)")],
+        "two away",
+        stories.all_full,
+        seed=0,
+    ),
+    "not_queued": Mutant(
+        [(NO_SPACE, "missing and progress.queued != revision", "False")],
+        "disarmed early",
+        stories.all_full,
+    ),
+    "unconfirmed": Mutant(
+        [ALL_WANT, (RULES, "asked and report.restart != own", "False")],
+        "two away",
+        stories.all_restart,
+    ),
+    "unhealthy": Mutant(
+        [(DEFRAG, "    if unfit:", "    if False:")],
+        "unhealthy",
+        partial(stories.voter_down, FullCluster.fragment),
+    ),
+    "unhealthy_repair": Mutant(
+        [(NO_SPACE, "if unfit or membership.leader is None", "if False")],
+        "unhealthy",
+        partial(stories.voter_down, FullCluster.overflow),
+    ),
+    "leader": Mutant(
+        [
+            (RULES, "successor(membership) if leads else None", "None"),
+            (RULES, 'if leads and not turn["successor"]', "if False"),
+            ("convergence.restarts", "await self._require_follower()", "pass"),
+        ],
+        "leader",
+        stories.all_fragmented,
+    ),
+    "leader_in_repair": Mutant(
+        [(NO_SPACE, "len(membership.voters) > 1", "False")], "leader", stories.all_full
+    ),
+    "snapshot": Mutant(
+        [
+            (DEFRAG, "if observation.space.snapshot_open", "if False"),
+            ("convergence.defrag_job", ".snapshot_open:", " is None:"),
+        ],
+        "snapshot",
+        stories.slow_snapshots,
+    ),
+    "deletes": Mutant(
+        [
+            (
+                "etcd.repair",
+                "self._tell(step.reason)",
+                'await self._client.delete(b"m", b"n")',
+            )
+        ],
+        "deleted",
+        stories.stays_full,
+    ),
+    "starts_beside_tool": Mutant(
+        [("cluster.planning", "(\n    await_defrag,\n    advance", "(\n    advance")],
+        "tool",
+        stories.all_fragmented,
+    ),
+}
+
+
+class StoryTests(SynchronousTestCase):
+    """The invariants hold, and the cluster ends writable and without a lock."""
+
+    def test_faults(self) -> None:
+        """Each story, with faults."""
+        for number, story in enumerate(STORIES):
+            for seed in range(40) if LONG else [number]:
+                tell(story, seed)
+
+    def test_stories_of_mutants(self) -> None:
+        """It is the mutants that break them."""
+        for story, seed in dict.fromkeys((e.story, e.seed) for e in MUTANTS.values()):
+            tell(story, seed)
+
+    def test_learner_is_needed(self) -> None:
+        """A full learner that waits for its vote holds up neither order nor repair."""
+        tell(stories.voter_lost, 4)
+
+    def test_the_confirmation_is_enough(self) -> None:
+        """Under the alarm, nodes that all want to go first restart one at a time."""
+        parts = changed(ALL_WANT)
+        for seed in range(20) if LONG else [1]:
+            tell(stories.all_restart, seed, parts)
+
+
+class MutantTests(SynchronousTestCase):
+    """Each part of the rule is needed."""
+
+    def test_caught(self) -> None:
+        """Each mutant breaks its invariant."""
+        for name, mutant in MUTANTS.items():
+            with self.assertRaises(PropertyViolated, msg=name) as caught:
+                tell(mutant.story, mutant.seed, changed(*mutant.edits))
+            self.assertIn(mutant.breaks, str(caught.exception), name)
