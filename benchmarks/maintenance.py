@@ -132,14 +132,20 @@ def sizes() -> list[tuple[int, int]]:
 
 
 @contextlib.contextmanager
-def fragmented(megabytes: int) -> Iterator[Path]:
-    """A cluster whose database is half unused, and the directory that it runs in."""
+def fragmented(megabytes: int, *, checked: bool) -> Iterator[Path]:
+    """
+    A cluster whose database is half unused, and the directory that it runs in.
+
+    :param checked: whether etcd checks for corruption at its start, as by default.
+    """
     later = (time.localtime().tm_hour + 12) % 24  # so that e2d waits for the command
+    keys = f"maintenance: {{window: '{later:02}:00-{later:02}:01'}}\n"
+    if not checked:
+        keys += "etcd: {extraArgs: [--feature-gates=InitialCorruptCheck=false]}\n"
     with scratch() as directory:
         commands = []
         for path in configurations(directory):
-            with path.open("a") as file:
-                file.write(f"maintenance: {{window: '{later:02}:00-{later:02}:01'}}\n")
+            path.write_text(path.read_text() + keys)
             commands.append([sys.executable, "-m", "e2d", "run", "-c", str(path)])
         with all_started(commands, directory) as began:
             until_all(served_by_e2d, began)
@@ -179,7 +185,7 @@ def command_of(side: str, directory: Path) -> list[str]:
 def measure(side: str, options: argparse.Namespace) -> tuple[Noticed, Noticed]:
     """What the client notices while nothing is done, and of one side's command."""
     flags = [f"-timeout={options.timeout}s", f"-watch={options.watch}"]
-    with fragmented(options.megabytes) as directory:
+    with fragmented(options.megabytes, checked=not options.unchecked) as directory:
         path = directory / "requests"
         with client(path, flags):
             rested = now()
@@ -258,6 +264,9 @@ def main() -> None:
         "--timeout", type=float, default=TIMEOUT_SECONDS, help="of an attempt, seconds"
     )
     parser.add_argument("--watch", action="store_true", help="also watch the puts")
+    parser.add_argument(
+        "--unchecked", action="store_true", help="no check for corruption at a start"
+    )
     parser.add_argument("--logs", type=Path, help="a directory to keep the logs in")
     options = parser.parse_args()
     run(str(ROOT / "scripts" / "build-load"))

@@ -3,6 +3,18 @@ Prepares a member's clean stop: its place is kept, and another member leads.
 
 Both are best effort. etcd also hands leadership over by itself when it is terminated,
 and a member that stops without notice keeps its place too, for a shorter time.
+
+Note [Writes lost in a transfer]
+--------------------------------
+A leader drops every proposal from the start of a transfer (``stepLeader`` in
+https://github.com/etcd-io/raft/blob/v3.6.0/raft.go; the same in etcd 3.5). Its own
+clients get an error at once. But a follower counts a proposal as made once it has
+queued it for the leader, and ``node.run`` there discards the leader's error. That
+write waits for etcd's request timeout of 7 s. The loss ends when the followers have
+heard of the new term, which takes the successor a sync of its log or two.
+
+The choice of the successor, waiting for it to catch up, and a pause before or after the
+transfer make no measurable difference. Leaving the transfer to SIGTERM loses no fewer.
 """
 
 from __future__ import annotations
