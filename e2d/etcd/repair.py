@@ -70,6 +70,7 @@ class SpaceRepair(Service):
     :param client: of this node's own member.
     :param snapshots: None if no store is configured.
     :param compacts: returns whether history may be deleted.
+    :param skipped_seconds: returns for how long this process has stood still so far.
     :ivar doing: what it does or waits for, in a line; None if there is no alarm.
     :ivar still_full: whether it waits for an operator to make room.
     """
@@ -80,6 +81,7 @@ class SpaceRepair(Service):
     _defragmenter: IDefragmenter
     _snapshots: ISnapshotControl | None
     _compacts: Callable[[], bool]
+    _skipped_seconds: Callable[[], float] = float
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
     still_full: bool = field(default=False, init=False)
@@ -137,7 +139,7 @@ class SpaceRepair(Service):
     async def _repair(self, last: Situation) -> float:
         step = repair_step(last, self._progress, compacts=self._compacts())
         if not isinstance(step, Hold) or self._clock.seconds() < self._eager_until:
-            situation = await self._loop.next_situation()
+            situation = await self._fresh_situation()
             step = repair_step(situation, self._progress, compacts=self._compacts())
         self.still_full = isinstance(step, StillFull)
         if step is None:
@@ -150,6 +152,15 @@ class SpaceRepair(Service):
             self._eager_until = now + EAGER_SECONDS
         self._progress = after(step, self._progress, now)
         return WAIT_SECONDS if isinstance(step, Hold | HandOver) else 0.0
+
+    async def _fresh_situation(self) -> Situation:
+        """One whose answers are not from before a standstill of this process."""
+        while True:
+            skipped = self._skipped_seconds()
+            situation = await self._loop.next_situation()
+            self._clock.seconds()  # which updates the skipped seconds
+            if self._skipped_seconds() == skipped:
+                return situation
 
     async def _perform(self, step: RepairStep) -> None:  # noqa: C901 - a case a step
         match step:

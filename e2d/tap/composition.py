@@ -171,6 +171,7 @@ class Composition:
             etcd,
             None if backups is None else backups.snapshots,
             loop,
+            skipped_seconds=self._skipped_seconds,
         )
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(

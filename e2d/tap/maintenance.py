@@ -69,6 +69,8 @@ def maintenance_parts(
     etcd: EtcdParts,
     snapshots: ISnapshotControl | None,
     loop: ILoop,
+    *,
+    skipped_seconds: Callable[[], float],
 ) -> MaintenanceParts:
     """:param current: returns the configuration, which a reload may change."""
     settings = current().maintenance
@@ -100,6 +102,7 @@ def maintenance_parts(
         client=etcd.client,
         defragmenter=defragmenter,
         snapshots=snapshots,
+        skipped_seconds=skipped_seconds,
         compacts=lambda: current().etcd.compaction_interval > 0,
     )
     largest = LargestPrefixes(

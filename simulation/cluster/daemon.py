@@ -267,6 +267,7 @@ class SimulatedDaemon:
                 defragmenter=self.defragmenter,
                 snapshots=None,
                 compacts=lambda: True,
+                skipped_seconds=lambda: self.unseen,
                 log=self._logger,
             ).startService()
 

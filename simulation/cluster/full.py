@@ -107,6 +107,10 @@ class FullCluster:
         """Leave most of each file unused."""
         self.put(b"history", 2 * LIVE)
         self.delete(b"history")
+        self.compact()
+
+    def compact(self) -> None:
+        """Delete all history."""
         self.consensus.append(
             self.leader(), lambda r: r.store.compact(r.store.revision)
         )

@@ -7,8 +7,9 @@ from contextlib import suppress
 from functools import partial
 
 from e2d.interfaces import EtcdRefused
+from e2d.model import MemberID
 from e2d.model.maintenance import DefragMode
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
 from simulation.cluster.fault_injector import DATAGRAM_FAULTS
 from simulation.cluster.full import AIMED, FAULTS, LIVE, LOSSES, MB, QUOTA, FullCluster
 from simulation.cluster.gossip_ring import gossip_ring
@@ -239,6 +240,38 @@ def slow_snapshots(cluster: FullCluster) -> None:
         cluster.stream_snapshot(host, 30.0)
     cluster.fragment()
     cluster.until("fragmented", cluster.is_defragmented)
+
+
+def repair_stands_still(cluster: FullCluster) -> None:
+    """An e2d is frozen when it has seen that it may defragment. Then a voter hangs."""
+    simulation, world = cluster.simulation, cluster.world
+    first, other, last = sorted(cluster.hosts, key=_member_id)
+    cluster.consensus.hand_over(cluster.leader(), _member_id(last))
+    cluster.overflow()
+    cluster.compact()
+    cluster.stream_snapshot(first, 12.0)
+    cluster.run(11.5)
+    calls = []
+
+    def freeze(daemon: SimulatedDaemon, call: str, begins: bool) -> None:
+        if daemon.host is first and not begins:
+            calls.append(call)
+        if calls[-2:] == ["page", "status"]:
+            simulation.calls.remove(freeze)
+            simulation.pause(first)
+            simulation.after(0.1, partial(world.pause, other.name))
+
+    simulation.calls.append(freeze)
+    cluster.run(UNNOTICED_SECONDS + 5.0)
+    simulation.resume(first)
+    cluster.run(5.0)
+    world.resume(other.name)
+
+
+def _member_id(host: Host) -> MemberID:
+    node = node_of(host)
+    assert node is not None
+    return node.member_id
 
 
 def stays_full(cluster: FullCluster) -> None:

@@ -81,6 +81,11 @@ MUTANTS = {
         "unhealthy",
         partial(stories.voter_down, FullCluster.overflow),
     ),
+    "old_view": Mutant(
+        [("etcd.repair", "self._skipped_seconds() == skipped", "True")],
+        "unhealthy",
+        stories.repair_stands_still,
+    ),
     "leader": Mutant(
         [
             (RULES, "successor(membership) if leads else None", "None"),
