@@ -28,6 +28,7 @@ from e2d.model.maintenance import Space
 from tests.cluster.builders import (
     THREE,
     cluster,
+    dead,
     holder,
     member,
     member_id,
@@ -181,6 +182,10 @@ class StepTests(SynchronousTestCase):
         self.assert_holds(
             "n2", evolve(seen, answers={**seen.answers, member_id(2): None})
         )
+
+    def test_voter_lost(self) -> None:
+        """Nothing replaces it under the alarm, so the operator is told what to do."""
+        self.assert_holds("etcdctl member remove", dead(seen_by(), 2))
 
     def test_paused(self) -> None:
         """On any node."""
