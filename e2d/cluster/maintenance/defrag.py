@@ -280,9 +280,11 @@ def await_defrag(situation: Situation) -> AbortDefrag | Wait | None:
     A stopped voter returns at once if the cluster seems to lose another one.
     """
     observation, last = situation.observation, last_job(situation.observation)
-    if last is None or not last[0].running:
-        return None
     stopped = isinstance(observation.child, Absent)
+    # The repair of a full database defragments online, and without a job.
+    repairs = observation.space.defragmenting and not stopped
+    if not (repairs or (last is not None and last[0].running)):
+        return None
     lost = _lost_voters(situation) if stopped else ()
     if lost and observation.space.defragmenting:
         return AbortDefrag(f"{list_names(lost)} stopped serving in the meantime")

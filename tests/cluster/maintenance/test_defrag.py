@@ -235,6 +235,11 @@ class JobTests(SynchronousTestCase):
         """It would open a file that the tool is about to replace."""
         self.assertEqual(code(self.stopped(), THREE), Code.DEFRAGMENTING)
 
+    def test_repair(self) -> None:
+        """A member that the repair defragments is not reported as hanging."""
+        seen = evolve(fragmented(defragmenting=True), status=None)
+        self.assertEqual(code(seen, THREE), Code.DEFRAGMENTING)
+
     def test_voter_lost(self) -> None:
         """The cluster needs this member back."""
         seen = with_gossip_state(self.stopped(), 3, GossipState.SUSPECT)
