@@ -177,13 +177,18 @@ class FullCluster:
             if lost and replica.alarms:
                 self.consensus.append(leader, lambda r: r.member_list.remove(min(lost)))  # noqa: B023 - it has one leader
 
-    def until(self, otherwise: str, holds: Callable[[], object]) -> None:
+    def until(
+        self,
+        otherwise: str,
+        holds: Callable[[], object],
+        seconds: float = PATIENCE_SECONDS,
+    ) -> None:
         """
         Let time pass until something holds.
 
         :raises PropertyViolated: it does not in time; with this name.
         """
-        end = self.simulation.now + PATIENCE_SECONDS
+        end = self.simulation.now + seconds
         while not holds():
             if self.simulation.now >= end:
                 raise PropertyViolated(otherwise, f"seed {self.simulation.seed}")
@@ -196,6 +201,7 @@ class FullCluster:
         self.until("not healthy", lambda: unconverged(self.simulation) is None)
 
     def _is_idle(self) -> bool:
+        """Whether there is neither a lock nor an order, in etcd or in a report."""
         seen = (e.daemon and e.daemon.loop.last_situation() for e in self.hosts)
         voters = (each.observation for each in seen if each and each.membership)
         record = self.record()

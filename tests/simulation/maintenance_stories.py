@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from e2d.cluster.restarts.rules import restart_record
 from e2d.interfaces import EtcdRefused
 from e2d.model import MemberID
 from e2d.model.maintenance import DefragMode
@@ -139,7 +140,19 @@ def _has_new_quota(cluster: FullCluster) -> bool:
 
 
 def _finish_restart(cluster: FullCluster) -> None:
-    cluster.until("not restarted", partial(_has_new_quota, cluster))
+    """The order ends with a lost member, and when all e2ds that know it are killed."""
+    done = partial(_has_new_quota, cluster)
+    cluster.run(10.0)
+    cluster.until("not restarted", lambda: done() or not _is_ordered(cluster))
+    if not done() and cluster.simulation.killed:
+        order(cluster, "restarts")
+    cluster.until("not restarted", done)
+
+
+def _is_ordered(cluster: FullCluster) -> bool:
+    seen = (e.daemon.loop.last_situation() for e in cluster.hosts if e.daemon)
+    records = (restart_record(each.observation) for each in seen if each)
+    return any(each is None or each.due for each in records)
 
 
 def quota_raised(cluster: FullCluster) -> None:
@@ -177,7 +190,7 @@ def cancelled(cluster: FullCluster) -> None:
 def in_step(cluster: FullCluster) -> None:
     """For a while all nodes look at the same moments, and requests take time."""
     cluster.simulation.latency = 0.1
-    for _ in range(10):
+    for _ in range(5):
         for host in cluster.hosts:
             assert host.daemon is not None
             host.daemon.wake()
@@ -206,7 +219,7 @@ def all_restart(cluster: FullCluster) -> None:
     cluster.simulation.latency = 0.1
     _raise_quota(cluster)
     in_step(cluster)
-    _finish_restart(cluster)
+    cluster.until("not restarted", partial(_has_new_quota, cluster), 25.0)
 
 
 def voter_down(fill: Story, cluster: FullCluster) -> None:

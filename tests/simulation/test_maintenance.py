@@ -71,6 +71,11 @@ MUTANTS = {
         "two away",
         stories.all_restart,
     ),
+    "no_greatest_value": Mutant(
+        [ALL_WANT, (REPORTED, ".writes, each.value)", ".writes,)")],
+        "not restarted",
+        stories.all_restart,
+    ),
     "unhealthy": Mutant(
         [(DEFRAG, "    if unfit:", "    if False:")],
         "unhealthy",
@@ -135,8 +140,9 @@ class StoryTests(SynchronousTestCase):
                 tell(story, seed)
 
     def test_stories_of_mutants(self) -> None:
-        """It is the mutants that break them."""
-        for story, seed in dict.fromkeys((e.story, e.seed) for e in MUTANTS.values()):
+        """It is the mutants that break them. The last test has the others."""
+        alone = (each for each in MUTANTS.values() if ALL_WANT not in each.edits)
+        for story, seed in dict.fromkeys((each.story, each.seed) for each in alone):
             tell(story, seed)
 
     def test_learner_is_needed(self) -> None:

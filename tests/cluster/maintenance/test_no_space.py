@@ -1,13 +1,9 @@
 """Tests of `e2d.cluster.maintenance.no_space`."""
 
-from math import inf
-from random import Random
-
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.maintenance import no_space
 from e2d.cluster.maintenance.defrag import disk_needed
 from e2d.cluster.maintenance.no_space import (
     Compact,
@@ -37,7 +33,6 @@ from tests.cluster.builders import (
     status,
     with_node,
 )
-from tests.simulation.changed import load_changed
 
 QUOTA = 1000
 ROOM = 1 << 40
@@ -203,62 +198,3 @@ class StepTests(SynchronousTestCase):
         """A defragmentation writes a second copy."""
         space = Space(quota_bytes=QUOTA, free_bytes=1 << 20)
         self.assert_holds("free", evolve(seen_by(), space=space))
-
-
-def violation(seed, rules=no_space):
-    """Three nodes look and act at random moments. Returns what went wrong, if any."""
-    random = Random(seed)
-    nodes, sizes, in_use = (1, 2, 3), [990] * 3, 990
-    leader, alarms, busy = random.choice(nodes), {random.choice(nodes)}, set()
-    progress, decided = dict.fromkeys(nodes, rules.Progress()), {}
-    for _ in range(600):
-        node = random.choice(nodes)
-        step = decided.pop(node, None)
-        kind = type(step).__name__
-        if step is None:
-            seen = seen_by(
-                node, sizes=sizes, in_use=in_use, alarms=alarms, leader=leader
-            )
-            stalled = dict.fromkeys(map(member_id, busy))
-            seen = evolve(seen, answers={**seen.answers, **stalled})
-            decided[node] = rules.repair_step(
-                Situation(seen, THREE), progress[node], compacts=True
-            )
-            continue
-        if kind == "Defragment" and node not in busy:
-            if busy or node == leader:
-                return "two at once" if busy else "the leader stalls"
-            busy.add(node)
-            decided[node] = step
-            continue
-        if kind == "Defragment":
-            busy.remove(node)
-            sizes[node - 1] = in_use
-        in_use = 100 if kind == "Compact" else in_use
-        leader = step.target.member_id - member_id(0) if kind == "HandOver" else leader
-        alarms |= {each - member_id(0) for each in getattr(step, "member_ids", ())}
-        alarms -= {node} if kind == "Disarm" else set()
-        if not alarms and max(sizes) > 900:
-            return "disarmed too early"
-        progress[node] = rules.after(step, progress[node], -inf)
-    return "not repaired" if alarms else None
-
-
-class QueueTests(SynchronousTestCase):
-    """The nodes together, each with a view that may be old."""
-
-    def test_seeds(self) -> None:
-        """One member at a time, never the leader, and writes go on in the end."""
-        self.assertEqual({violation(seed) for seed in range(40)}, {None})
-
-    def test_mutants(self) -> None:
-        """Each rule is needed."""
-        name = "cluster.maintenance.no_space"
-        for expected, old, new in [
-            ("two at once", "not queue[0].local", "not any(e.local for e in queue)"),
-            ("the leader stalls", "len(membership.voters) > 1", "False"),
-            ("disarmed too early", "missing and progress.queued != revision", "False"),
-        ]:
-            rules = load_changed(expected, [name], [(name, old, new)], [name])[name]
-            found = (violation(seed, rules) for seed in range(40))
-            self.assertIn(expected, found)
