@@ -205,9 +205,9 @@ class Launcher:
 
     @property
     def quota_bytes(self) -> int:
-        """The quota of the etcd that runs; the configured one if that is not known."""
-        command = self._command
-        return quota_bytes_in(command) if command else self._settings.quota_bytes
+        """The quota of the etcd that runs; the configured one if it has none."""
+        running = quota_bytes_in(self._command) if self._command else 0
+        return running if running > 0 else self._settings.quota_bytes
 
     @property
     def warnings(self) -> Sequence[str]:
