@@ -23,13 +23,18 @@ FAULT_SECONDS = 45.0
 
 
 def with_faults(cluster: FullCluster) -> None:
-    """Faults of all kinds, while snapshots are taken."""
+    """Faults of all kinds, while snapshots are taken and a disk may run short."""
     for host in cluster.hosts:
         begins, lasts = (cluster.random.uniform(0.0, 30.0) for _ in range(2))
         cluster.simulation.after(begins, partial(cluster.stream_snapshot, host, lasts))
     faults = cluster.random.choice((FAULTS, AIMED, AIMED, LOSSES))
     real_ring = cluster.simulation.make_ring is gossip_ring
+    machine = cluster.random.choice(cluster.hosts).machine
+    free_bytes = machine.free_bytes
+    if cluster.random.random() < 0.25:
+        soon(cluster, partial(setattr, machine, "free_bytes", LIVE // 2))
     cluster.faults(FAULT_SECONDS, (*faults, *(DATAGRAM_FAULTS if real_ring else ())))
+    machine.free_bytes = free_bytes
 
 
 def voters(cluster: FullCluster) -> list[Host]:
@@ -150,7 +155,7 @@ def _finish_restart(cluster: FullCluster) -> None:
 
 
 def _is_ordered(cluster: FullCluster) -> bool:
-    seen = (e.daemon.loop.last_situation() for e in cluster.hosts if e.daemon)
+    seen = (e.daemon.loop.last_situation() for e in voters(cluster) if e.daemon)
     records = (restart_record(each.observation) for each in seen if each)
     return any(each is None or each.due for each in records)
 
@@ -309,7 +314,7 @@ def tell(story: Story, seed: int, parts: DaemonParts = REAL_PARTS) -> None:
     online, spare = seed % 4 == 2, seed % 8 == 4
     cluster = FullCluster(
         seed,
-        5 if seed % 6 == 5 else 3,
+        {5: 5, 9: 1, 11: 5}.get(seed % 12, 3),
         parts,
         mode=DefragMode.ONLINE if online else DefragMode.AUTO,
         spares=int(
