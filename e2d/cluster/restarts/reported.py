@@ -74,8 +74,8 @@ class ReportedRecord:
             default=None,
         )
         now = self._current()
-        # A cancellation must not be lost to a write of the same moment.
-        if self._own and before.ended and now.order == before.order and not now.ended:
+        # A cancellation must not be lost to a write of the same moment, even to etcd.
+        if before.ended and now.order == before.order and not now.ended:
             self.write(evolve(now, ended=before.ended))
 
     def _counts(self, reported: ReportedRestart) -> bool:

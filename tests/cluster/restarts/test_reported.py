@@ -54,6 +54,13 @@ class ReportedRecordTests(SynchronousTestCase):
         record = look(copy, said).keys.restart
         self.assertEqual((record.ended, record.holder), ("cancelled", member_id(2)))
 
+    def test_cancelled_as_the_alarm_ends(self) -> None:
+        """The coordinator has stored the order before it heard of the cancellation."""
+        copy, _ = written(ORDERED, evolve(ORDERED, ended="cancelled"))
+        seen = look(copy, stored=evolve(ORDERED, writes=1))
+        self.assertEqual(seen.keys.restart.ended, "cancelled")
+        self.assertEqual(seen.reported_restart.base, 1)
+
     def test_etcd_wins(self) -> None:
         """Once etcd has another value, no report counts, however many writes it has."""
         copy, said = written(ORDERED, ORDERED, ORDERED)
