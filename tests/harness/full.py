@@ -79,7 +79,7 @@ class FullTestCase(RestoreTestCase):
 
     def fragment(self, node, *, kept, size) -> None:
         """Write so many bytes, and make the file so large with keys that are gone."""
-        value, numbers = VALUE[:100_000], itertools.count()
+        value, numbers, before = VALUE[:100_000], itertools.count(), self.sizes()[1]
         for _ in range(kept // len(value)):
             self.gateway.put(f"kept/{next(numbers)}", value)
         while self.sizes()[0] < size:
@@ -89,7 +89,7 @@ class FullTestCase(RestoreTestCase):
 
         def freed() -> bool:  # etcd counts the pages as free only after a later commit
             self.gateway.put("small", "x")
-            return self.sizes()[1] < 1.2 * kept
+            return self.sizes()[1] < 1.2 * (before + kept)
 
         until("the pages are free", freed)
 

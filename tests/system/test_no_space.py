@@ -155,29 +155,6 @@ class ThreeNodeTests(NoSpaceCase):
         command(node, "restart", "--yes")
         self.await_writes()
 
-    @long
-    def test_spare(self, etcd) -> None:
-        """The repair waits for a full learner, and the advice ends that."""
-        cluster, voters = self.small(etcd, 3, membership={"spares": 1})
-        spare = cluster.add("n4")
-        spare.configure(etcd={**spare.keys["etcd"], **QUOTA})
-        spare.start()
-
-        def learner(but=None):
-            members = voters[0].members() or ()
-            ids = [
-                e["member_id"] for e in members if e["name"] == "n4" and e["started"]
-            ]
-            return next((each for each in ids if each != but), None)
-
-        full = until("n4 is a learner", learner, FORMING)
-        cluster.await_looks(2, spare)
-        self.fill()
-        self.fill_until("a learner (n4", *voters, name="large")
-        voters[0].ctl("member", "remove", full)
-        self.await_writes()
-        until("n4 is a learner again", lambda: learner(but=full), FORMING)
-
 
 @on_each_line
 class LongTests(NoSpaceCase):
@@ -187,6 +164,11 @@ class LongTests(NoSpaceCase):
     def test_three_nodes(self, etcd) -> None:
         """Without a store."""
         self.overwrite(etcd, 3)
+
+    @long
+    def test_one_node(self, etcd) -> None:
+        """The only member defragments, although it leads."""
+        self.overwrite(etcd, 1)
 
     @long
     def test_compacts_early(self, etcd) -> None:

@@ -1,0 +1,158 @@
+"""A member is lost, or a disk fills, in the middle of a defragmentation."""
+
+import contextlib
+import os
+import signal
+from functools import partial
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from tests.harness.clusters import FORMING, RESEATING, long
+from tests.harness.lines import newest, on_each_line
+from tests.harness.maintained import (
+    MaintainedTestCase,
+    await_held,
+    copies,
+    hold_defrag,
+    let_go,
+)
+from tests.harness.restores import command
+from tests.harness.watching import until
+
+MB = 1_000_000
+
+
+@long
+class LostMemberTests(MaintainedTestCase):
+    """One of three machines loses power for good."""
+
+    def replace(self, cluster, lost) -> list:
+        """Wait until a new node has its place."""
+        nodes = [*cluster.running(), cluster.add("n4")]
+        nodes[-1].start()
+        cluster.await_removal(lost.name, nodes[:2])
+        cluster.await_voters(*(each.name for each in nodes), seconds=RESEATING)
+        return nodes
+
+    def test_while_another_is_stopped(self) -> None:
+        """The tool never ends by itself here: it is killed, and the quorum is back."""
+        cluster, nodes = self.loaded(newest(), hold_defrag, evictAfter="5s")
+        leader = cluster.leader()
+        running = self.begin(leader, "defrag")
+        stopped = await_held(*nodes)
+        [lost] = {*nodes} - {leader, stopped}
+        lost.crash()
+        until("the stopped member is back", stopped.ready, FORMING)
+        self.client.await_write()
+        self.assertIn(f"{lost.name} stopped serving", self.finish(running, 1))
+        let_go(*nodes)
+        self.assert_intact(cluster, *self.replace(cluster, lost))
+
+    def test_between_turns(self) -> None:
+        """No other member gets a turn until the lost one is replaced."""
+        cluster, nodes = self.loaded(newest(), hold_defrag, evictAfter="5s")
+        leader = cluster.leader()
+        running = self.begin(leader, "defrag")
+        first = await_held(*nodes)
+        let_go(first)
+        until("its turn ends", lambda: "release the restart" in first.log(), FORMING)
+        first.crash()
+        cluster.await_removal(first.name)
+        let_go(*nodes)
+        pids = {each: each.etcd_pid() for each in cluster.running()}
+        cluster.await_looks(5, *pids)
+        self.assertEqual({each: each.etcd_pid() for each in pids}, pids)
+        nodes = self.replace(cluster, first)
+        # The order is given up if the next turn began before the loss.
+        self.assertNotIn("Traceback", running.communicate(timeout=FORMING)[0])
+        self.assert_intact(cluster, *nodes)
+
+    def test_the_stopped_one(self) -> None:
+        """It counts as stopped cleanly. Its lock does not hold back its replacement."""
+        cluster, nodes = self.loaded(
+            newest(), hold_defrag, evictAfter="5s", membership={"keepSeat": "5s"}
+        )
+        running = self.begin(cluster.leader(), "defrag")
+        lost = await_held(*nodes)
+        lost.crash()
+        let_go(*nodes)
+        nodes = self.replace(cluster, lost)
+        self.assertIn("removed before it came back", self.finish(running, 1))
+        self.assert_intact(cluster, *nodes)
+
+
+@on_each_line
+class FullDiskTests(MaintainedTestCase):
+    """The data directory of n1 is on a small disk, in a mount namespace of its own."""
+
+    def on_small_disk(self, etcd, **keys):
+        """Start the cluster. `disk` is that of n1, seen from here."""
+
+        def prepare(node) -> None:
+            if node.name != "n1":
+                return
+            disk = node.root / "disk"
+            disk.mkdir()
+            script = f"mount -t tmpfs -o size=400m tmpfs {disk}; echo up; exec sleep 1d"
+            holder = self.spawn(node, "unshare", "--mount", "sh", "-ec", script)
+            if holder.stdout.readline() != "up\n":
+                raise SkipTest("no file system can be mounted here")
+            self.disk = Path(f"/proc/{holder.pid}/root{disk}")
+            node.data = disk / "data"
+            node.configure(dataDir=str(node.data))
+            inside = ("nsenter", f"--target={holder.pid}", "--mount")
+            node.start = partial(node.start, wrapper=inside)
+
+        return self.loaded(etcd, prepare, **keys)
+
+    def fill_disk(self, name="filler", leave=2 * MB) -> Path:
+        """Make a file so large that only so many bytes stay free."""
+        room, path = os.statvfs(self.disk), self.disk / name
+        with path.open("wb") as file:
+            os.posix_fallocate(file.fileno(), 0, room.f_bavail * room.f_frsize - leave)
+        return path
+
+    def fill_during_copy(self, etcd, **keys) -> None:
+        """The member serves again with the disk as it is, and the order is given up."""
+        cluster, nodes = self.on_small_disk(etcd, **keys)
+        node, data = nodes[0], self.disk / "data"
+        running = self.begin(nodes[1], "defrag")
+        until("n1 copies", lambda: copies(data), FORMING, 0.001)
+        pids = node.etcds()
+        self.signal(pids, signal.SIGSTOP)
+        filler = self.fill_disk()
+        self.signal(pids, signal.SIGCONT)
+        self.assertIn("given up: on n1", self.finish(running, 1))
+        refused = command(nodes[1], "defrag", "--yes", code=1)
+        self.assertRegex(refused.err, "n1 .* make room")
+        cluster.await_voters("n1", "n2", "n3")
+        self.assertEqual(copies(data), [])
+        filler.unlink()
+        self.assertGreaterEqual(self.client.fewest, 2)
+        self.assert_intact(cluster, *nodes, data={node: data})
+
+    def signal(self, pids, number) -> None:
+        """Send it to those that still run."""
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    @long
+    def test_offline(self, etcd) -> None:
+        """The tool fails."""
+        self.fill_during_copy(etcd)
+
+    @long
+    def test_online(self, etcd) -> None:
+        """Before 3.6 etcd crashes, and leaves a copy that fills the disk."""
+        self.fill_during_copy(etcd, maintenance={"defrag": "online"})
+
+    @long
+    def test_leftover(self, etcd) -> None:
+        """An old copy counts as free space."""
+        cluster, nodes = self.on_small_disk(etcd, maintenance={"defrag": "online"})
+        self.fill_disk("data/member/snap/db.tmp.1")
+        cluster.await_looks(2, *nodes)
+        command(nodes[1], "defrag", "--yes")
+        self.assert_intact(cluster, *nodes, data={nodes[0]: self.disk / "data"})
