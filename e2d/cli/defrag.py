@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _EFFECTS = {
     "offline": "offline: etcd stops meanwhile, and its clients move to other members",
     "online": "online: requests to this member wait meanwhile",
-    "skipped": "skipped: a learner defragments itself when that pays",
+    "skipped": "skipped: a learner defragments itself when it needs to",
 }
 
 _STILL_ALARMED = (

@@ -47,12 +47,11 @@ seconds, and other nodes postpone removals while a node stops.
 
 
 def health_conditions(observation: Observation) -> Sequence[Condition]:
-    """That etcd served, still runs, and fails its health checks."""
+    """That etcd served, still runs, and fails its health checks without a reason."""
     child = observation.child
+    fails = isinstance(child, Serving) and not child.answering
     return (
-        (EtcdNotAnswering(),)
-        if isinstance(child, Serving) and not child.answering
-        else ()
+        (EtcdNotAnswering(),) if fails and not observation.space.defragmenting else ()
     )
 
 

@@ -70,6 +70,7 @@ class Policy:
     :param starts_paused: ``recovery.observe``: paused until a person resumes.
     :param switches_to_tls: whether ``certs.migration`` is set.
     :param defrag: ``maintenance.defrag``.
+    :param repairs_no_space: ``maintenance.onNoSpace: repair``.
     :param missing_patience: seconds to wait for a disk that is not mounted before a
         person is called (ten minutes).
     :param answer_patience: seconds that an etcd found running may take to answer: it
@@ -114,6 +115,7 @@ class Policy:
     serves_at_once: bool = False
     starts_paused: bool = False
     defrag: DefragMode = DefragMode.AUTO
+    repairs_no_space: bool = True
     missing_patience: float = 600.0
     answer_patience: float = 30.0
     turn_interval: float = 5.0

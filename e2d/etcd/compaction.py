@@ -10,8 +10,8 @@ from twisted.logger import Logger
 from e2d.cluster.etcd_keys import PREFIX
 from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.maintenance.history import (
+    CROWDED,
     EARLY_STEPS,
-    ENOUGH,
     Filling,
     first_kept,
     may_compact_early,
@@ -123,7 +123,7 @@ class EarlyCompaction:
                 newest = (await self._client.status()).revision
                 reached = await compact(self._client, newest, keep) or reached
                 await recount(self._clock, self._client)
-                if await self._measure(quota_bytes) <= ENOUGH * quota_bytes:
+                if await self._measure(quota_bytes) < CROWDED * quota_bytes:
                     break
         finally:
             self._filling.attempted()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from attrs import evolve
-
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
 from e2d.cluster.restarts.record import RestartRecord, Task
@@ -21,16 +19,19 @@ from e2d.status.report import RestartReport
 def restart_report(situation: Situation) -> RestartReport | None:
     """The last rolling restart; None if there was none, or that is not known."""
     record, membership = restart_record(situation.observation), situation.membership
-    if record is None or membership is None or not (record.order or record.holder):
+    if record is None or membership is None:
         return None
-    holder = None if record.holder is None else membership.find(record.holder)
+    # An automatic defragmentation is no part of the last order.
+    unordered = record.holder_task is Task.DEFRAG and record.task is not Task.DEFRAG
+    if record.holder_task is Task.DEFRAG and not record.due:
+        record = record.released()
+    if not (record.order or record.holder):
+        return None
+    holder = membership.find(record.holder) if record.holder and not unordered else None
     state, reason = _state(record, membership)
-    if holder and record.holder_task is Task.DEFRAG and not record.pending:
-        # An automatic turn has nothing to do with the members of the last order.
-        record = evolve(record, restarted=frozenset(), skipped=frozenset())
     return RestartReport(
         order=record.order,
-        task=(record.task if record.due or not holder else record.holder_task).value,
+        task=(record.task if record.due or not holder else Task.RESTART).value,
         by=record.by or None,
         state=state,
         reason=reason,

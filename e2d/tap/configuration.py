@@ -12,6 +12,7 @@ from attrs import evolve
 from e2d.cluster.policy import Policy
 from e2d.config.configuration import Configuration
 from e2d.config.sections.gossip import parse_ring_key
+from e2d.config.sections.maintenance import OnNoSpace
 from e2d.config.sections.membership import Eviction
 from e2d.config.sections.recovery import RecoveryMode, ServeWhen
 from e2d.model import Address, NodeKeys, NodeName, name_key
@@ -120,6 +121,7 @@ def policy_of(configuration: Configuration) -> Policy:
         serves_at_once=recovery.serve is ServeWhen.IMMEDIATELY,
         starts_paused=recovery.observe,
         defrag=configuration.maintenance.defrag,
+        repairs_no_space=configuration.maintenance.on_no_space is OnNoSpace.REPAIR,
     )
 
 

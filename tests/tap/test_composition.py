@@ -68,6 +68,7 @@ class PolicyTests(SynchronousTestCase):
                 keep_seat=420.0,
                 joins_as_learner=False,
                 defrag=DefragMode.OFF,
+                repairs_no_space=False,
             ),
         )
 

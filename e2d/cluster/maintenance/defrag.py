@@ -43,6 +43,9 @@ UNUSED_BYTES = 100_000_000
 NEARLY_FULL = 0.8
 """Of the quota, as in the example of ahrtr/etcd-defrag."""
 
+FULL = 0.9
+"""Of the quota. etcd-defrag, too, disarms only when all members are below it."""
+
 NEARLY_FULL_GAIN = 0.1
 """Of the file: what a defragmentation must gain in a database that is nearly full."""
 
@@ -131,7 +134,7 @@ def last_job(observation: Observation) -> tuple[Job, DefragRequest] | None:
 def delay(situation: Situation) -> str | None:
     """Why this node would not defragment by itself now; None if it would."""
     observation, status = situation.observation, situation.observation.status
-    if situation.policy.defrag is DefragMode.OFF:
+    if situation.policy.defrag is DefragMode.OFF and not _blocks_writes(situation):
         return "maintenance.defrag is off"
     if status is None:
         return "etcd does not answer"
@@ -157,6 +160,22 @@ def _rest_left(observation: Observation, status: EtcdStatus) -> float:
 def _has_alarm(status: EtcdStatus) -> bool:
     """A learner cannot list the alarms, but its status names them."""
     return any(Alarm.NO_SPACE in each for each in status.errors)
+
+
+def _blocks_writes(situation: Situation) -> bool:
+    """Whether the repair waits for this learner, and a defragmentation would help."""
+    observation, status = situation.observation, situation.observation.status
+    if status is None or status.role is not EtcdRole.LEARNER or not _has_alarm(status):
+        return False
+    limit = FULL * observation.space.quota_bytes
+    helps = live_bytes(observation, status) < limit <= status.db_size_bytes
+    return helps and situation.policy.repairs_no_space
+
+
+def _would_start_again(observation: Observation) -> bool:
+    """A changed CA file may cut the member off. Only a rolling restart judges that."""
+    file = observation.ca_file
+    return file is None or file.report.loaded
 
 
 def is_due(situation: Situation) -> bool:
@@ -193,7 +212,8 @@ def own_report(situation: Situation) -> MaintenanceReport:
     observation, status = situation.observation, situation.observation.status
     return MaintenanceReport(
         quota_bytes=observation.space.quota_bytes,
-        may_stop=situation.policy.defrag is not DefragMode.ONLINE,
+        may_stop=situation.policy.defrag is not DefragMode.ONLINE
+        and _would_start_again(observation),
         has_room=not disk_problem(observation, 0 if status is None else in_use(status)),
         ready=delay(situation) is None,
         restart=observation.reported_restart,
@@ -325,8 +345,11 @@ def defragment_spare(situation: Situation) -> DefragSpare | None:
         for each in situation.recovery.others
     )
     is_spare = voters >= situation.policy.required_size or _has_alarm(status)
-    stops = situation.policy.defrag is DefragMode.AUTO
-    if not (is_spare and stops and is_due(situation)):
+    pays_now = (
+        is_spare and situation.policy.defrag is DefragMode.AUTO and is_due(situation)
+    )
+    must = _blocks_writes(situation) and delay(situation) is None
+    if not ((pays_now or must) and _would_start_again(observation)):
         return None
     return DefragSpare(
         DefragRequest(offline=True, order=None, rest_seconds=next_rest(observation))

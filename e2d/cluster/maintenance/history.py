@@ -25,10 +25,7 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.model import Revision
 
 CROWDED = 0.7
-"""Of the quota, in use. It is below the size at which the file is defragmented."""
-
-ENOUGH = 0.6
-"""Of the quota. With so little in use, the rest of the history is kept."""
+"""Of the quota. With less in use, the history, or the rest of it, is kept."""
 
 GROWTH = 0.05
 """Of the quota: by how much the bytes in use must grow before another attempt."""

@@ -25,13 +25,15 @@ from attrs import evolve, frozen
 
 from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.maintenance.defrag import (
+    FULL,
+    NEARLY_FULL,
     disk_problem,
     in_use,
     live_bytes,
     local_obstacle,
     report_of,
 )
-from e2d.cluster.maintenance.history import ENOUGH, REPAIR_STEPS, smallest_quota
+from e2d.cluster.maintenance.history import CROWDED, REPAIR_STEPS, smallest_quota
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.restarts.rules import restart_under_way
@@ -39,9 +41,6 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.stopping import successor
 from e2d.cluster.wording import duration_text, list_names, mebibytes
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID, Revision
-
-FULL = 0.9
-"""Of the quota. etcd-defrag, too, disarms only when all members are below it."""
 
 FIRST_REST_SECONDS = 10.0
 MAX_REST_SECONDS = 300.0
@@ -219,7 +218,10 @@ def _obstacle(membership: Membership) -> str | None:
     if not observation.only_full:
         return "etcd has raised another alarm too, which an operator must clear first"
     keys = observation.keys
-    restarts = keys and keys.restart.unstored and restart_under_way(observation)
+    # An older e2d confirms no lock, so a restart gets no further before the repair.
+    can_restart = all(report_of(view, membership) for view in membership.voters)
+    restarts = can_restart and keys and keys.restart.unstored
+    restarts = restarts and restart_under_way(observation)
     if keys is None or keys.change is not None or restarts:
         return "waiting for a membership change or a restart to finish"
     # A node that has not reported may be paused.
@@ -290,14 +292,16 @@ def _own_turn(
 def _compaction(membership: Membership, progress: Progress) -> RepairStep | None:
     """See Note [As little as helps] in `e2d.cluster.maintenance.history`."""
     status, observation = membership.status, membership.observation
-    roomy = live_bytes(observation, status) <= ENOUGH * smallest_quota(membership)
-    if roomy or progress.compacted is not None:
+    keep = REPAIR_STEPS[progress.partial]
+    # The last of the history goes only if a defragmentation would gain next to nothing.
+    limit = (CROWDED if keep else NEARLY_FULL) * smallest_quota(membership)
+    if live_bytes(observation, status) <= limit or progress.compacted is not None:
         return None
     if not progress.saved:
         return Save()
     if observation.space.snapshot_open:  # it keeps all pages in use
         return Hold("a snapshot of this member is being taken")
-    return Compact(status.revision, REPAIR_STEPS[progress.partial])
+    return Compact(status.revision, keep)
 
 
 def _defragment(membership: Membership) -> RepairStep:

@@ -12,7 +12,7 @@ repeat its value. Two nodes that take the lock at the same moment cannot both se
 because the one with the greater value never repeats the other's.
 
 A reported value counts only as long as etcd holds the value that it replaces. When etcd
-accepts writes again, the coordinator stores it there, and all nodes drop their copies.
+accepts writes again, one node stores it there, and all nodes drop their copies.
 """
 
 from __future__ import annotations

@@ -101,7 +101,7 @@ def rolling_restart(situation: Situation) -> RestartStep | Wait | None:
     local = membership.find(membership.local_id)
     if local is None or child.quarantined:
         return None
-    if record.unstored and observation.alarms == () and membership.is_coordinator:
+    if record.unstored and observation.alarms == () and _stores(membership):
         return WriteRestartRecord(record, "store the restart record in etcd")
     reasons, holds = observation.restart_reasons, record.holder == local.member_id
     task = record.holder_task if holds else next((e.task for e in reasons), None)
@@ -109,6 +109,16 @@ def rolling_restart(situation: Situation) -> RestartStep | Wait | None:
     if holds and (record.pid != child.pid or not reasons):
         return _release(local, child, record, membership)
     return _take_turn(local, child, reasons, record, membership) if reasons else None
+
+
+def _stores(membership: Membership) -> bool:
+    """Whether this node stores a reported record. The coordinator may be too old."""
+    able = [
+        view.member_id
+        for view in membership.voters
+        if membership.can_coordinate(view) and defrag.report_of(view, membership)
+    ]
+    return min(able, default=None) == membership.local_id
 
 
 def _take_turn(

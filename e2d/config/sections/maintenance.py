@@ -55,9 +55,9 @@ class Maintenance:
         Choice(choices=DefragMode, booleans={False: DefragMode.OFF}),
         default=DefragMode.AUTO,
         old=DefragMode.OFF,
-        about="How e2d defragments this member when that pays. `auto` stops etcd for "
-        "it if the cluster has three or more voters. `online` never stops etcd: use "
-        "it if clients know only one member.",
+        about="How e2d defragments this member when much of it is unused. `auto` stops "
+        "etcd for it if the cluster has three or more voters. `online` never stops "
+        "a voter: use it if clients know only one member.",
     )
     window: Window | None = key(
         "maintenance.window",

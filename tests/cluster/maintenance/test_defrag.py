@@ -4,17 +4,30 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.announcement import health_conditions
 from e2d.cluster.codes import Code
-from e2d.cluster.maintenance.defrag import defrag_warning, next_rest, why_not_now
+from e2d.cluster.maintenance.defrag import (
+    defrag_warning,
+    defragment_spare,
+    next_rest,
+    why_not_now,
+)
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.restarts.orders import with_order
 from e2d.cluster.restarts.preview import preview_defrag
 from e2d.cluster.restarts.record import RestartRecord, Task
 from e2d.cluster.restarts.rules import restart_reasons, rolling_restart
-from e2d.cluster.restarts.steps import AbortDefrag, ReleaseRestartLock, StartDefrag
+from e2d.cluster.restarts.steps import (
+    AbortDefrag,
+    DefragSpare,
+    ReleaseRestartLock,
+    StartDefrag,
+)
 from e2d.cluster.situation import Situation
-from e2d.model import Absent, DataKind, GossipState, Job, JobKind, JobProgress
+from e2d.model import Absent, DataKind, EtcdRole, GossipState, Job, JobKind, JobProgress
 from e2d.model.maintenance import DefragMode, DefragRequest, MaintenanceReport, Space
+from e2d.model.trust import CAFile, TrustReport
+from e2d.status.restart_status import restart_report
 from tests.cluster.builders import (
     HOLDS,
     NOW,
@@ -146,6 +159,12 @@ class MethodTests(SynchronousTestCase):
         """With three voters."""
         self.assertTrue(turn(fragmented()).request.offline)
 
+    def test_changed_ca_file(self) -> None:
+        """A restart would load it, although it may cut the member off."""
+        report = TrustReport(loaded=False)
+        file = CAFile(report=report, trusted={}, started_with={}, defect="unreadable")
+        self.assertFalse(turn(evolve(fragmented(), ca_file=file)).request.offline)
+
     def test_online(self) -> None:
         """With little data, with fewer voters, or as configured."""
         online = evolve(THREE, defrag=DefragMode.ONLINE)
@@ -156,6 +175,50 @@ class MethodTests(SynchronousTestCase):
             turn(fragmented(), online),
         ]
         self.assertEqual([each.request.offline for each in steps], [False] * 4)
+
+
+class SpareTests(SynchronousTestCase):
+    """A learner whose file keeps the alarm raised."""
+
+    def spare(self, used):
+        """Its file has 95 % of the quota."""
+        seen = fragmented(1900, used)
+        errors = ("memberID:1 alarm:NOSPACE",)
+        own = evolve(seen.status, role=EtcdRole.LEARNER, errors=errors)
+        return evolve(seen, status=own, members=None, keys=None, answers={})
+
+    def test_small_gain(self) -> None:
+        """Less than a tenth is enough, whatever ``maintenance.defrag`` says."""
+        off = evolve(THREE, defrag=DefragMode.OFF)
+        self.assertIsInstance(
+            done(defragment_spare, self.spare(1740), off), DefragSpare
+        )
+
+    def test_not_in_vain(self) -> None:
+        """Not if it would stay full, or the alarm is only reported."""
+        self.assertIsNone(done(defragment_spare, self.spare(1810)))
+        reports = evolve(THREE, repairs_no_space=False)
+        self.assertIsNone(done(defragment_spare, self.spare(1740), reports))
+
+
+class StatusTests(SynchronousTestCase):
+    """What scripts and other nodes see."""
+
+    def test_automatic_turn(self) -> None:
+        """It does not revive the last order."""
+        ended = evolve(ORDER, ended="cancelled")
+        held = evolve(ended, holder=member_id(2), holder_task=Task.DEFRAG)
+        reports = [
+            restart_report(Situation(with_record(fragmented(), each), THREE))
+            for each in (ended, held)
+        ]
+        self.assertEqual(reports[0], reports[1])
+
+    def test_long_online(self) -> None:
+        """A member that defragments does not come to count as failed."""
+        silent = evolve(SERVING, answering=False)
+        seen = evolve(fragmented(defragmenting=True), child=silent)
+        self.assertEqual(health_conditions(seen), ())
 
 
 class ObstacleTests(SynchronousTestCase):

@@ -18,6 +18,7 @@ from e2d.cluster.maintenance.no_space import (
     after,
     repair_step,
 )
+from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, EtcdRole, format_id
 from e2d.model.maintenance import Space
@@ -130,7 +131,7 @@ class StepTests(SynchronousTestCase):
 
     def test_as_far_as_needed(self) -> None:
         """It stops compacting as soon as there is enough room."""
-        found = follow([seen_by(), seen_by(), seen_by(in_use=700), seen_by(in_use=600)])
+        found = follow([seen_by(), seen_by(), seen_by(in_use=701), seen_by(in_use=700)])
         self.assertEqual(found, [Save(), *PARTIAL[:2], Defragment(12)])
 
     def test_snapshot_stream(self) -> None:
@@ -147,7 +148,7 @@ class StepTests(SynchronousTestCase):
 
     def test_only_a_learner(self) -> None:
         """The coordinator compacts for it, though no voter has a turn."""
-        seen = seen_by(sizes=(800, 800, 990), alarms=(3,), leader=1)
+        seen = seen_by(sizes=(850, 850, 990), alarms=(3,), leader=1)
         learner = member(3, role=EtcdRole.LEARNER)
         found = steps(evolve(seen, members=(*seen.members[:2], learner)), 6)
         self.assertEqual(found[:5], [Save(), *PARTIAL, Compact(12)])
@@ -186,6 +187,23 @@ class StepTests(SynchronousTestCase):
         """On any node."""
         paused = says(DataKind.HOLDS, member_ref(2), paused=True)
         self.assert_holds("paused", with_node(seen_by(), holder(2), paused))
+
+    def test_restart_with_older_node(self) -> None:
+        """That restart waits for the alarm to end, so the repair goes first."""
+        seen = seen_by(in_use=400)
+        record = RestartRecord(
+            order=1, pending=frozenset({member_id(2)}), unstored=True
+        )
+        seen = evolve(seen, keys=evolve(seen.keys, restart=record))
+        self.assertEqual(steps(seen, 1), [Defragment(12)])
+
+    def test_current_keys_fit(self) -> None:
+        """History is kept if the free pages are enough."""
+        self.assertEqual(steps(seen_by(in_use=650), 1), [Defragment(12)])
+        compactions = [
+            e for e in steps(seen_by(in_use=790), 6) if isinstance(e, Compact)
+        ]
+        self.assertEqual([each.keep for each in compactions], [0.5, 0.5, 0.25])
 
     def test_corrupt(self) -> None:
         """The history is evidence then."""
