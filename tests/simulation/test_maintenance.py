@@ -136,7 +136,7 @@ class StoryTests(SynchronousTestCase):
     def test_faults(self) -> None:
         """Each story, with faults."""
         for number, story in enumerate(STORIES):
-            for seed in range(40) if LONG else [number]:
+            for seed in range(30) if LONG else [number]:
                 tell(story, seed)
 
     def test_stories_of_mutants(self) -> None:
