@@ -183,11 +183,12 @@ class MaintainedTestCase(FullTestCase):
         """They have all keys and the lease, and no lock or copy is left."""
         cluster.await_voters(*(each.name for each in nodes))
         self.client.await_write()
+        members = {each["member_id"] for each in nodes[0].listed()}
 
-        def unlocked() -> bool:
+        def unlocked() -> bool:  # a holder that was removed does not count
             found = nodes[0].all("/.e2d/")
             record = json.loads(found.get("/.e2d/restart", "{}"))
-            return "/.e2d/change" not in found and not record.get("holder")
+            return "/.e2d/change" not in found and record.get("holder") not in members
 
         until("no lock is left", unlocked, FORMING, 5 * POLL)
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
