@@ -386,6 +386,9 @@ class FakeSnapshotControl:
     refusal: str | None = None
     asked: int = 0
 
+    def record_last(self) -> None:
+        """It has recorded all."""
+
     async def save_changes(self) -> tuple[LastSnapshot, bool]:
         """Count the request."""
         self.asked += 1

@@ -184,8 +184,9 @@ def pause(
     """
     Keep e2d from making changes for a while.
 
-    Until the pause ends, e2d does not create or restore clusters or remove members. It
-    still starts etcd again if that dies. The pause survives restarts of e2d.
+    Until the pause ends, e2d does not create or restore clusters or remove members. No
+    node defragments, compacts early or repairs a full database. e2d still starts etcd
+    again if that dies. The pause survives restarts of e2d.
     """
     request = _pause_request(length, until, reason)
     answer = ask_daemon(where, lambda daemon: daemon.pause(request))

@@ -169,7 +169,8 @@ def _pauses(status: Status) -> Iterator[str]:
     if others:
         yield (
             f"on {', '.join(others)}: no members are changed, nothing is restored, and"
-            " no old snapshots are removed; to end the pause, run e2d resume there"
+            " no old snapshots are removed; the database is not defragmented, compacted"
+            " early or repaired; to end the pause, run e2d resume there"
         )
 
 

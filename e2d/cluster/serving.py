@@ -212,10 +212,10 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
-            remedy="with maintenance.onNoSpace: repair, e2d frees space itself, and e2d"
-            " status shows how far it is. Otherwise run etcdctl compact REVISION and"
-            " etcdctl defrag for each member, or raise etcd.quotaBackendBytes and run"
-            " e2d restart --rolling; then run etcdctl alarm disarm",
+            remedy="if your keys fill it (see e2d keys top), delete some, or raise"
+            " etcd.quotaBackendBytes and run e2d restart --rolling. e2d does the rest"
+            " unless maintenance.onNoSpace is report; then run etcdctl compact"
+            " REVISION, e2d defrag and etcdctl alarm disarm",
         )
     return None
 

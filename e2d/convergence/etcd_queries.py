@@ -23,6 +23,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.cluster.etcd_keys import PREFIX, RANGE_END, ClusterKeys, read_keys
+from e2d.cluster.maintenance.history import NOBODY
 from e2d.interfaces import (
     EtcdDenied,
     EtcdError,
@@ -230,4 +231,6 @@ def _flatten(alarms: Mapping[MemberID, Sequence[str]]) -> tuple[tuple[str, str],
         (format_id(member), alarm)
         for member, raised in sorted(alarms.items())
         for alarm in raised
+        # It lasts a moment. Only one that was left behind has to be disarmed.
+        if member != NOBODY or len(alarms) == 1
     )

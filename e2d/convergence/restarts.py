@@ -39,6 +39,7 @@ from e2d.cluster.restarts.steps import (
     WriteRestartRecord,
 )
 from e2d.cluster.situation import Situation
+from e2d.cluster.wording import mebibytes
 from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
 from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.handover import Handover
@@ -190,19 +191,28 @@ class RestartRunner:
         """Errors end the order, so that the operator reads of them on any node."""
         try:
             self._reload_configuration()
+            reason = await self._why_not_stop(step)
         except ConfigurationRefused as error:
             reason = error.reason
-        else:
-            problem = await self._restart_problem()
-            if problem is None:
-                return
-            reason = (
-                f"etcd was not stopped, because it would not start again: {problem}"
-            )
+        if reason is None:
+            return
         if RestartReason.ORDERED in step.reasons:
             ended = f"on {step.member.name}, {reason}"
             await _write(self._client, self._reported, evolve(step.record, ended=ended))
         raise StepRefused(reason)
+
+    async def _why_not_stop(self, step: StopForRestart) -> str | None:
+        if self._server.quota_bytes() < step.least_quota_bytes:
+            return (
+                "etcd was not stopped, because it would refuse writes: raise"
+                f" etcd.quotaBackendBytes above the {mebibytes(step.least_quota_bytes)}"
+                " that are in use"
+            )
+        problem = await self._restart_problem()
+        return (
+            problem
+            and f"etcd was not stopped, because it would not start again: {problem}"
+        )
 
 
 @implementer(IDefragControl)

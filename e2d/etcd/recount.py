@@ -21,9 +21,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.cluster.maintenance.history import wants_recount
+from e2d.cluster.maintenance.history import NOBODY, wants_recount
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, ILoop
-from e2d.model import Alarm, MemberID
+from e2d.model import Alarm
 from e2d.services import Repeater
 
 RECOUNT_SECONDS = 30.0
@@ -31,9 +31,6 @@ RECOUNT_SECONDS = 30.0
 
 COMMIT_SECONDS = 0.2
 """Twice ``defaultBatchInterval`` in etcd's ``backend/backend.go``."""
-
-_NOBODY = MemberID(1)
-"""The ids of members are hashes, so none has this one."""
 
 
 async def recount(clock: IReactorTime, client: IEtcdClient) -> None:
@@ -49,8 +46,8 @@ async def recount_when_full(clock: IReactorTime, client: IEtcdClient) -> None:
 
     If this node dies in between, any repair disarms it, like that of a removed member.
     """
-    await client.raise_alarm(_NOBODY, Alarm.NO_SPACE)
-    await client.disarm(_NOBODY, Alarm.NO_SPACE)
+    await client.raise_alarm(NOBODY, Alarm.NO_SPACE)
+    await client.disarm(NOBODY, Alarm.NO_SPACE)
     await deferLater(clock, COMMIT_SECONDS)
 
 

@@ -36,7 +36,7 @@ from e2d.cluster.maintenance.no_space import (
 )
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
-from e2d.etcd.compaction import IDLE_SECONDS, EarlyCompaction, compact
+from e2d.etcd.compaction import IDLE_SECONDS, EarlyCompaction, compact, oldest_revision
 from e2d.etcd.recount import RECOUNT_SECONDS, recount_when_full
 from e2d.interfaces import (
     EtcdError,
@@ -87,6 +87,7 @@ class SpaceRepair(Service):
     still_full: bool = field(default=False, init=False)
     _progress: Progress = field(default=Progress(), init=False)
     _work: Deferred[float] | None = field(default=None, init=False)
+    _unrecorded: bool = field(default=False, init=False)
     _eager_until: float = field(default=-inf, init=False)
     _recounted: float = field(default=-inf, init=False)
     _early: EarlyCompaction = field(init=False)
@@ -134,6 +135,9 @@ class SpaceRepair(Service):
     async def _prevent(self, last: Situation) -> float:
         if last.observation.alarms is not None:
             self._progress, self.doing, self.still_full = Progress(), None, False
+            if self._unrecorded and self._snapshots is not None:
+                self._unrecorded = False
+                self._snapshots.record_last()  # etcd refused that under the alarm
         return await self._early.look() if self._compacts() else IDLE_SECONDS
 
     async def _repair(self, last: Situation) -> float:
@@ -193,7 +197,11 @@ class SpaceRepair(Service):
         """Try to. A store that fails or hangs must not keep the cluster read-only."""
         if self._snapshots is None:
             return
+        newest = (await self._client.status()).revision
+        if await oldest_revision(self._client, newest) == newest:
+            return  # the node before has saved the history, and compacted all of it
         self._tell("taking a snapshot")
+        self._unrecorded = True
         saving = Deferred.fromCoroutine(self._try_to_save(self._snapshots))
         with suppress(defer.TimeoutError):
             await shielded(saving).addTimeout(SAVE_SECONDS, self._clock)

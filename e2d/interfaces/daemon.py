@@ -269,6 +269,9 @@ class ISnapshotControl(Interface):
         :raises SnapshotFailed: there is no snapshot with all changes.
         """
 
+    def record_last() -> None:
+        """Try again to record this node's last snapshot in etcd, if that had failed."""
+
 
 class IRecoveryControl(Interface):
     """An operator's commands about a recovery. They need no quorum."""

@@ -150,6 +150,11 @@ class SnapshotService(Service):
         """See `ISnapshotControl.save_changes`."""
         return await self._run_exclusively(self._save_changes)
 
+    def record_last(self) -> None:
+        """See `ISnapshotControl.record_last`."""
+        reading = Deferred.fromCoroutine(self._run_exclusively(self._taker.read_state))
+        reading.addErrback(lambda failure: failure.trap(SnapshotFailed))  # type: ignore[unused-awaitable]
+
     async def _save_changes(self) -> tuple[LastSnapshot, bool]:
         state = await self._taker.read_state()
         last = state.last_snapshot

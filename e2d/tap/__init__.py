@@ -332,6 +332,7 @@ class Daemon(Service):
                 "Reloaded {keys}: in effect after the next start of etcd (e2d restart)",
                 keys=", ".join(at_next_start),
             )
+        self._composition.not_applied = after_restart
         if after_restart:
             self._log.warn(
                 "Cannot change {keys} while e2d is running. Restart e2d to apply",

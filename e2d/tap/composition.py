@@ -134,6 +134,7 @@ class Composition:
     :param reload_configuration: as for `e2d.convergence.node_control.NodeControl`.
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
+    :ivar not_applied: the keys whose change the last reload could not apply.
     """
 
     _reactor: IDaemonReactor
@@ -143,6 +144,7 @@ class Composition:
     _reload_configuration: Callable[[], Sequence[str]]
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
+    not_applied: Sequence[str] = field(default=(), init=False)
     _warnings: tuple[str, ...] | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
 
@@ -318,7 +320,10 @@ class Composition:
         """
         if self._warnings is None:
             self._warnings = self._find_warnings()
-        return self._warnings
+        if not self.not_applied:
+            return self._warnings
+        keys = ", ".join(self.not_applied)
+        return (*self._warnings, f"the change of {keys} applies once you restart e2d")
 
     def _find_warnings(self) -> tuple[str, ...]:
         configuration = self._loaded.configuration

@@ -178,7 +178,8 @@ class StatusTests(SynchronousTestCase):
         report = cluster_report(Situation(seen, THREE), {})
         self.assertIn(
             "paused on n2: no members are changed, nothing is restored, and no old"
-            " snapshots are removed; to end the pause, run e2d resume there",
+            " snapshots are removed; the database is not defragmented, compacted early"
+            " or repaired; to end the pause, run e2d resume there",
             " ".join(shown(evolve(serving_report(), cluster=report)).split()),
         )
 

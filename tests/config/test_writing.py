@@ -63,7 +63,7 @@ def _files() -> st.SearchStrategy[dict[str, object]]:
                         st.sampled_from(["heartbeat-interval", "enable-pprof"]),
                         st.none() | st.integers(0, 999) | st.booleans(),
                     ),
-                    "quotaBackendBytes": st.integers(1, 1 << 40),
+                    "quotaBackendBytes": st.integers(1 << 16, 1 << 40),
                     "env": st.dictionaries(
                         st.from_regex("[A-Z]{3,8}", fullmatch=True).filter(
                             lambda name: name not in {"PATH", "HOME"}

@@ -70,6 +70,7 @@ MUTANTS = {
         [ALL_WANT, (RULES, "asked and report.restart != own", "False")],
         "two away",
         stories.all_restart,
+        seed=2,
     ),
     "no_greatest_value": Mutant(
         [ALL_WANT, (REPORTED, ".writes, each.value)", ".writes,)")],

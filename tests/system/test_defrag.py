@@ -6,7 +6,7 @@ import re
 from tests.harness.clusters import FORMING, long
 from tests.harness.full import FullTestCase
 from tests.harness.lines import on_each_line, on_newest_line
-from tests.harness.restores import command
+from tests.harness.restores import command, newest_version
 from tests.harness.watching import until
 
 MB = 1_000_000
@@ -80,6 +80,32 @@ class NewestTests(DefragCase):
         self.assertEqual(sorted(rows), sorted(each.name for each in nodes))
         cluster.check(*nodes)
         cluster.check_logs()
+
+    @long
+    def test_mistakes(self, etcd) -> None:
+        """A quota below the data stops no etcd, and a setting that waits is shown."""
+        _, [node] = self.fragmented(etcd, 1, "1GiB")
+        pid = node.etcd_pid()
+        node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": "1MiB"})
+        node.configure(maintenance={"defrag": "online"})
+        refused = command(node, "restart", "--rolling", "--yes", code=1)
+        self.assertIn("would refuse writes", refused.err)
+        self.assertEqual(node.etcd_pid(), pid)
+        self.assertIn("maintenance.defrag applies", str(node.status()["warnings"]))
+
+    @long
+    def test_snapshot_of_the_repair(self, etcd) -> None:
+        """The status knows of it once etcd accepts its record."""
+        snapshot = {**self.directory(), "interval": "1h"}
+        _, [node] = self.small(etcd, 1, snapshot=snapshot)
+        until("there is a snapshot", lambda: node.status()["snapshots"]["newest"])
+        self.fill()
+        self.await_writes()
+        newest = newest_version(node)
+        self.assertEqual(len(list(self.store.glob("*/*/*.snap"))), 2)
+        node.wait_status(
+            "it is shown", lambda s: s["snapshots"]["newest"]["version"] == newest
+        )
 
     @long
     def test_online(self, etcd) -> None:

@@ -22,7 +22,7 @@ from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.maintenance.defrag import NEARLY_FULL, UNUSED_BYTES, report_of
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.situation import Membership, Situation
-from e2d.model import Revision
+from e2d.model import MemberID, Revision
 
 CROWDED = 0.7
 """Of the quota. With less in use, the history, or the rest of it, is kept."""
@@ -37,6 +37,9 @@ REPAIR_STEPS = (*EARLY_STEPS, 0.0)
 
 NEW_KEYS = 0.9
 """Keys added per revision, from which on the history holds few old values."""
+
+NOBODY = MemberID(1)
+"""Its alarm makes etcd count its free pages. Real ids are hashes, so none has it."""
 
 SOON_SECONDS = 60.0
 """A database that would be full within this time is watched closely."""

@@ -139,16 +139,17 @@ def _take_turn(
         "expected_members": membership.member_ids,
         "successor": successor(membership) if leads else None,
     }
+    in_use = defrag.in_use(membership.status)
     if task is Task.RESTART:
         if obstacle is None:
-            return StopForRestart(**turn)
+            least = min(observation.space.quota_bytes, in_use)
+            return StopForRestart(**turn, least_quota_bytes=least)
         return Wait(
             code=Code.RESTART_DUE,
             reason=f"etcd is waiting for its turn to restart ({reasons[0].value}):"
             f" {obstacle}",
         )
     ordered = RestartReason.DEFRAG_ORDERED in reasons
-    in_use = defrag.in_use(membership.status)
     no_room = defrag.disk_problem(observation, in_use)
     if ordered and no_room:
         ended = evolve(record, ended=f"on {local.member.name}, {no_room}")

@@ -61,7 +61,11 @@ class StopForRestart(Turn):
     Read the configuration, take the turn, and stop etcd.
 
     The loop then starts it, as it starts any member that is down.
+
+    :param least_quota_bytes: a configuration with a smaller quota is a mistake.
     """
+
+    least_quota_bytes: int = 0
 
 
 @frozen(kw_only=True)

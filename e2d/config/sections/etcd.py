@@ -87,7 +87,7 @@ class EtcdOptions:
     )
     quota_backend_bytes: int | None = key(
         "etcd.quotaBackendBytes",
-        Size(),
+        Size(minimum=64 * 1024),  # an empty database is half as large
         default=None,
         default_words="etcd's own, 2 GiB",
         about="How large the database may grow before writes stop.",

@@ -22,14 +22,28 @@ class OnNoSpace(Enum):
     REPORT = "report"
 
 
-_TIME = "(?:[01][0-9]|2[0-3]):[0-5][0-9]"
+_TIME = "(?:(?:[01]?[0-9]|2[0-3]):[0-5][0-9]|24:00)"
 _WINDOW = f"{_TIME}-{_TIME}"
+
+
+def _time_of_day(text: str) -> time:
+    hour, minute = map(int, text.split(":"))
+    return time(hour % 24, minute)
+
+
+class _DefragKind(Choice[DefragMode]):
+    def refuse(self, node: Node, key: str, findings: Findings, hint: str = "") -> None:
+        if (
+            isinstance(node, Scalar) and node.text == "offline"
+        ):  # nearest to its opposite
+            hint = "did you mean `auto`?"
+        super().refuse(node, key, findings, hint)
 
 
 class _WindowKind(Kind[Window]):
     def read(self, node: Node, key: str, findings: Findings) -> Window | None:
         if isinstance(node, Scalar) and re.fullmatch(_WINDOW, node.text):
-            start, end = map(time.fromisoformat, node.text.split("-"))
+            start, end = map(_time_of_day, node.text.split("-"))
             if start != end:
                 return Window(start, end)
         self.refuse(node, key, findings)
@@ -52,7 +66,7 @@ class Maintenance:
 
     defrag: DefragMode = key(
         "maintenance.defrag",
-        Choice(choices=DefragMode, booleans={False: DefragMode.OFF}),
+        _DefragKind(choices=DefragMode, booleans={False: DefragMode.OFF}),
         default=DefragMode.AUTO,
         old=DefragMode.OFF,
         about="How e2d defragments this member when much of it is unused. `auto` stops "
