@@ -132,16 +132,10 @@ def sizes() -> list[tuple[int, int]]:
 
 
 @contextlib.contextmanager
-def fragmented(megabytes: int, *, checked: bool) -> Iterator[Path]:
-    """
-    A cluster whose database is half unused, and the directory that it runs in.
-
-    :param checked: whether etcd checks for corruption at its start, as by default.
-    """
+def fragmented(megabytes: int) -> Iterator[Path]:
+    """A cluster whose database is half unused, and the directory that it runs in."""
     later = (time.localtime().tm_hour + 12) % 24  # so that e2d waits for the command
     keys = f"maintenance: {{window: '{later:02}:00-{later:02}:01'}}\n"
-    if not checked:
-        keys += "etcd: {extraArgs: [--feature-gates=InitialCorruptCheck=false]}\n"
     with scratch() as directory:
         commands = []
         for path in configurations(directory):
@@ -185,7 +179,7 @@ def command_of(side: str, directory: Path) -> list[str]:
 def measure(side: str, options: argparse.Namespace) -> tuple[Noticed, Noticed]:
     """What the client notices while nothing is done, and of one side's command."""
     flags = [f"-timeout={options.timeout}s", f"-watch={options.watch}"]
-    with fragmented(options.megabytes, checked=not options.unchecked) as directory:
+    with fragmented(options.megabytes) as directory:
         path = directory / "requests"
         with client(path, flags):
             rested = now()
@@ -264,9 +258,6 @@ def main() -> None:
         "--timeout", type=float, default=TIMEOUT_SECONDS, help="of an attempt, seconds"
     )
     parser.add_argument("--watch", action="store_true", help="also watch the puts")
-    parser.add_argument(
-        "--unchecked", action="store_true", help="no check for corruption at a start"
-    )
     parser.add_argument("--logs", type=Path, help="a directory to keep the logs in")
     options = parser.parse_args()
     run(str(ROOT / "scripts" / "build-load"))

@@ -26,6 +26,7 @@ from e2d.cluster.bootstrap.preconditions import no_free_seat
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, missing_voters
+from e2d.cluster.maintenance.defrag import just_defragmented
 from e2d.cluster.membership.joining import WHY_NOT_INVITED, acceptable_offer
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import needs_quarantine
@@ -218,6 +219,7 @@ def restart_member(situation: Situation) -> RestartMember | None:
         name=situation.observation.local_name,
         member_id=data.member_id,
         quarantined=needs_quarantine(situation),
+        checked=not just_defragmented(situation.observation),
     )
 
 

@@ -253,11 +253,13 @@ class RestartMember:
     Expects, right before it acts: the directory holds this member.
 
     :param quarantined: whether clients are kept out.
+    :param checked: whether etcd first compares its data with the other members'.
     """
 
     name: NodeName
     member_id: MemberID
     quarantined: bool = False
+    checked: bool = True
 
 
 @frozen(kw_only=True)

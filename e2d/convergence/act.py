@@ -389,7 +389,12 @@ class StepRunner:
         peers = ((step.name, self._peer_url),)
         # Only an etcd without data reads the token.
         await self._start(
-            step.name, peers, "e2d", InitialState.EXISTING, quarantined=step.quarantined
+            step.name,
+            peers,
+            "e2d",
+            InitialState.EXISTING,
+            quarantined=step.quarantined,
+            checked=step.checked,
         )
 
     async def _record_before_start(self, name: NodeName, data: HoldsMember) -> None:
@@ -420,6 +425,7 @@ class StepRunner:
         state: InitialState,
         *,
         quarantined: bool = False,
+        checked: bool = True,
     ) -> None:
         self.starts += 1
         await self._server.start(
@@ -429,6 +435,7 @@ class StepRunner:
                 token=token,
                 state=state,
                 quarantined=quarantined,
+                checked=checked,
             )
         )
 

@@ -118,6 +118,7 @@ class EtcdStart:
     :param state: NEW only for a new cluster, while this member has no data.
     :param quarantined: whether this node's e2d is its only client. It takes part in
         Raft and advertises its client URL as always, but does not listen there.
+    :param checked: whether it first compares its data with the other members'.
     """
 
     name: NodeName
@@ -125,3 +126,4 @@ class EtcdStart:
     token: str
     state: InitialState
     quarantined: bool = False
+    checked: bool = True

@@ -2,6 +2,7 @@
 
 import json
 import re
+from pathlib import Path
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.full import FullTestCase
@@ -42,6 +43,9 @@ class DefragCase(FullTestCase):
         self.assertEqual(self.term(nodes[0]), term + 1)
         for node in nodes:
             self.assertEqual(len(re.findall("defragment n. offline", node.log())), 1)
+            flags = Path(f"/proc/{node.etcd_pid()}/cmdline").read_text()
+            self.assertNotRegex(flags, "(?i)initial-?corrupt")
+            self.assertNotIn("restart to apply", str(node.status()["warnings"]))
         cluster.check(*nodes)
         cluster.check_logs()
 

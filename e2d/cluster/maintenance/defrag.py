@@ -65,6 +65,9 @@ rest after a defragmentation grows fourfold each time, up to this.
 SPARE_REST_SECONDS = 10.0
 """The rest of a spare whose size keeps the cluster from accepting writes."""
 
+START_FOLLOWS_SECONDS = 10.0
+"""A start of etcd that comes later after a defragmentation has another reason."""
+
 _WAL_BYTES = 128 * 1024 * 1024
 """Two files of etcd's write-ahead log: it allocates the next one in advance."""
 
@@ -129,6 +132,21 @@ def last_job(observation: Observation) -> tuple[Job, DefragRequest] | None:
         return None
     assert isinstance(job.request, DefragRequest)
     return job, job.request
+
+
+def just_defragmented(observation: Observation) -> bool:
+    """
+    Whether etcd is down only for a defragmentation, which has succeeded.
+
+    It then starts without its check for corruption, as it goes on without one after an
+    online defragmentation. The check would stall each of the other members in turn.
+    """
+    last = last_job(observation)
+    if last is None or not isinstance(observation.child, Absent):
+        return False
+    job, request = last
+    succeeded = request.offline and not job.running and job.problem is None
+    return succeeded and observation.now - job.since < START_FOLLOWS_SECONDS
 
 
 def delay(situation: Situation) -> str | None:

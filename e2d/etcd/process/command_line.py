@@ -41,6 +41,8 @@ from e2d.config.etcd_flags import OWNED_FLAGS, known_as
 from e2d.config.sections.etcd import EtcdOptions, Metrics
 from e2d.config.sections.membership import MOST_SPARES
 from e2d.etcd.process.versions import (
+    INITIAL_CHECK_FLAG,
+    INITIAL_CHECK_GATE,
     corruption_check_flags,
     corruption_check_gates,
     line_of,
@@ -390,7 +392,11 @@ def etcd_arguments(
         **(NO_QUOTA if start.quarantined else {}),
         **dict(corruption_check_flags(version)),
     }
-    gates = {**dict(corruption_check_gates(version)), **extra_gates}
+    gates = dict(corruption_check_gates(version))
+    if not start.checked:
+        flags.pop(INITIAL_CHECK_FLAG, None)
+        gates.pop(INITIAL_CHECK_GATE, None)
+    gates.update(extra_gates)
     if gates:
         flags["feature-gates"] = ",".join(f"{gate}={on}" for gate, on in gates.items())
     for flag in extra:  # so that the operator's flags come last

@@ -254,11 +254,16 @@ def settings_warning(
     assert line_of(version) is not None, version
     # No setting decides on the gateway, and `gateway_warnings` says if it is missed.
     settings = evolve(settings, gateway=gateway_in(launch.command))
-    wanted = (binary, *etcd_arguments(settings, launch.start, version))
-    changed = sorted(set(launch.command) ^ set(wanted))
+    # Nor does one decide whether a start is checked for corruption.
+    wanted, unchecked = (
+        {binary, *etcd_arguments(settings, evolve(launch.start, checked=each), version)}
+        for each in (True, False)
+    )
+    present = set(launch.command)
+    changed = min(present ^ wanted, present ^ unchecked, key=len)
     if not changed:
         return None
-    flags = list(dict.fromkeys(each.partition("=")[0] for each in changed))
+    flags = list(dict.fromkeys(each.partition("=")[0] for each in sorted(changed)))
     return (
         "etcd is running with settings that differ from the configuration"
         f" ({', '.join(flags[:5])}): restart to apply (e2d restart)"

@@ -92,13 +92,17 @@ def line_of(version: EtcdVersion) -> ReleaseLine | None:
     return next((line for line in LINES if line.number == version.line), None)
 
 
+INITIAL_CHECK_FLAG = "experimental-initial-corrupt-check"
+INITIAL_CHECK_GATE = "InitialCorruptCheck"
+
+
 def corruption_check_flags(version: EtcdVersion) -> tuple[tuple[str, str], ...]:
     """Flags that turn on etcd's checks for corruption, which are off by default."""
     line = line_of(version)
     assert line is not None, version
     if line.feature_gates:
         return ()
-    flags = [("experimental-initial-corrupt-check", "true")]
+    flags = [(INITIAL_CHECK_FLAG, "true")]
     since = line.compact_hash_check_since
     if since is not None and version.patch >= since:
         flags.append(("experimental-compact-hash-check-enabled", "true"))
@@ -111,7 +115,7 @@ def corruption_check_gates(version: EtcdVersion) -> tuple[tuple[str, str], ...]:
     assert line is not None, version
     if not line.feature_gates:
         return ()
-    return (("InitialCorruptCheck", "true"), ("CompactHashCheck", "true"))
+    return ((INITIAL_CHECK_GATE, "true"), ("CompactHashCheck", "true"))
 
 
 # -- known-bad releases ---------------------------------------------------------

@@ -298,6 +298,12 @@ class JobTests(SynchronousTestCase):
         """It would open a file that the tool is about to replace."""
         self.assertEqual(code(self.stopped(), THREE), Code.DEFRAGMENTING)
 
+    def test_check_for_corruption(self) -> None:
+        """Only the start that follows a success leaves it out."""
+        ends = [{"ago": 1.0}, {"ago": 60.0}, {"problem": "it was killed"}]
+        starts = [step(with_job(self.stopped(), **each), THREE) for each in ends]
+        self.assertEqual([each.checked for each in starts], [False, True, True])
+
     def test_repair(self) -> None:
         """A member that the repair defragments is not reported as hanging."""
         seen = evolve(fragmented(defragmenting=True), status=None)
