@@ -251,7 +251,7 @@ class IDefragControl(IRestartControl):
 
     async def preview() -> DefragPreview:
         """
-        What `order` would do now. Changes nothing.
+        What an order would do now. Changes nothing.
 
         :raises ClusterChangeRefused: it cannot be given.
         """
