@@ -181,6 +181,12 @@ def _snapshots(report: Report) -> Iterator[Metric]:
                 "The duration of this node's last snapshot.",
                 own.last_seconds,
             )
+        if own.changes is not None and own.changes.lag_seconds is not None:
+            yield _gauge(
+                "e2d_backup_lag_seconds",
+                "The age of the oldest change that may not be in the store.",
+                own.changes.lag_seconds,
+            )
     if last is not None:
         yield _gauge(
             "e2d_snapshot_last_success_timestamp_seconds",

@@ -50,7 +50,10 @@ _lineage = check.typed(str, "16 hex digits", is_lineage)
 _snapshot = check.typed(
     str,
     "the whole name of a backup, without suffix",
-    lambda name: name in (ORIGINAL, GIVEN_FILE) or SnapshotName.parse(name),
+    lambda name: (
+        name in (ORIGINAL, GIVEN_FILE)
+        or SnapshotName.parse(SnapshotSource(name).snapshot)
+    ),
 )
 _reason = check.typed(
     str,

@@ -88,6 +88,16 @@ def parse_meta(page: bytes) -> Meta | None:
     )
 
 
+def encode_meta(meta: Meta) -> bytes:
+    """The beginning of a meta page, which is page 0 or 1 by its transaction."""
+    fields = META.pack(
+        *(MAGIC, _VERSION, meta.page_size, 0, meta.root, 0),
+        *(meta.freelist, meta.page_count, meta.transaction),
+    )
+    header = PAGE.pack(meta.transaction % 2, META_PAGE, 0, 0)
+    return header + fields + _CHECKSUM.pack(_fnv1a(fields))
+
+
 def _fnv1a(content: bytes) -> int:
     checksum = 0xCBF29CE484222325
     for byte in content:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import frozen
 
+from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import (
@@ -41,6 +42,7 @@ class Catalogue:
     :param unknown: the names of objects that e2d did not write.
     :param missing: manifests without a snapshot: something else than e2d removed it.
     :param claimed: the generations that e2d has restored, each behind a fence.
+    :param log: the objects of change logs.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
@@ -48,6 +50,7 @@ class Catalogue:
     unknown: tuple[str, ...]
     missing: tuple[SnapshotName, ...] = ()
     claimed: frozenset[int] = frozenset()
+    log: tuple[LogObject, ...] = ()
 
     @property
     def folders(self) -> tuple[ClusterFolder, ...]:
@@ -110,6 +113,8 @@ class Catalogue:
         restored = (
             latest >= folder.generation if own is None else own.revision > revision
         )
+        logged = (each.name.last for each in self.log if each.name.folder == folder)
+        restored |= max(logged, default=0) > revision
         return latest + 1 if restored else folder.generation
 
     def matching(self, version: str) -> list[StoredSnapshot]:
@@ -150,8 +155,12 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
     """
     sizes: Mapping[str, int] = dict(objects)
     snapshots, unfinished, unknown, missing = [], [], [], []
+    log = []
     for text in sorted(sizes):
         if _is_metadata(text, sizes):
+            continue
+        if (logged := LogName.parse(text)) is not None:
+            log.append(LogObject(logged, sizes[text]))
             continue
         name = SnapshotName.parse(text.rpartition(".")[0])
         if name is None or text not in {name.snapshot, name.manifest}:
@@ -167,6 +176,7 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         unfinished=tuple(unfinished),
         unknown=tuple(unknown),
         missing=tuple(missing),
+        log=tuple(log),
         claimed=frozenset(int(m[2]) for m in map(RESTORE_CLAIM.fullmatch, sizes) if m),
     )
 

@@ -37,7 +37,9 @@ _SIGNATURE = "signature"
 _SIGNED_BY = "signed_by"
 
 
-def encode_signed(document: Mapping[str, object], key: bytes | None) -> bytes:
+def encode_signed(
+    document: Mapping[str, object], key: bytes | None, indent: int | None = 1
+) -> bytes:
     """
     Encode a document, with a signature if there is a key.
 
@@ -46,7 +48,15 @@ def encode_signed(document: Mapping[str, object], key: bytes | None) -> bytes:
     signed = dict(document)
     if key is not None:
         signed[_SIGNATURE] = _signature(document, key)
-    return json.dumps(signed, indent=1).encode() + b"\n"
+    return json.dumps(signed, indent=indent).encode() + b"\n"
+
+
+def encode_with_signer(
+    document: Mapping[str, object], key: bytes | None, indent: int | None = 1
+) -> bytes:
+    """As `encode_signed`, and name the key, by which an edit is recognized."""
+    named = {} if key is None else {_SIGNED_BY: _signer_name(key)}
+    return encode_signed({**document, **named}, key, indent)
 
 
 def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> None:
@@ -190,9 +200,7 @@ def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
         document["key_hash"] = asdict(manifest.key_hash)
     if manifest.verified_at is not None:
         document |= _drilled(manifest.verified_at)
-    if signing_key is not None:
-        document[_SIGNED_BY] = _signer_name(signing_key)
-    return encode_signed(document, signing_key)
+    return encode_with_signer(document, signing_key)
 
 
 def mark_drilled(content: bytes, at: datetime, signing_keys: Sequence[bytes]) -> bytes:
@@ -308,6 +316,8 @@ class ClusterHeartbeat:
     :param interval: seconds between two heartbeats; None if it does not say.
     :param snapshot: the name of the newest complete backup in this folder, without its
         suffix; None if there is none, or the heartbeat does not say.
+    :param logged: a revision that the snapshots and the change log reach together; None
+        if the heartbeat does not say.
     :param instances: the instance ids of those members that have one.
     """
 
@@ -320,6 +330,7 @@ class ClusterHeartbeat:
     size: int | None = None
     interval: float | None = None
     snapshot: str | None = None
+    logged: int | None = None
     instances: tuple[tuple[MemberID, str], ...] = ()
 
 
@@ -342,6 +353,7 @@ def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> 
         "size": heartbeat.size,
         "interval": heartbeat.interval,
         "snapshot": heartbeat.snapshot,
+        **({} if heartbeat.logged is None else {"logged": heartbeat.logged}),
         "voters": [
             {
                 "member_id": format_id(each.member_id),
@@ -393,6 +405,7 @@ def decode_heartbeat(
             size=fields.optional("size", _number),
             interval=fields.optional("interval", _interval),
             snapshot=fields.optional("snapshot", backup),
+            logged=fields.optional("logged", _number),
             instances=tuple(
                 (each.required("member_id", _member_id), instance_id)
                 for each in voters

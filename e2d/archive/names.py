@@ -27,7 +27,7 @@ FOUNDING_CLAIM = re.compile(r"founding-([0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"([0-9a-f]{16})/([0-9]{6})\.json")
 """The names of claims: see `e2d.snapshots.claims`."""
 
-_TIME = "%Y%m%dT%H%M%SZ"
+TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 _FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")
 _NAME = re.compile(r"([0-9]{20})-([0-9]{8}T[0-9]{6}Z)-([0-9a-f]{8})")
 
@@ -114,7 +114,7 @@ class SnapshotName:
 
     def __str__(self) -> str:
         """The path relative to the store, without the suffix."""
-        time = self.taken_at.strftime(_TIME)
+        time = self.taken_at.strftime(TIME_FORMAT)
         return f"{self.folder}/{self.revision:020d}-{time}-{self.version}"
 
     @property
@@ -136,7 +136,7 @@ class SnapshotName:
             return None
         revision, time, version = found.groups()
         try:
-            taken_at = datetime.strptime(time, _TIME).replace(tzinfo=UTC)
+            taken_at = datetime.strptime(time, TIME_FORMAT).replace(tzinfo=UTC)
         except ValueError:
             return None
         return cls(

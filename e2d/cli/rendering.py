@@ -32,7 +32,13 @@ from e2d.status.headline import (
     voters_down,
 )
 from e2d.status.json_form import to_json
-from e2d.status.report import EMPTY_DATA, ChildReport, PlanReport, RestartReport
+from e2d.status.report import (
+    EMPTY_DATA,
+    ChangeLogReport,
+    ChildReport,
+    PlanReport,
+    RestartReport,
+)
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""
@@ -190,7 +196,16 @@ def _snapshots(status: Status) -> list[str]:
     failing = (
         ["backups are FAILING: see the warning above"] if snapshots.problem else []
     )
-    return [*failing, words, *_drill(snapshots.drill)]
+    return [*failing, words, *_changes(snapshots.changes), *_drill(snapshots.drill)]
+
+
+def _changes(changes: ChangeLogReport | None) -> list[str]:
+    if changes is None:
+        return []
+    if changes.lag_seconds is None:
+        return ["change log: not written by this node"]
+    lag = duration_text(changes.lag_seconds)
+    return [f"change log: stored up to revision {changes.revision}, {lag} behind"]
 
 
 def _drill(drill: Drill | None) -> list[str]:

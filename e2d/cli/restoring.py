@@ -86,9 +86,9 @@ class RestoreByHand:
 
     @property
     def _source(self) -> SnapshotSource:
-        manifest = self._backup.manifest
-        stored = self._backup.object_name if manifest is None else manifest.name
-        return SnapshotSource(GIVEN_FILE if self._fetches_itself else stored)
+        if self._fetches_itself:
+            return SnapshotSource(GIVEN_FILE)
+        return self._backup.source
 
     @property
     def _lineage(self) -> str | None:

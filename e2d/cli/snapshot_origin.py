@@ -70,7 +70,9 @@ async def find_origin(
             f"revision {manifest.revision}, and was taken at "
             f"{format_time(manifest.taken_at)}."
         )
-        return Origin(text, manifest.revision, manifest.taken_at)
+        if backup.up_to is not None:
+            text += f" The change log brings it to revision {backup.up_to}."
+        return Origin(text, backup.up_to or manifest.revision, manifest.taken_at)
     if path is None:
         return Origin(
             f"Snapshot {backup.title} was written by Go e2d, and has no manifest."

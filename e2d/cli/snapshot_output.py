@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 import sys
+from collections import deque
 from collections.abc import AsyncIterable, Callable, Iterator
 from contextlib import contextmanager
 
 import click
-from attrs import asdict
+from attrs import asdict, define, evolve, field
 from click._termui_impl import ProgressBar
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.change_log import LogName
 from e2d.archive.names import SnapshotName
 from e2d.cli.terminal import print_lines
 from e2d.cli.text import Line, Tone, format_count, format_size, format_time, printable
@@ -42,7 +44,9 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
     """
     folder, first_unknown, unfinished, unknown = None, "", 0, 0
     last_missing, missing = "", 0
+    runs = _LogRuns()
     async for catalogue in pages:
+        runs.add(catalogue)
         lines = []
         for each in catalogue.snapshots:
             if each.name.folder != folder:
@@ -55,7 +59,7 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
         unknown += len(catalogue.unknown)
         missing += len(catalogue.missing)
         last_missing = [last_missing, *(e.version for e in catalogue.missing)][-1]
-    lines = []
+    lines = [Line(_run_row(*each)) for each in runs.restorable()]
     if original:
         lines.append(Line("original  the snapshot that Go e2d wrote"))
     elif folder is None:
@@ -76,14 +80,64 @@ async def print_catalogues_as_json(
 ) -> None:
     """As `print_catalogues`, in one document."""
     opening = '{"snapshots": ['
-    before = opening
+    before, runs = opening, _LogRuns()
     async for catalogue in pages:
+        runs.add(catalogue)
         found = [snapshot_document(s.name, s.stored_bytes) for s in catalogue.snapshots]
         if found:
             click.echo(before + json.dumps(found)[1:-1], nl=False)
             before = ", "
-    end = f'], "original": {json.dumps(original)}}}'
+    spans = [_run_document(*each) for each in runs.restorable()]
+    changes = f', "changes": {json.dumps(spans)}' if spans else ""
+    end = f'], "original": {json.dumps(original)}{changes}}}'
     click.echo(opening + end if before == opening else end)
+
+
+@define
+class _LogRuns:
+    """Collects the parts of change logs that have no hole, from a listing in order."""
+
+    _runs: list[LogName] = field(factory=list)
+    _snapshots: deque[SnapshotName] = field(factory=lambda: deque(maxlen=10_000))
+
+    def add(self, catalogue: Catalogue) -> None:
+        self._snapshots += [each.name for each in catalogue.snapshots]
+        for each in catalogue.log:
+            run = each.name
+            while self._runs and _touches(self._runs[-1], run):
+                run = evolve(run, first=min(run.first, self._runs.pop().first))
+            self._runs.append(run)
+
+    def restorable(self) -> Iterator[tuple[SnapshotName, LogName]]:
+        """Each with its first snapshot: a part before that cannot be restored."""
+        for run in self._runs:
+            own = [s for s in self._snapshots if s.folder == run.folder]
+            inside = [s for s in own if run.first - 1 <= s.revision <= run.last]
+            if inside:
+                yield inside[0], run
+
+
+def _touches(before: LogName, run: LogName) -> bool:
+    return before.folder == run.folder and run.first <= before.last + 1
+
+
+def _run_row(base: SnapshotName, run: LogName) -> str:
+    return (
+        f"change log of generation {run.folder.generation}: every revision from"
+        f" {base.revision} ({format_time(base.taken_at)}) to {run.last}"
+        f" ({format_time(run.ended_at)})"
+    )
+
+
+def _run_document(base: SnapshotName, run: LogName) -> Document:
+    return {
+        "generation": run.folder.generation,
+        "cluster_id": format_id(run.folder.cluster_id),
+        "first_revision": base.revision,
+        "first_at": base.taken_at.isoformat(),
+        "last_revision": run.last,
+        "last_at": run.ended_at.isoformat(),
+    }
 
 
 def _snapshot_row(each: StoredSnapshot) -> str:

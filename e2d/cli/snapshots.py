@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.cli.points import Wanted, point_lines, point_options
 from e2d.cli.recover import RecoveryOptions, recovery_options
 from e2d.cli.snapshot_output import (
     manifest_document,
@@ -53,6 +54,9 @@ if TYPE_CHECKING:
 
 
 _T = TypeVar("_T")
+
+_SNAPSHOT_ALONE = 0
+"""In place of a point: the newest snapshot without the change log."""
 
 _MAX_PRUNED = 10_000
 """About how many snapshots of a cluster one ``prune`` removes."""
@@ -98,7 +102,7 @@ def snapshot() -> None:
 
     VERSION is a version as e2d snapshot list shows it, or the path of a file that was
     copied from a store or written by etcdctl or Go e2d. The default is the newest
-    snapshot.
+    snapshot, with all later changes that the change log has.
     """
 
 
@@ -152,7 +156,7 @@ def show(
 ) -> None:
     """Show the manifest of a snapshot."""
     configuration = _configuration(config, needs.OPEN)
-    backup, _ = _with_backup(version, configuration, opening, _no_work)
+    backup, _ = _with_backup(version, configuration, opening, _no_work, _SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
             f"{backup.title} has no manifest to show; use e2d snapshot verify to "
@@ -174,6 +178,7 @@ def show(
 )
 @_json
 @_key_options
+@point_options
 def verify(
     version: str | None,
     config: str | None,
@@ -181,6 +186,7 @@ def verify(
     drill: bool,
     as_json: bool,
     opening: _KeyOptions,
+    wanted: Wanted,
 ) -> None:
     """
     Read a whole snapshot, and check everything that can be checked.
@@ -200,11 +206,11 @@ def verify(
         from e2d.cli.drilling import drill_by_hand
 
         work = partial(drill_by_hand, configuration, opening[0])
-        backup, result = _with_backup(version, configuration, opening, work)
+        backup, result = _with_backup(version, configuration, opening, work, wanted)
         revision = result.revision
         drilled = {"drilled": True, "not_compared": result.not_compared}
     else:
-        backup, revision = _with_backup(version, configuration, opening, check)
+        backup, revision = _with_backup(version, configuration, opening, check, wanted)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
         print_json({"version": backup.title, **found, **drilled})
@@ -236,6 +242,7 @@ def verify(
 @_config
 @_json
 @_key_options
+@point_options
 def fetch(
     version: str | None,
     output: str,
@@ -243,6 +250,7 @@ def fetch(
     *,
     as_json: bool,
     opening: _KeyOptions,
+    wanted: Wanted,
 ) -> None:
     """
     Write a snapshot to a file, for etcdutl snapshot restore.
@@ -257,7 +265,7 @@ def fetch(
             return await fetcher.fetch(backup, output, progress)
 
     configuration = _configuration(config, needs.OPEN)
-    backup, revision = _with_backup(version, configuration, opening, get)
+    backup, revision = _with_backup(version, configuration, opening, get, wanted)
     if as_json:
         print_json({"version": backup.title, "revision": revision, "output": output})
         return
@@ -269,12 +277,14 @@ def fetch(
 @_config
 @recovery_options
 @_key_options
+@point_options
 def restore(
     version: str | None,
     config: str | None,
     *,
     options: RecoveryOptions,
     opening: _KeyOptions,
+    wanted: Wanted,
 ) -> None:
     """
     Make a new cluster from a snapshot, on this node.
@@ -311,7 +321,7 @@ def restore(
             options=options,
         ).run(config)
 
-    options.show(_with_backup(version, loaded.configuration, opening, make)[1])
+    options.show(_with_backup(version, loaded.configuration, opening, make, wanted)[1])
 
 
 @snapshot.command()
@@ -369,8 +379,8 @@ def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
     """
     Let the keys that are configured now decrypt all snapshots.
 
-    Give the old keys with --key. Only the manifests change; the
-    snapshots are not uploaded again.
+    Give the old keys with --key. The snapshots are not uploaded again: only their
+    manifests change. The objects of the change log are.
     """
     configuration = _configuration(config, needs.REKEY)
     if not configuration.snapshot.encryption:
@@ -407,8 +417,13 @@ def _with_backup(
     configuration: Configuration,
     opening: _KeyOptions,
     work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
+    wanted: Wanted,
 ) -> tuple[Backup, _T]:
-    """Choose a backup, and run a coroutine with it."""
+    """
+    Choose a backup, and run a coroutine with it.
+
+    :param wanted: the point, unless there is a version.
+    """
     path = None if version is None or not os.path.isfile(version) else version
 
     async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
@@ -417,7 +432,11 @@ def _with_backup(
         )
         for missing in keys.missing:
             click.echo(f"warning: {printable(missing)}", err=True)
-        if path is None:
+        if version is None and wanted != _SNAPSHOT_ALONE:
+            backup, point = await fetcher.choose_point(wanted)
+            if point is not None and (wanted or backup.up_to):
+                click.echo("\n".join(point_lines(point, wanted)), err=True)
+        elif path is None:
             backup = await fetcher.choose(version)
         else:
             backup = await fetcher.choose_file(os.path.basename(path))
@@ -440,7 +459,7 @@ async def _make_fetcher(
             configuration, secrets.token_bytes, others, only_to_open=only_to_open
         )
     )
-    return keys, SnapshotFetcher(store, keys, unsigned)
+    return keys, SnapshotFetcher(store, keys, unsigned, run_in_pool=pool.run)
 
 
 async def _no_work(

@@ -231,6 +231,7 @@ SECTIONS = {
     "maintenance": "What e2d does about the size of etcd's database.",
     "snapshot": "Backups.",
     "snapshot.retention": "Which snapshots are kept.",
+    "snapshot.continuous": "The change log, which is the backup between snapshots.",
     "snapshot.drill": "Drills, which are test restores of backups.",
     "snapshot.s3": "How a bucket is reached. Credentials are found as `aws` finds "
     "them: in `AWS_...`, in `~/.aws`, or from the host's role.",

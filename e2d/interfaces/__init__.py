@@ -8,6 +8,7 @@ None of them blocks the reactor.
 
 from __future__ import annotations
 
+from e2d.interfaces.changes import IChangeSource
 from e2d.interfaces.daemon import (
     ClusterChangeRefused,
     Command,
@@ -94,6 +95,7 @@ __all__ = [
     "Event",
     "FirstMember",
     "IByteSource",
+    "IChangeSource",
     "IClaims",
     "IClusterControl",
     "IDaemonControl",

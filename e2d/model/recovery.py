@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from enum import Enum
 
@@ -21,15 +22,41 @@ class SnapshotSource:
     A backup to restore.
 
     :param name: of its objects in the store, without their suffix; or ``original`` for
-        the snapshot of the original e2d; or `GIVEN_FILE`.
+        the snapshot of the original e2d; or `GIVEN_FILE`. With the change log, ``@``
+        and a revision of 20 digits follow. Older nodes repeat that as it is, and names
+        still sort from old to new.
     """
 
     name: str
 
+    @classmethod
+    def up_to(cls, snapshot: str, revision: int) -> SnapshotSource:
+        """A snapshot, and the change log from there to a revision."""
+        return cls(f"{snapshot}@{revision:020d}")
+
+    @property
+    def snapshot(self) -> str:
+        """The name of the snapshot alone."""
+        return self.name if self.revision is None else self.name.rpartition("@")[0]
+
+    @property
+    def revision(self) -> int | None:
+        """Up to which the change log is applied; None if it is not."""
+        found = re.search("@([0-9]{20})$", self.name)
+        return None if found is None else int(found[1])
+
     @property
     def version(self) -> str:
-        """What commands and messages call it."""
-        return self.name.rpartition("-")[2]
+        """What commands and messages call the snapshot."""
+        return self.snapshot.rpartition("-")[2]
+
+    @property
+    def title(self) -> str:
+        """What messages call all of it."""
+        title = f"snapshot {self.version}"
+        if self.revision is None:
+            return title
+        return f"{title} with the changes up to revision {self.revision}"
 
 
 @frozen

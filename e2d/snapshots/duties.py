@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
+from e2d.archive.names import ClusterFolder
 from e2d.cluster.drills import DrillView, drill_view
 from e2d.cluster.snapshots import (
     heartbeat_content,
@@ -26,6 +27,20 @@ class SnapshotDuties:
         last = self._loop.last_situation()
         return last is not None and should_take_snapshots(
             last, last.policy.snapshot_interval
+        )
+
+    def log_folder(self) -> ClusterFolder | None:
+        """The cluster whose change log this node writes; None if it writes none."""
+        last = self._loop.last_situation()
+        if last is None or not self.takes_snapshots():
+            return None
+        keys, status = last.observation.keys, last.observation.status
+        if keys is None or keys.lineage is None or status is None:
+            return None
+        return ClusterFolder(
+            lineage=keys.lineage,
+            generation=keys.generation,
+            cluster_id=status.cluster_id,
         )
 
     def may_prune(self) -> bool:

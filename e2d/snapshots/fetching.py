@@ -6,11 +6,13 @@ import os
 import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
-from typing import BinaryIO
+from typing import BinaryIO, TypeVar
 
-from attrs import frozen
+from attrs import field, frozen
 
+from e2d.archive.bbolt import BboltError
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import (
@@ -25,8 +27,9 @@ from e2d.archive.names import (
     is_snapshot_file,
 )
 from e2d.archive.packing import OpenedSnapshot, check_stored
+from e2d.archive.replay import Replay
 from e2d.archive.signatures import sign_replacement
-from e2d.files import explain_error, remove_file, sync_directory
+from e2d.files import RunInPool, explain_error, remove_file, sync_directory
 from e2d.interfaces import (
     ORIGINAL,
     BlockingReader,
@@ -34,10 +37,19 @@ from e2d.interfaces import (
     ObjectMissing,
     StoreError,
 )
-from e2d.model import ClusterID, Revision
+from e2d.model import ClusterID, Revision, SnapshotSource
+from e2d.snapshots.changes.points import Point, PointFinder, newest_point
+from e2d.snapshots.changes.reading import (
+    LogReader,
+    append_checksum,
+    list_log,
+    replay_into,
+)
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues, catalogue_in, outline_of
+from e2d.snapshots.listing import all_catalogues, catalogue_in, heartbeat_in, outline_of
+
+_T = TypeVar("_T")
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -91,6 +103,7 @@ class Backup:
     :param signed: whether one of our keys signed the manifest. If not, damage is
         noticed, but not manipulation.
     :param copied: whether it is a file outside of its store.
+    :param up_to: the revision to which the change log brings it; None: it is not used.
     """
 
     title: str
@@ -98,12 +111,25 @@ class Backup:
     manifest: Manifest | None
     signed: bool = False
     copied: bool = False
+    up_to: int | None = None
+
+    @property
+    def source(self) -> SnapshotSource:
+        """How a daemon with the same store is told of it."""
+        name = self.object_name if self.manifest is None else self.manifest.name
+        if self.up_to is None:
+            return SnapshotSource(name)
+        return SnapshotSource.up_to(name, self.up_to)
 
     @property
     def folder(self) -> ClusterFolder | None:
         """The cluster that the snapshot is of; None if that is not known."""
         name = None if self.manifest is None else SnapshotName.parse(self.manifest.name)
         return None if name is None else name.folder
+
+
+async def _run_here(function: Callable[[], _T]) -> _T:
+    return function()
 
 
 @frozen
@@ -114,11 +140,51 @@ class SnapshotFetcher:
     :param keys: open the backups, and check the signatures of their manifests.
     :param allow_unsigned: whether manifests need no signature by one of our keys. One
         that is known to have been changed is refused all the same.
+    :param run_in_pool: for work on a file beside the store's own threads.
     """
 
     _store: ISnapshotStore
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
+    _run_in_pool: RunInPool = field(default=_run_here, kw_only=True)
+
+    async def choose_point(
+        self, wanted: int | datetime | None
+    ) -> tuple[Backup, Point | None]:
+        """
+        Find the state at a revision, at a time, or else the newest one.
+
+        :return: no point for the snapshot of the original e2d.
+        :raises ArchiveError: that state cannot be restored.
+        :raises StoreError: the store did not answer.
+        """
+        if wanted is None:
+            backup = await self.choose(None)
+            name = SnapshotName.parse(backup.source.name)
+            if name is None or backup.manifest is None:
+                return backup, None
+            beat = await heartbeat_in(self._store, name.folder)
+            listed = await list_log(self._store, name.folder, backup.manifest.revision)
+            logged = None if beat is None else beat.logged
+            point = newest_point(name, backup.manifest, listed, logged)
+        else:
+            catalogue = await catalogue_in(self._store)
+            catalogue.newest()  # it raises unless it is clear which cluster is meant
+            finder = PointFinder(
+                self._store, self.log, self.manifest, catalogue.folders
+            )
+            point = await (
+                finder.at_revision(wanted)
+                if isinstance(wanted, int)
+                else finder.at_time(wanted)
+            )
+        source = SnapshotSource.up_to(str(point.base), point.revision)
+        return await self.named(source.name), point
+
+    @property
+    def log(self) -> LogReader:
+        """A reader of change logs, with the same keys."""
+        return LogReader(self._store, self._keys, self._allow_unsigned)
 
     async def choose(self, version: str | None) -> Backup:
         """
@@ -152,24 +218,29 @@ class SnapshotFetcher:
         """
         Find a backup without listing the store.
 
-        :param full_name: of its objects, without their suffix; or ``original``.
+        :param full_name: as `SnapshotSource` has it.
         :raises ArchiveError: that names no backup, or its manifest is not valid.
         :raises StoreError: its manifest could not be read.
         """
         if full_name == ORIGINAL and await self._store.original() is not None:
             return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
-        name = SnapshotName.parse(full_name)
+        source = SnapshotSource(full_name)
+        name = SnapshotName.parse(source.snapshot)
         if name is None:
             raise ArchiveError(
                 f"{self._store.url} has no snapshot {full_name[:200]!a}: see e2d"
                 " snapshot list"
             )
         manifest, signed = await self._manifest(name.manifest, str(name))
+        up_to = source.revision
+        if up_to is not None and up_to < manifest.revision:
+            raise ArchiveError(f"{name.version} is newer than revision {up_to}")
         return Backup(
             title=name.version,
             object_name=name.snapshot,
             manifest=manifest,
             signed=signed,
+            up_to=None if up_to == manifest.revision else up_to,
         )
 
     async def choose_file(self, name: str) -> Backup:
@@ -270,7 +341,11 @@ class SnapshotFetcher:
         :raises ArchiveError: the backup is damaged, or can't be opened.
         :raises StoreError: it could not be read.
         """
-        return await self._unpack(backup, lambda _piece: None, progress)
+        revision = await self._unpack(backup, lambda _piece: None, progress)
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
+        return Revision(backup.up_to)
 
     async def fetch(
         self, backup: Backup, output: str, progress: Callable[[int], None]
@@ -299,9 +374,11 @@ class SnapshotFetcher:
         temporary = os.path.join(directory, f".{base}.{secrets.token_hex(4)}.tmp")
         try:
             with create_private_file(temporary) as file:
-                revision = await self._unpack(backup, file.write, progress)
+                revision = await self._write(backup, file, progress)
+                if backup.up_to is not None:
+                    await self._run_in_pool(partial(append_checksum, file))
                 file.flush()
-                if backup.manifest is not None:
+                if backup.manifest is not None and backup.up_to is None:
                     with suppress(OSError):  # not every file system allows it
                         taken = backup.manifest.taken_at.timestamp()
                         os.utime(temporary, (taken, taken))
@@ -322,13 +399,32 @@ class SnapshotFetcher:
         """
         As `fetch`, for a scratch file that the caller deletes, also after a failure.
 
+        With the change log it lacks etcd's checksum, which would cost another pass.
+
         :raises StoreError: the backup could not be read, or the file not be written.
         """
         try:
             with create_private_file(output) as file:
-                return await self._unpack(backup, file.write, progress)
+                return await self._write(backup, file, progress)
         except OSError as error:
             raise StoreError(explain_error(error, output, "write")) from None
+
+    async def _write(
+        self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
+    ) -> Revision:
+        revision = await self._unpack(backup, file.write, progress)
+        if backup.up_to is None or backup.folder is None:
+            return revision
+        try:
+            begin = partial(replay_into, file, revision, backup.up_to)
+            replay = await self._run_in_pool(begin)
+            await self.log.replay(replay, backup.folder)
+            await self._run_in_pool(lambda: file.truncate(replay.finish()))
+        except BboltError as error:
+            raise ArchiveError(
+                f"{backup.title}: the snapshot is damaged: {error}; use another one"
+            ) from None
+        return Revision(backup.up_to)
 
     async def _unpack(
         self,
@@ -366,8 +462,8 @@ class SnapshotFetcher:
 
 def create_private_file(path: str) -> BinaryIO:
     """Create a file with mode 0600. To close it ends a thread that writes to it."""
-    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    return open(os.open(path, flags, 0o600), "wb")
+    flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return open(os.open(path, flags, 0o600), "r+b")
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:

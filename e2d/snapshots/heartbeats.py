@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
+from e2d.archive.names import ClusterFolder
 from e2d.files import RunInPool
 from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import MemberRef
@@ -56,6 +57,7 @@ class HeartbeatWriter:
     :param nonce: returns random bytes, given their number.
     :param interval: see `heartbeat_interval`.
     :param instances: returns the instance ids of members; None if it is too early.
+    :param logged: returns up to which revision a cluster's change log is stored.
     """
 
     _observe: Callable[[], Awaitable[ClusterState]]
@@ -67,6 +69,7 @@ class HeartbeatWriter:
     _cluster_name: str
     interval: float
     _instances: Callable[[], Mapping[MemberRef, str] | None] = dict
+    _logged: Callable[[ClusterFolder], int | None] = lambda _folder: None
     _has_marked: bool = field(default=False, init=False)
 
     @property
@@ -98,6 +101,7 @@ class HeartbeatWriter:
             size=None if size is None else size.size,
             interval=self.interval,
             snapshot=None if last is None else last.name,
+            logged=self._logged(state.folder),
             instances=tuple(
                 (member.member_id, instance_id)
                 for member, instance_id in instances.items()

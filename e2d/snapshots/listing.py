@@ -20,7 +20,7 @@ from attrs import define, field
 
 from e2d.archive.catalogue import Catalogue, catalogue_of
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import decode_heartbeat, heartbeat_path
+from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
     ClusterFolder,
@@ -137,19 +137,27 @@ async def backups_after(
     return catalogue_of(_sizes(objects).items()), following
 
 
-async def named_by_heartbeat(
+async def heartbeat_in(
     store: ISnapshotStore, folder: ClusterFolder
-) -> str | None:
+) -> ClusterHeartbeat | None:
     """
-    The backup that a cluster's heartbeat names, if any. No signature is checked.
+    A cluster's heartbeat, if it has a valid one. No signature is checked.
 
     :raises StoreError: the store did not answer.
     """
     try:
         content = await read_document(store, heartbeat_path(folder))
-        return decode_heartbeat(content, folder, ()).snapshot
+        return decode_heartbeat(content, folder, ())
     except (ObjectMissing, ArchiveError):
         return None
+
+
+async def named_by_heartbeat(
+    store: ISnapshotStore, folder: ClusterFolder
+) -> str | None:
+    """The backup that `heartbeat_in` names, if any."""
+    beat = await heartbeat_in(store, folder)
+    return None if beat is None else beat.snapshot
 
 
 async def _end_of(

@@ -18,11 +18,14 @@ from contextlib import suppress
 from attrs import define, evolve, field, frozen
 
 from e2d.archive.catalogue import StoredSnapshot
+from e2d.archive.change_log import LogName, LogObject
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest, decode_manifest, encode_manifest
-from e2d.archive.names import SnapshotName
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
+from e2d.snapshots.changes.reading import list_log
+from e2d.snapshots.changes.rekeying import rekey_object
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
@@ -108,10 +111,13 @@ class Pruner:
 
     Three of those stay all the same: the one that the heartbeat names, the newest that
     passed a drill, and the newest that was taken for a drill, which may still run.
+
+    :param bases: returns those of a cluster that its change log needs, which stay too.
     """
 
     _store: ISnapshotStore
     _policy: RetentionPolicy
+    _bases: Callable[[ClusterFolder], Awaitable[set[SnapshotName]]] | None = None
     _sweep: _Sweep = field(factory=_Sweep, init=False)
 
     async def prune(self, newest: SnapshotName) -> Pruning:
@@ -172,6 +178,7 @@ class Pruner:
         folder, pruning = newest.folder, Pruning()
         try:
             page, following = await backups_after(self._store, folder, sweep.after)
+            bases = await self._bases(folder) if self._bases else set()
         except StoreError as error:
             return Pruning(errors=[error])
         known = {newest: StoredSnapshot(name=newest, stored_bytes=0)}
@@ -180,6 +187,7 @@ class Pruner:
         halves = (*page.unfinished, *page.missing)
         page = evolve(page, snapshots=tuple(known.values()), unfinished=halves)
         old = {each.name for each in expired_snapshots(page, folder, self._policy)}
+        old -= bases
         due = sorted([*old, *abandoned_uploads(page, folder)], reverse=True)
         spared = _Spared(self._store, newest)
         if old:
@@ -295,12 +303,12 @@ class Rekeyer:
 
     async def rekey_all(self) -> tuple[list[str], list[str]]:
         """
-        Call `rekey` for each backup in the store.
+        Call `rekey` for each backup in the store, and change the logs likewise.
 
         :return: the versions that were changed, and why others were not; newest first.
         :raises StoreError: the store refused, or did not answer.
         """
-        changed, problems = [], []
+        changed, problems, seen = [], [], set[LogName]()
         async for catalogue in all_catalogues(self._store):
             for each in catalogue.snapshots:
                 try:
@@ -308,7 +316,24 @@ class Rekeyer:
                         changed.append(each.name.version)
                 except ArchiveError as error:
                     problems.append(str(error))
+            problems += await self._rekey_log(catalogue.log, seen)
+        # The writer may have merged objects that were not changed yet.
+        for folder in sorted({each.folder for each in seen}):
+            problems += await self._rekey_log(await list_log(self._store, folder), seen)
         return changed[::-1], problems[::-1]
+
+    async def _rekey_log(
+        self, listed: Iterable[LogObject], seen: set[LogName]
+    ) -> list[str]:
+        problems = []
+        for part in (each for each in listed if each.name not in seen):
+            seen.add(part.name)
+            try:
+                with suppress(ObjectMissing):  # it has been merged into another
+                    await rekey_object(self._store, self._fetcher.log, self._keys, part)
+            except ArchiveError as error:
+                problems.append(str(error))
+        return problems
 
     async def rekey(self, name: SnapshotName) -> bool:
         """

@@ -8,6 +8,10 @@ Note [Old alarms]: alarms are stored in the database, and etcd's tool keeps them
 new cluster would refuse writes (NOSPACE), or reads as well (CORRUPT), for a member that
 it does not have. So a scratch etcd disarms them first.
 
+Note [Replayed history]: the change log adds all history since the snapshot, which the
+cluster had compacted as it went. If that nearly fills the quota, the same scratch etcd
+compacts and defragments it.
+
 Note [Trial start]: etcd is started on a copy of the result, because it writes to its
 data and lets leases expire. Only a cluster that serves is worth a check of each page,
 which takes longer than the restore; and without one, a disk that has no room for the
@@ -55,6 +59,9 @@ from e2d.snapshots.page_checking import check_pages
 from e2d.snapshots.thread_calls import ThreadCalls
 from e2d.snapshots.work_directory import WorkDirectory
 
+_ROOMY = 0.7
+"""Of the quota: see Note [Replayed history]."""
+
 
 @implementer(IRestorer)
 @frozen(kw_only=True)
@@ -73,6 +80,7 @@ class Restorer:
     _work: WorkDirectory
     _store: ISnapshotStore | None
     _keys: Callable[[], SnapshotKeys]
+    _quota_bytes: int
     _log: Logger = field(factory=Logger)
 
     async def prepare(
@@ -144,13 +152,18 @@ class Restorer:
             raise JobFailed(f"{path} is missing: run e2d snapshot restore again")
         if request.old_serves:
             await self._check_pages(path, progress)
-        if not await self._tools.has_alarms(path):
+        size = await self._threads.run(partial(os.path.getsize, path))
+        shrinks = source.revision is not None and size > _ROOMY * self._quota_bytes
+        if not shrinks and not await self._tools.has_alarms(path):
             return await self._restore(path, request, progress, verified=fetched)
-        progress(JobProgress("clearing old alarms"))
+        progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
         await self._require_space_for(path)
         old = await self._tools.restore(path, self._scratch, verified=fetched)
         await self._threads.run(partial(remove_file, self._snapshot))
         async with self._tools.boot(self._scratch) as client:
+            if shrinks:
+                await client.compact((await client.status()).revision)
+                await client.defragment()
             await self._save(client, progress)
         data = await self._restore_saved(request, progress)
         return evolve(data, old_members=old.old_members)
@@ -215,7 +228,7 @@ class Restorer:
         progress(JobProgress(stage))
         try:
             keys = await self._threads.run(self._keys)
-            fetcher = SnapshotFetcher(self._store, keys)
+            fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._threads.run)
             backup = await fetcher.named(source.name)
             total = None if backup.manifest is None else backup.manifest.snapshot_bytes
             await self._threads.run(partial(self._work.require_space, 2 * (total or 0)))
@@ -225,7 +238,8 @@ class Restorer:
                 lambda done: progress(JobProgress(stage, done, total)),
             )
         except KeyMissing as error:
-            advice = error.advice_to_restore(source.version)
+            point = source.revision and f"--revision {source.revision}"
+            advice = error.advice_to_restore(point or source.version)
             raise JobFailed(
                 "; ".join([error.reason, advice, *keys.missing[:1]])
             ) from None
@@ -233,7 +247,7 @@ class Restorer:
             raise JobFailed("; ".join([str(error), *keys.missing[:1]])) from None
         except StoreError as error:
             raise JobFailed(str(error)) from None
-        self._log.info("Fetched snapshot {version}", version=source.version)
+        self._log.info("Fetched {what}", what=source.title)
 
     async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
         """Save the snapshot of a scratch etcd; see Note [Old alarms]."""

@@ -11,13 +11,20 @@ backup. If that one is not listed, no backup counts as the newest.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 
 from attrs import frozen
 
 from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    Manifest,
+    decode_heartbeat,
+    heartbeat_path,
+)
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
@@ -29,6 +36,8 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
+from e2d.snapshots.changes.points import Point, newest_point
+from e2d.snapshots.changes.reading import LogBroken, list_log
 from e2d.snapshots.claims import decode_founding_claim, decode_restore_claim
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.fetching import SnapshotFetcher
@@ -84,7 +93,8 @@ class StoreSurvey:
         heartbeats = await self._heartbeats(sizes, claims)
         newest, doubt, advice, unlisted = None, None, None, None
         try:
-            newest = await self._newest(catalogue, heartbeats, claims)
+            log = catalogue.log if outline.is_whole else None
+            newest = await self._newest(catalogue, heartbeats, claims, log)
             unlisted = next((f"{each.lineage}/" for each in heartbeats), None)
         except _NotListed as error:
             doubt, unlisted = str(error), error.name
@@ -101,7 +111,9 @@ class StoreSurvey:
             doubt=None if newest else doubt or "there is no complete snapshot",
             advice=advice,
             unlisted=None if newest else unlisted,
-            clusters=tuple(_cluster(catalogue, *each) for each in heartbeats.items()),
+            clusters=tuple(
+                _cluster(catalogue, newest, *each) for each in heartbeats.items()
+            ),
             claims=claims,
         )
         return answer, heartbeats
@@ -165,10 +177,12 @@ class StoreSurvey:
         catalogue: Catalogue,
         heartbeats: Heartbeats,
         claims: Iterable[RestoreClaim],
+        log: Sequence[LogObject] | None,
     ) -> NewestBackup | None:
         """
         The newest of e2d's own backups; None if nothing says that there ever was one.
 
+        :param log: the objects of all change logs; None if they were not listed.
         :raises ArchiveError: it is not certain which one that is.
         """
         name = catalogue.newest().name if catalogue.snapshots else None
@@ -195,14 +209,38 @@ class StoreSurvey:
         if name is None:
             return None
         manifest = await fetcher.manifest(name)
+        beat = _unverified(name.folder, heartbeats.get(name.folder))
+        point = await self._end_of_log(
+            name, manifest, None if beat is None else beat.logged, log
+        )
         return NewestBackup(
-            source=SnapshotSource(str(name)),
+            source=SnapshotSource.up_to(str(name), point.revision)
+            if point.revision > manifest.revision
+            else SnapshotSource(str(name)),
             lineage=name.folder.lineage,
             cluster_id=name.folder.cluster_id,
             cluster_name=manifest.cluster_name,
-            revision=manifest.revision,
-            taken_at=manifest.taken_at,
+            revision=point.revision,
+            taken_at=point.reached_at,
         )
+
+    async def _end_of_log(
+        self,
+        name: SnapshotName,
+        manifest: Manifest,
+        logged: int | None,
+        log: Sequence[LogObject] | None,
+    ) -> Point:
+        """
+        :param logged: the revision that the heartbeat says the log has reached.
+        :raises LogBroken: the store is known to have held more than can be restored.
+        """
+        if log is not None:
+            with suppress(LogBroken):  # the log of a live cluster has moved since
+                own = [each for each in log if each.name.folder == name.folder]
+                return newest_point(name, manifest, own, logged)
+        listed = await list_log(self._store, name.folder, manifest.revision)
+        return newest_point(name, manifest, listed, logged)
 
     def _check_listed(
         self, catalogue: Catalogue, folder: ClusterFolder, content: bytes | None
@@ -221,9 +259,23 @@ class StoreSurvey:
 
 
 def _cluster(
-    catalogue: Catalogue, folder: ClusterFolder, content: bytes | None
+    catalogue: Catalogue,
+    best: NewestBackup | None,
+    folder: ClusterFolder,
+    content: bytes | None,
 ) -> StoredCluster:
     beat, newest = _unverified(folder, content), catalogue.newest_in(folder)
+    saved, written_at = (
+        0 if newest is None else newest.revision,
+        _last_write_at(beat, newest),
+    )
+    if (
+        best is not None
+        and best.source.revision
+        and best.source.snapshot == str(newest)
+    ):
+        saved = best.source.revision
+        written_at = max(filter(None, (written_at, best.taken_at)))
     return StoredCluster(
         lineage=folder.lineage,
         generation=folder.generation,
@@ -231,11 +283,11 @@ def _cluster(
         voters=() if beat is None else tuple(beat.members),
         instances=() if beat is None else beat.instances,
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
-        revision=max(beat.revision if beat else 0, newest.revision if newest else 0),
-        backup_revision=0 if newest is None else newest.revision,
+        revision=max(beat.revision if beat else 0, saved),
+        backup_revision=saved,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
-        last_write_at=_last_write_at(beat, newest),
+        last_write_at=written_at,
     )
 
 

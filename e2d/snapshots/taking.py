@@ -218,15 +218,23 @@ class SnapshotTaker:
         folder = state.folder
         generation = catalogue.generation_of(folder, state.revision)
         if generation != folder.generation:
-            before, after = (
-                encode_lineage(folder.lineage, each)
-                for each in (folder.generation, generation)
-            )
-            as_read = Compare(LINEAGE, CompareTarget.VALUE, CompareResult.EQUAL, before)
-            await self._client.transact([as_read], [Put(LINEAGE, after)], [])
+            await self.begin_generation(folder, generation)
             state = await self._read_state()
         self._checked_folder = state.folder
         return state
+
+    async def begin_generation(self, folder: ClusterFolder, generation: int) -> None:
+        """
+        Give a cluster that was restored by hand another folder, unless it has one.
+
+        :raises EtcdError: etcd failed.
+        """
+        before, after = (
+            encode_lineage(folder.lineage, each)
+            for each in (folder.generation, generation)
+        )
+        as_read = Compare(LINEAGE, CompareTarget.VALUE, CompareResult.EQUAL, before)
+        await self._client.transact([as_read], [Put(LINEAGE, after)], [])
 
     async def _read_state(self) -> ClusterState:
         """See Note [What a snapshot holds at least]."""

@@ -299,7 +299,7 @@ def _snapshots(report: Report) -> Snapshots | None:
         age = (report.at - last.taken_at).total_seconds()
         newest = NewestSnapshot(**asdict(Snapshot.of(last)), age_seconds=age)
     drill = None if own.drill is None else _drill(own.drill, report.at)
-    return Snapshots(**{**asdict(own), "drill": drill}, newest=newest)
+    return Snapshots(**{**asdict(own, recurse=False), "drill": drill}, newest=newest)
 
 
 def _drill(drill: DrillReport, now: datetime) -> Drill:

@@ -176,6 +176,23 @@ class DrillReport:
 
 
 @frozen(kw_only=True)
+class ChangeLogReport:
+    """
+    The change log. All is None unless this node writes it.
+
+    :param revision: up to which the changes are stored.
+    :param lag_seconds: the age of the oldest change that may not be; 0 if none.
+    :param problem: why it has fallen behind.
+    :param merge_problem: why its objects were not merged or removed.
+    """
+
+    revision: int | None = None
+    lag_seconds: float | None = None
+    problem: str | None = None
+    merge_problem: str | None = None
+
+
+@frozen(kw_only=True)
 class SnapshotReport:
     """
     What this node does about the cluster's snapshots.
@@ -191,6 +208,7 @@ class SnapshotReport:
     :param prune_problem: why old ones were not removed; None also if the store is set
         up to keep them all.
     :param blind: whether they are encrypted with a key that this node doesn't have.
+    :param changes: None: the change log is switched off.
     :param drill: None: drills are switched off.
     """
 
@@ -203,6 +221,7 @@ class SnapshotReport:
     last_seconds: float | None = None
     prune_problem: str | None = None
     blind: bool = False
+    changes: ChangeLogReport | None = None
     drill: DrillReport | None = None
 
 

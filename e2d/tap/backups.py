@@ -6,6 +6,7 @@ import os
 import secrets
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
+from math import ceil
 
 from attrs import evolve, frozen
 
@@ -14,11 +15,23 @@ from e2d.archive.retention import RetentionPolicy
 from e2d.cluster.drills import drill_warnings
 from e2d.cluster.snapshots import snapshots_are_late
 from e2d.config.configuration import Configuration
+from e2d.config.quantities import DAY
 from e2d.etcd.client.access import etcd_login, own_etcd_address, own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.interfaces import Command, IDaemonReactor, IEtcdClient, ILoop, ISnapshotStore
+from e2d.interfaces import (
+    Command,
+    IChangeSource,
+    IDaemonReactor,
+    IEtcdClient,
+    ILoop,
+    ISnapshotStore,
+)
 from e2d.jobs import JobRunner
 from e2d.services import ResourceService
+from e2d.snapshots.changes.recording import Recorder
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.spool import Spool
+from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.workspace import remove_leftovers
@@ -34,7 +47,7 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.work_directory import WorkDirectory
-from e2d.status.report import Report, SnapshotReport
+from e2d.status.report import ChangeLogReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.drills import drill_directory, drill_schedule, make_drill
 from e2d.tap.etcd import wall_clock
@@ -63,6 +76,7 @@ class BackupParts(Feature):
     snapshots: SnapshotService
     _heartbeats: HeartbeatService
     _drills: DrillService
+    _changes: ChangeLogService | None = None
 
     def store_fails(self) -> bool:
         """Whether the last heartbeat could not be written."""
@@ -70,7 +84,10 @@ class BackupParts(Feature):
 
     def report(self, report: Report) -> Report:
         """Add snapshots and drills."""
-        own = evolve(self.snapshots.report(), drill=self._drills.report())
+        changes = None if self._changes is None else self._changes.report()
+        own = evolve(
+            self.snapshots.report(), changes=changes, drill=self._drills.report()
+        )
         return evolve(report, snapshots=own)
 
     def warnings(self) -> Iterator[StatusWarning]:
@@ -79,6 +96,12 @@ class BackupParts(Feature):
         yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
         if (why := own.prune_problem) is not None:
             text = f"old snapshots were not removed: {why}"
+            yield StatusWarning(WarningCode.RETENTION, text)
+        changes = ChangeLogReport() if self._changes is None else self._changes.report()
+        if (why := changes.problem) is not None:
+            yield StatusWarning(WarningCode.BACKUP, f"the change log is behind: {why}")
+        if (why := changes.merge_problem) is not None:
+            text = f"the objects of the change log were not merged: {why}"
             yield StatusWarning(WarningCode.RETENTION, text)
         if drill is not None:
             yield from coded(WarningCode.DRILL, *drill_warnings(drill.record))
@@ -104,7 +127,7 @@ class BackupParts(Feature):
 def backup_parts(
     reactor: IDaemonReactor,
     current: Callable[[], Configuration],
-    client: IEtcdClient,
+    client: EtcdClient,
     jobs: JobRunner,
     loop: ILoop,
 ) -> BackupParts:
@@ -135,6 +158,7 @@ def backup_parts(
             nonce=secrets.token_bytes,
             cluster_name=configuration.cluster_name,
             interval=heartbeat_interval(configuration.snapshot.interval),
+            logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,
         content=duties.heartbeat_content,
@@ -150,6 +174,11 @@ def backup_parts(
         url=url,
         interval=configuration.snapshot.interval,
     )
+    changes = None
+    if configuration.snapshot.continuous.enabled:
+        changes = make_change_log(
+            configuration, client, store, pool, taker, snapshots, duties
+        )
     directory = drill_directory(configuration)
     drills = DrillService(
         clock=reactor,
@@ -179,6 +208,7 @@ def backup_parts(
         ResourceService(store_pool.threads.start, store_pool.stop),
         heartbeats,
         snapshots,
+        *(() if changes is None else (changes,)),
         drills,
     )
     return BackupParts(
@@ -190,6 +220,52 @@ def backup_parts(
         snapshots,
         heartbeats,
         drills,
+        changes,
+    )
+
+
+def make_change_log(
+    configuration: Configuration,
+    client: IChangeSource,
+    store: ISnapshotStore,
+    pool: SnapshotThreads,
+    taker: SnapshotTaker,
+    snapshots: SnapshotService,
+    duties: SnapshotDuties,
+) -> ChangeLogService:
+    """Make the part that stores the changes between snapshots."""
+    settings = configuration.snapshot.continuous
+    spool = Spool(
+        os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")
+    )
+    keys = partial(load_keys, configuration, secrets.token_bytes)
+    return ChangeLogService(
+        clock=pool.reactor,
+        wall_clock=wall_clock,
+        store=store,
+        recorder=Recorder(
+            clock=pool.reactor,
+            wall_clock=wall_clock,
+            source=client,
+            spool=spool,
+            keys=keys,
+            run_in_pool=pool.run,
+            nonce=secrets.token_bytes,
+        ),
+        spool=spool,
+        upkeep=LogUpkeep(
+            store=store,
+            keys=keys,
+            run_in_pool=pool.run,
+            wall_clock=wall_clock,
+            may_prune=duties.may_prune,
+            keep=settings.keep,
+        ),
+        taker=taker,
+        snapshots=snapshots,
+        run_in_pool=pool.run,
+        folder=duties.log_folder,
+        interval=settings.interval,
     )
 
 
@@ -213,7 +289,12 @@ def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:
         daily=retention.daily,
         weekly=retention.weekly,
     )
-    return Pruner(store, policy)
+    continuous = configuration.snapshot.continuous
+    if not continuous.enabled:
+        return Pruner(store, policy)
+    # The log is cut only at a snapshot that has outlived the time that is kept.
+    daily = max(policy.daily, ceil(continuous.keep / DAY) + 2)
+    return Pruner(store, evolve(policy, daily=daily), partial(log_bases, store))
 
 
 def make_taker(

@@ -88,6 +88,9 @@ class LazyRestorer:
                 threads=threads,
                 tools=make_tools(reactor, configuration, pool, run_in_pool=threads.run),
                 work=self.work,
+                quota_bytes=EtcdSettings.from_configuration(
+                    configuration, self.work.data_directory
+                ).quota_bytes,
                 store=make_store(configuration, threads.run) if has_store else None,
                 keys=partial(
                     load_keys, configuration, secrets.token_bytes, only_to_open=True

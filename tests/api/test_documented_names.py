@@ -19,6 +19,7 @@ from e2d.api.resources import ReadHandlers
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.model import CertificateExpiry, Pause
 from e2d.status.report import (
+    ChangeLogReport,
     Decision,
     DiscoveryReport,
     DrillReport,
@@ -67,7 +68,11 @@ def complete_report() -> Report:
         ),
         ring=evolve(report.ring, clashes=(clash,), traffic=traffic),
         snapshots=SnapshotReport(
-            drill=DrillReport(), store="file:///b/", interval=60.0, last_seconds=1.0
+            changes=ChangeLogReport(revision=9, lag_seconds=0.5),
+            drill=DrillReport(),
+            store="file:///b/",
+            interval=60.0,
+            last_seconds=1.0,
         ),
         recovery=RecoveryReport(generation=2),
         space=SpaceReport(quota_bytes=9, disk_free_bytes=9, members=(sizes,)),

@@ -192,8 +192,10 @@ def describe_source(
         return "the given snapshot file"
     newest = situation.recovery.store.newest
     if newest is None or newest.source != source or newest.taken_at is None:
-        return f"snapshot {source.version}"
+        return source.title
     age = duration_text(
         (situation.observation.now_at - newest.taken_at).total_seconds()
     )
-    return f"snapshot {source.version} (revision {newest.revision}, {age} old)"
+    if source.revision is not None:
+        return f"{source.title} ({age} old)"
+    return f"{source.title} (revision {newest.revision}, {age} old)"

@@ -383,7 +383,8 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         yield f"With this command, {view.local.name} will restore {source}."
         known = view.highest_revision
         seen = f"; the highest revision known is {known}" if known else ""
-        yield f"Will be lost: every write after that snapshot{seen}."
+        what = "snapshot" if order.snapshot.revision is None else "revision"
+        yield f"Will be lost: every write after that {what}{seen}."
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
             yield (

@@ -131,10 +131,7 @@ def describe_recovery(step: RecoveryStep) -> str:
 def _describe_job(request: JobRequest) -> str:
     match request:
         case RestoreRequest(source=SnapshotSource() as source):
-            line = (
-                f"fetch snapshot {source.version}, and restore it into a working"
-                " directory"
-            )
+            line = f"fetch {source.title}, and restore it into a working directory"
         case RestoreRequest():
             line = "make a snapshot from a copy of this node's data, and restore it"
         case DiscardRestore():

@@ -223,6 +223,30 @@ class Drills:
 
 
 @frozen(kw_only=True)
+class Continuous:
+    """The change log."""
+
+    enabled: bool = key(
+        "snapshot.continuous.enabled",
+        Boolean(),
+        default=False,
+        about="Whether the changes between snapshots are stored too.",
+    )
+    interval: float = key(
+        "snapshot.continuous.interval",
+        Duration(minimum=0.2, maximum=60.0),
+        default=1.0,
+        about="How often they are stored, if there are any.",
+    )
+    keep: float = key(
+        "snapshot.continuous.keep",
+        Duration(minimum=60.0),
+        default=86400.0,
+        about="For how long each revision can be restored.",
+    )
+
+
+@frozen(kw_only=True)
 class S3Options:
     """How a bucket is reached; None is what ``boto3`` finds by itself."""
 
@@ -320,6 +344,7 @@ class Snapshots:
         "is needed.",
     )
     retention: Retention
+    continuous: Continuous
     drill: Drills
     s3: S3Options
     key_files: tuple[str, ...] = key(

@@ -235,6 +235,8 @@ class Connection:
         fields: Fields,
         read_piece: Callable[[GrpcStream], Reply],
         metadata: Metadata = (),
+        *,
+        token_works: bool = False,
     ) -> PullStream:
         """
         Open a stream.
@@ -243,10 +245,12 @@ class Connection:
         new one.
 
         :param read_piece: reads the next piece; called in the pool.
+        :param token_works: a call has just succeeded, so etcd is spared a login.
         """
         session = self._session
         if session is not None:
-            await session.renew(session.token)
+            if not token_works:
+                await session.renew(session.token)
             metadata = (*session.metadata, *metadata)
         channel = await self._open_channel()
         stream = channel.stream(method, fields, metadata)

@@ -19,6 +19,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
+from e2d.etcd.client.changes import read_changes
 from e2d.etcd.client.connection import (
     ClientTLS,
     Connection,
@@ -48,6 +49,7 @@ from e2d.interfaces import (
     EtcdRefused,
     EtcdUnavailable,
     IByteSource,
+    IChangeSource,
     IDaemonReactor,
     IEtcdClient,
     IWatch,
@@ -64,15 +66,20 @@ from e2d.model import (
     MemberID,
     Revision,
 )
+from e2d.model.changes import Changes
 from e2d.rpc import methods
+from e2d.rpc.errors import is_compacted
 from e2d.rpc.methods import Fields, Method, Reply
 
 _MAX_PAGE = 10_000
 _PROBE_KEY = b"/.e2d/"
 """The key that is read to prove quorum, whether it exists or not."""
 
+_TOO_LARGE = "message larger than max"
+"""How gRPC refuses a message above ``grpc.max_receive_message_length``."""
 
-@implementer(IEtcdClient)
+
+@implementer(IEtcdClient, IChangeSource)
 class EtcdClient:
     """
     A client of one member.
@@ -319,6 +326,48 @@ class EtcdClient:
     async def close(self) -> None:
         """`IEtcdClient.close`."""
         await self._connection.close()
+
+    # -- the change log ---------------------------------------------------------
+
+    async def revision(self) -> int:
+        """``KV.Range``."""
+        reply = await self._call(methods.RANGE, {"key": _PROBE_KEY})
+        return int(reply.header.revision)
+
+    async def changes(self, first: int, last: int, most_bytes: int) -> Changes:
+        """``Watch.Watch``, until it has caught up."""
+        request = {"key": b"\0", "range_end": b"\0", "start_revision": first}
+        stream = await self._connection.open_stream(
+            methods.WATCH,
+            {"create_request": request},
+            lambda messages: read_changes(messages, last, most_bytes, first),
+            token_works=True,
+        )
+        try:
+            found: Changes = await stream.receive(self._timeouts.stall)
+        except EtcdUnavailable as error:
+            if _TOO_LARGE in str(error):
+                raise EtcdRefused("RESOURCE_EXHAUSTED", str(error)) from None
+            raise
+        finally:
+            stream.stop()
+        return found
+
+    async def has_history(self, revision: int) -> bool:
+        """``KV.Range``."""
+        fields = {"key": _PROBE_KEY, "revision": max(1, revision), "serializable": True}
+        try:
+            await self._call(methods.RANGE, fields)
+        except EtcdRefused as error:
+            if is_compacted(error.message):
+                return False
+            raise
+        return True
+
+    async def granted_ttl(self, lease: LeaseID) -> int:
+        """``Lease.LeaseTimeToLive``."""
+        reply = await self._call(methods.LEASE_TIME_TO_LIVE, {"ID": lease})
+        return int(reply.grantedTTL)
 
     # -- calls ------------------------------------------------------------------
 

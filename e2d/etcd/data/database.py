@@ -22,7 +22,7 @@ from itertools import islice
 
 from attrs import frozen
 
-from e2d.etcd.data.bbolt import BboltError, Database, open_database
+from e2d.archive.bbolt import BboltError, Database, open_database
 from e2d.etcd.data.membership import (
     attributes_of,
     has_v2_requests,

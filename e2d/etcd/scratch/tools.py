@@ -10,7 +10,7 @@ from attrs import define, field
 
 from zope.interface import implementer
 
-from e2d.etcd.data.bbolt import BboltError
+from e2d.archive.bbolt import BboltError
 from e2d.etcd.data.database import (
     DatabaseSummary,
     DataFormat,

@@ -99,7 +99,8 @@ class Drill:
         """Find a backup in the store as a restore would, and `run` a drill on it."""
 
         async def find_and_try() -> DrillResult:
-            fetcher = SnapshotFetcher(self._store, await self._run_in_pool(self._keys))
+            keys = await self._run_in_pool(self._keys)
+            fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._run_in_pool)
             return await self._try(fetcher, await fetcher.choose(str(name)), report)
 
         return await self._within_limits(name.version, find_and_try())

@@ -12,8 +12,9 @@ the limits below bound the work: depth of the tree, number of pages, and size of
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 
-from attrs import define, field, frozen
+from attrs import define, frozen
 
 from e2d.archive.bbolt_layout import (
     BRANCH_ELEMENT,
@@ -40,8 +41,15 @@ _MAXIMUM_PAGES = 256
 _MAXIMUM_PAGE_BYTES = 4 * 1024 * 1024
 """Of one page with its overflow pages."""
 
+_LARGE_PAGE_BYTES = 256 * 1024 * 1024
+"""Of a leaf of the history, which has up to four values of any size that etcd takes."""
+
 Read = Callable[[int, int], bytes]
 """``read(offset, size)`` returns so many bytes, or fewer at the end of the file."""
+
+
+Entry = tuple[bytes, int]
+"""An element of a branch: the first key below it, and the page there."""
 
 
 class BboltError(Exception):
@@ -62,8 +70,40 @@ class Database:
     """The content of a bbolt file as of one transaction. Made by `open_database`."""
 
     _read: Read
-    _meta: Meta
-    _pages_left: int = field(default=_MAXIMUM_PAGES, init=False)
+    meta: Meta
+    _pages_left: int = _MAXIMUM_PAGES
+    _page_bytes: int = _MAXIMUM_PAGE_BYTES
+
+    def buckets(self) -> dict[bytes, bytes]:
+        """
+        The values of the top-level buckets, by their names.
+
+        :raises BboltError: a page that was read is damaged.
+        """
+        pairs = self._walk(self._page(self.meta.root), 0, None)
+        return {each.key: each.value for each in pairs if each.is_bucket}
+
+    def right_edge(self, bucket: bytes) -> list[list[Entry]]:
+        """
+        The last branch of each level of a top-level bucket, the lowest first.
+
+        Each lacks the entry of the one before it. No leaf is read.
+
+        :raises BboltError: a page that was read is damaged.
+        """
+        value = self._find_bucket(bucket) or bytes(BUCKET.size)
+        number, _ = BUCKET.unpack(_slice(value, 0, BUCKET.size))
+        levels: list[list[Entry]] = []
+        while number and PAGE.unpack(self._part(number, 0, PAGE.size))[1] & BRANCH_PAGE:
+            page = self._page(number)
+            entries = list(_entries(page, PAGE.unpack_from(page)[2]))
+            if not entries or len(levels) > _MAXIMUM_DEPTH:
+                raise BboltError(f"database page {number} is not a valid branch")
+            if levels:
+                levels[0].pop()
+            levels.insert(0, entries)
+            number = entries[-1][1]
+        return levels
 
     def pairs(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """
@@ -85,12 +125,22 @@ class Database:
         :return: None if the bucket is empty, or there is none.
         :raises BboltError: a page that was read is damaged.
         """
+        last = self._last(bucket)
+        return None if last is None else last[0]
+
+    def last_pair(self, bucket: bytes) -> tuple[bytes, bytes] | None:
+        """As `last_key`, with the value."""
+        last = self._last(bucket)
+        return None if last is None else (last[0], last[1]())
+
+    def _last(self, bucket: bytes) -> tuple[bytes, Callable[[], bytes]] | None:
         value = self._find_bucket(bucket)
         if value is None:
             return None
         number, _ = BUCKET.unpack(_slice(value, 0, BUCKET.size))
         if not number:
-            return max((key for key, _ in self.pairs(bucket)), default=None)
+            pair = max(self.pairs(bucket), default=None)
+            return None if pair is None else (pair[0], lambda: pair[1])
         for _ in range(_MAXIMUM_DEPTH):
             own_number, flags, count, _ = PAGE.unpack(self._part(number, 0, PAGE.size))
             if own_number != number or flags not in {LEAF_PAGE, BRANCH_PAGE}:
@@ -100,22 +150,24 @@ class Database:
             if flags == LEAF_PAGE:
                 at = PAGE.size + (count - 1) * LEAF_ELEMENT.size
                 element = self._part(number, at, LEAF_ELEMENT.size)
-                _, position, key_size, _ = LEAF_ELEMENT.unpack(element)
-                return self._part(number, at + position, key_size)
+                _, position, key_size, value_size = LEAF_ELEMENT.unpack(element)
+                at += position
+                key = self._part(number, at, key_size)
+                return key, partial(self._part, number, at + key_size, value_size)
             number = _children(self._page(number), count, None)[-1]
         raise BboltError("the database's tree of pages is too deep")
 
     def _find_bucket(self, name: bytes) -> bytes | None:
-        pairs = self._walk(self._page(self._meta.root), 0, name)
+        pairs = self._walk(self._page(self.meta.root), 0, name)
         return next(
             (each.value for each in pairs if each.is_bucket and each.key == name), None
         )
 
     def _part(self, number: int, at: int, size: int) -> bytes:
         """Read some bytes of a page or of its overflow pages."""
-        if number >= self._meta.page_count or size > _MAXIMUM_PAGE_BYTES:
+        if number >= self.meta.page_count or size > self._page_bytes:
             raise BboltError(f"database page {number} is out of bounds")
-        return _slice(self._read(number * self._meta.page_size + at, size), 0, size)
+        return _slice(self._read(number * self.meta.page_size + at, size), 0, size)
 
     def _bucket(self, value: bytes) -> bytes:
         if len(value) < BUCKET.size:
@@ -125,8 +177,8 @@ class Database:
 
     def _page(self, number: int) -> bytes:
         """Read a page together with its overflow pages."""
-        size = self._meta.page_size
-        if not _FIRST_PAGE <= number < self._meta.page_count:
+        size = self.meta.page_size
+        if not _FIRST_PAGE <= number < self.meta.page_count:
             raise BboltError(f"database page {number} is out of bounds")
         self._pages_left -= 1
         if self._pages_left < 0:
@@ -138,7 +190,7 @@ class Database:
         if own_number != number:
             raise BboltError(f"database page {number} has an invalid header")
         whole = (overflow + 1) * size
-        if whole > _MAXIMUM_PAGE_BYTES:
+        if whole > self._page_bytes:
             raise BboltError(f"database page {number} is too long")
         if overflow:
             page = self._read(number * size, whole)
@@ -166,10 +218,11 @@ class Database:
             raise BboltError("a database page is neither a leaf nor a branch")
 
 
-def open_database(read: Read) -> Database:
+def open_database(read: Read, *, whole: bool = False) -> Database:
     """
     Open the newest complete state of a file.
 
+    :param whole: whether any number of pages may be read, and not only a few.
     :raises BboltError: neither of the two meta pages is valid.
     """
     metas = [parse_meta(read(0, META_BYTES))]
@@ -184,7 +237,10 @@ def open_database(read: Read) -> Database:
         raise BboltError(
             "the file has no valid meta page: it is not a bbolt database, or is damaged"
         )
-    return Database(read, max(valid, key=lambda meta: meta.transaction))
+    newest = max(valid, key=lambda meta: meta.transaction)
+    if not whole:
+        return Database(read, newest)
+    return Database(read, newest, _MAXIMUM_PAGES + newest.page_count, _LARGE_PAGE_BYTES)
 
 
 def _slice(page: bytes, start: int, size: int) -> bytes:
@@ -206,12 +262,16 @@ def _leaf(page: bytes, count: int) -> Iterator[_Pair]:
 def _children(page: bytes, count: int, wanted: bytes | None) -> list[int]:
     """The child pages of a branch, or only the one that may have the wanted key."""
     children: list[int] = []
-    for index in range(count):
-        at = PAGE.size + index * BRANCH_ELEMENT.size
-        element = _slice(page, at, BRANCH_ELEMENT.size)
-        position, key_size, child = BRANCH_ELEMENT.unpack(element)
-        key = _slice(page, at + position, key_size)
+    for key, child in _entries(page, count):
         if wanted is not None and key > wanted:
             break
         children.append(child)
     return children if wanted is None else children[-1:]
+
+
+def _entries(page: bytes, count: int) -> Iterator[Entry]:
+    for index in range(count):
+        at = PAGE.size + index * BRANCH_ELEMENT.size
+        element = _slice(page, at, BRANCH_ELEMENT.size)
+        position, key_size, child = BRANCH_ELEMENT.unpack(element)
+        yield _slice(page, at + position, key_size), child

@@ -1,0 +1,185 @@
+"""
+Adds rows to a bbolt file that no process has open, in bounded memory.
+
+No page is changed. New leaves go behind the last page, followed by new versions of the
+branches above them, and by a new root. Then both meta pages are written, without a
+freelist: bbolt finds the pages that nothing refers to when it opens the file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from attrs import define, evolve, field
+
+from e2d.archive.bbolt import BboltError, Database, Entry, Read, open_database
+from e2d.archive.bbolt_layout import (
+    BRANCH_ELEMENT,
+    BRANCH_PAGE,
+    BUCKET,
+    BUCKET_VALUE,
+    LEAF_ELEMENT,
+    LEAF_PAGE,
+    NO_FREELIST,
+    PAGE,
+    encode_meta,
+)
+
+Write = Callable[[int, bytes], None]
+"""``write(offset, data)`` writes all of the data."""
+
+Row = tuple[bytes, bytes]
+
+_BUFFER_BYTES = 1024 * 1024
+
+_BRANCH_KEY_BYTES = 18
+"""The longest key in etcd's large buckets: the revision of a delete."""
+
+
+@define(eq=False)
+class Tree:
+    """
+    The right edge of one bucket's tree, to which rows are added in their order.
+
+    :param levels: the entries of the unwritten branches, the lowest first.
+    """
+
+    _file: BboltWriter
+    _levels: list[list[Entry]] = field(factory=list)
+    _rows: list[Row] = field(factory=list, init=False)
+    _leaf_bytes: int = field(default=PAGE.size, init=False)
+
+    def add(self, rows: Iterable[Row]) -> None:
+        """Add rows whose keys are greater than all before."""
+        page_size = self._file.page_size
+        for row in rows:
+            size = LEAF_ELEMENT.size + len(row[0]) + len(row[1])
+            if self._rows and self._leaf_bytes + size > page_size:
+                self._write_leaf()
+            self._rows.append(row)
+            self._leaf_bytes += size
+
+    def finish(self) -> int:
+        """Write the rest, and return the root page."""
+        if self._rows or not self._levels:
+            self._write_leaf()
+        depth = 0
+        while len(self._levels[depth]) > 1 or depth + 1 < len(self._levels):
+            self._write_branch(depth, len(self._levels[depth]))
+            depth += 1
+        return self._levels[depth][0][1]
+
+    def _write_leaf(self) -> None:
+        rows, self._rows, self._leaf_bytes = self._rows, [], PAGE.size
+        self._enter(0, (rows[0][0] if rows else b"", self._file.write_leaf(rows)))
+
+    def _enter(self, depth: int, entry: Entry) -> None:
+        if depth == len(self._levels):
+            self._levels.append([])
+        self._levels[depth].append(entry)
+        element = BRANCH_ELEMENT.size + _BRANCH_KEY_BYTES
+        most = (self._file.page_size - PAGE.size) // element
+        # Two stay: bbolt panics when it rebalances below a branch with one child.
+        if len(self._levels[depth]) > most:
+            self._write_branch(depth, len(self._levels[depth]) - 2)
+
+    def _write_branch(self, depth: int, count: int) -> None:
+        level = self._levels[depth]
+        entries, level[:] = level[:count], level[count:]
+        self._enter(depth + 1, (entries[0][0], self._file.write_branch(entries)))
+
+
+@define(eq=False)
+class BboltWriter:
+    """
+    One transaction. Nothing of it counts before `commit`. Made by `open_for_writing`.
+
+    Its methods raise `BboltError` if the file is damaged.
+
+    :ivar old: the content before the transaction.
+    """
+
+    old: Database
+    _write: Write
+    _buckets: dict[bytes, bytes]
+    _next_page: int
+    _buffer: bytearray = field(factory=bytearray, init=False)
+    _trees: dict[bytes, Tree] = field(factory=dict, init=False)
+
+    @property
+    def page_size(self) -> int:
+        """In bytes."""
+        return self.old.meta.page_size
+
+    def append_to(self, bucket: bytes) -> Tree:
+        """Continue a top-level bucket behind its last row."""
+        if bucket not in self._buckets:
+            raise BboltError(f"the database has no bucket {bucket.decode()}")
+        edge = self.old.right_edge(bucket)
+        tree = self._trees[bucket] = Tree(self, edge)
+        if not edge:  # it is too small to have branches
+            tree.add(self.old.pairs(bucket))
+        return tree
+
+    def replace(self, bucket: bytes) -> Tree:
+        """Begin a top-level bucket again, without its rows."""
+        tree = self._trees[bucket] = Tree(self)
+        return tree
+
+    def commit(self) -> int:
+        """Write what is left, and return the size of the database in bytes."""
+        for name, tree in self._trees.items():
+            self._buckets[name] = BUCKET.pack(tree.finish(), 0)
+        root = self.write_leaf(sorted(self._buckets.items()), BUCKET_VALUE)
+        self._flush()
+        old = self.old.meta
+        new = evolve(old, root=root, freelist=NO_FREELIST, page_count=self._next_page)
+        for transaction in (old.transaction + 1, old.transaction + 2):
+            page = encode_meta(evolve(new, transaction=transaction))
+            self._write(transaction % 2 * self.page_size, page)
+        return self._next_page * self.page_size
+
+    def write_leaf(self, rows: Sequence[Row], flags: int = 0) -> int:
+        """Write a leaf, and return its page."""
+        elements, position = [], LEAF_ELEMENT.size * len(rows)
+        for key, value in rows:
+            elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
+            position += len(key) + len(value) - LEAF_ELEMENT.size
+        content = [part for row in rows for part in row]
+        return self._write_page(LEAF_PAGE, elements, content)
+
+    def write_branch(self, entries: Sequence[Entry]) -> int:
+        """Write a branch, and return its page."""
+        elements, position = [], BRANCH_ELEMENT.size * len(entries)
+        for key, page in entries:
+            elements.append(BRANCH_ELEMENT.pack(position, len(key), page))
+            position += len(key) - BRANCH_ELEMENT.size
+        return self._write_page(BRANCH_PAGE, elements, [key for key, _ in entries])
+
+    def _write_page(
+        self, flags: int, elements: Sequence[bytes], content: Sequence[bytes]
+    ) -> int:
+        body = b"".join([*elements, *content])
+        pages = -(-(PAGE.size + len(body)) // self.page_size)
+        number = self._next_page
+        self._next_page += pages
+        self._buffer += PAGE.pack(number, flags, len(elements), pages - 1)
+        self._buffer += body.ljust(pages * self.page_size - PAGE.size, b"\0")
+        if len(self._buffer) >= _BUFFER_BYTES:
+            self._flush()
+        return number
+
+    def _flush(self) -> None:
+        end = self._next_page * self.page_size
+        self._write(end - len(self._buffer), bytes(self._buffer))
+        self._buffer.clear()
+
+
+def open_for_writing(read: Read, write: Write) -> BboltWriter:
+    """
+    Begin a transaction. The caller cuts the file to the size that `commit` returns.
+
+    :raises BboltError: it is no bbolt file, or is damaged.
+    """
+    old = open_database(read, whole=True)
+    return BboltWriter(old, write, old.buckets(), old.meta.page_count)

@@ -1,0 +1,123 @@
+"""
+Applies segments of the change log to the database of a snapshot.
+
+etcd keeps each change as a row of the bucket ``key``, ordered by revision. So the rows
+of later revisions only have to be appended. The keys and values are those of etcd's
+``server/storage/mvcc/revision.go`` and ``server/lease/leasepb``.
+"""
+
+from __future__ import annotations
+
+import heapq
+import struct
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
+
+from attrs import define, field
+
+from e2d.archive.bbolt_writer import BboltWriter, Row, Tree
+from e2d.archive.errors import ArchiveError
+from e2d.archive.segments import Segment, fingerprint
+from e2d.model.changes import Change
+
+GONE_LEASE_SECONDS = 60
+"""The TTL of a lease that had ended when e2d asked. Without one, keys never expire."""
+
+_REVISION = struct.Struct(">QcQ")
+_LEASE_ID = struct.Struct(">q")
+
+
+@define(eq=False)
+class Replay:
+    """
+    Brings a database from its revision to a later one. Segments may overlap.
+
+    :param file: None to only check the segments.
+    :param target: the revision at which to stop.
+    :ivar revision: how far the database is.
+    """
+
+    _file: BboltWriter | None
+    revision: int
+    target: int
+    _fingerprint: bytes | None = field(default=None, init=False)
+    _leases: dict[int, int] = field(factory=dict, init=False)
+    _keys: Tree | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        if self._file is None:
+            return
+        self._keys = self._file.append_to(b"key")
+        key, row = self._file.old.last_pair(b"key") or (b"", b"")
+        if len(key) == _REVISION.size:  # not a delete
+            last = Change(_REVISION.unpack(key)[0], False, row)
+            self._fingerprint = fingerprint([last], self.revision)
+
+    def needs(self, segment: Segment) -> bool:
+        """Whether a segment has revisions that are still to be applied."""
+        return self.revision < min(self.target, segment.header.end.revision)
+
+    def apply(self, segment: Segment, data_key: bytes | None) -> None:
+        """
+        Apply what is new in a segment that it `needs`.
+
+        :raises ArchiveError: it is damaged, or does not follow. Nothing was applied.
+        """
+        start, end = segment.header.start, segment.header.end
+        if start.revision > self.revision:
+            raise ArchiveError(f"it begins only after revision {start.revision}")
+        records = segment.open(data_key)
+        changes = records.changes
+        revisions = [revision for revision, _ in groupby(changes, itemgetter(0))]
+        if not _counts_up(revisions, start.revision + 1, end.revision):
+            raise ArchiveError("it does not have the revisions that its header states")
+        follows = start.revision == self.revision
+        known = records.follows if follows else fingerprint(changes, self.revision)
+        if known and self._fingerprint and known != self._fingerprint:
+            raise ArchiveError(
+                f"it continues another history, whose revision {self.revision} differs"
+            )
+        last = min(self.target, end.revision)
+        if self._keys is not None:
+            self._keys.add(_rows(changes, self.revision, last))
+            self._leases |= records.leases
+        self.revision, self._fingerprint = last, fingerprint(changes, last)
+
+    def finish(self) -> int:
+        """Write the leases, and return the size of the database in bytes."""
+        assert self._file is not None
+        if self._leases:
+            new = sorted(_lease_row(*each) for each in self._leases.items())
+            merged = heapq.merge(self._file.old.pairs(b"lease"), new, key=itemgetter(0))
+            # The snapshot's own row comes first: it also knows leases that have ended.
+            rows = (next(same) for _, same in groupby(merged, itemgetter(0)))
+            self._file.replace(b"lease").add(rows)
+        return self._file.commit()
+
+
+def _counts_up(revisions: Sequence[int], first: int, last: int) -> bool:
+    whole = len(revisions) == last - first + 1
+    return whole and all(each == first + n for n, each in enumerate(revisions))
+
+
+def _rows(changes: Sequence[Change], after: int, last: int) -> Iterator[Row]:
+    for revision, same in groupby(changes, itemgetter(0)):
+        if after < revision <= last:
+            for position, (_, is_delete, row) in enumerate(same):
+                key = _REVISION.pack(revision, b"_", position)
+                yield (key + b"t" if is_delete else key), row
+
+
+def _lease_row(lease: int, ttl: int) -> Row:
+    seconds = ttl if ttl > 0 else GONE_LEASE_SECONDS
+    return _LEASE_ID.pack(lease), b"\x08%b\x10%b" % (_varint(lease), _varint(seconds))
+
+
+def _varint(number: int) -> bytes:
+    """https://protobuf.dev/programming-guides/encoding/#varints"""
+    rest, encoded = number % (1 << 64), bytearray()
+    while rest >> 7:
+        encoded.append(rest & 0x7F | 0x80)
+        rest >>= 7
+    return bytes([*encoded, rest])

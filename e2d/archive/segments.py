@@ -1,0 +1,344 @@
+r"""
+The segments of the change log: each holds some whole revisions of one cluster.
+
+Note [The format of a segment]
+------------------------------
+::
+
+    "e2d changes 1\n"
+    length of the header   4 bytes, big endian
+    header                 JSON, signed like a manifest; see `Header`
+    payload                records, compressed by zstd, and encrypted if there are keys
+
+A record is its kind (1 byte), a number (8), the length of its content (4), and that
+content. A put or a delete has its revision, and etcd's ``KeyValue`` as the database
+stores it. A lease has its id, and its TTL in 8 bytes. A fingerprint has the
+revision that the segment follows, and the hash.
+
+An encrypted payload is a random nonce of 12 bytes, and what AES-256-GCM makes of it.
+
+An object in the store is one segment or several, one behind the other. So segments are
+merged without a key that opens them.
+
+Note [The chain]
+----------------
+A segment names the revision that it follows, with two hashes of that revision's last
+put. They do not depend on who wrote the segment before, or where that one began. So two
+nodes may write overlapping segments, and any of them continues the chain. Deletes do
+not count, since a compaction may have removed them from etcd, or from a snapshot.
+
+The `fingerprint` covers the whole put, and is a record of the payload. A restore checks
+it. In the header it would let anybody try out guesses of an encrypted value. But a node
+that continues the log may have no key. So the header has `public_hash`, which covers
+only the revisions, the version and the size.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import struct
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import chain
+
+import zstandard
+from attrs import evolve, field, frozen
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from e2d import fields as check
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
+from e2d.archive.names import ClusterFolder
+from e2d.archive.sealing import ByteReader, WrappedKey
+from e2d.fields import Fields, InvalidDocument, Mismatch
+from e2d.model.changes import Change
+
+MAGIC = b"e2d changes 1\n"
+
+MAX_RECORDS_BYTES = 256 * 1024 * 1024
+"""Of one segment. A writer stops after the message of etcd's that passes 4 MiB."""
+
+NONCE_BYTES = 12
+
+_LENGTH = struct.Struct(">I")
+_RECORD = struct.Struct(">BqI")
+_TTL = struct.Struct(">q")
+_PUT, _DELETE, _LEASE, _FINGERPRINT = range(4)
+_NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")
+"""The fields 2 to 4 of a ``KeyValue``, which lie between its key and its value."""
+
+_ZSTD_LEVEL = 1
+
+
+@frozen
+class Mark:
+    """
+    A linearizable read of the cluster's revision.
+
+    All that was acknowledged before it began is in that revision, and nothing that was
+    sent after it ended.
+    """
+
+    began_at: datetime
+    ended_at: datetime
+    revision: int
+
+
+@frozen(kw_only=True)
+class Position:
+    """
+    The end of a log.
+
+    :param hash: its `public_hash`; None where a snapshot stands for the revision.
+    :param mark: the last one.
+    """
+
+    revision: int
+    hash: str | None
+    mark: Mark
+
+
+@frozen(kw_only=True)
+class Header:
+    """
+    What is known of a segment without a key.
+
+    :param start: where the log ended before; the segment has the revisions after it.
+    :param end: where it ends with this segment.
+    :param records_bytes: the size of the records before they were compressed.
+    :param keys: the data key, wrapped for each recipient; none if it is not encrypted.
+    """
+
+    folder: ClusterFolder
+    start: Position
+    end: Position
+    records_bytes: int
+    keys: tuple[WrappedKey, ...] = ()
+
+
+@frozen
+class Records:
+    """
+    The content of a segment.
+
+    :param leases: the TTLs in seconds of all that its puts name, by their ids.
+    :param follows: the `fingerprint` of the revision before it.
+    """
+
+    changes: Sequence[Change]
+    leases: Mapping[int, int]
+    follows: bytes | None
+
+
+@frozen
+class Segment:
+    """
+    A segment as it is stored.
+
+    :param head: the bytes before the payload, if it was read.
+    """
+
+    header: Header
+    payload: bytes = field(repr=False)
+    head: bytes = field(default=b"", repr=False, eq=False)
+
+    def encode(self, signing_key: bytes | None) -> bytes:
+        """See Note [The format of a segment]."""
+        header = self.header
+        document = {
+            "folder": str(header.folder),
+            "start": _position_to_json(header.start),
+            "end": _position_to_json(header.end),
+            "records_bytes": header.records_bytes,
+            "payload_bytes": len(self.payload),
+            "payload_sha256": hashlib.sha256(self.payload).hexdigest(),
+            "keys": [dict(each) for each in header.keys],
+        }
+        written = encode_with_signer(document, signing_key, indent=None)
+        return b"".join((MAGIC, _LENGTH.pack(len(written)), written, self.payload))
+
+    def with_keys(self, keys: Sequence[WrappedKey]) -> Segment:
+        """The same with its data key wrapped for others."""
+        return Segment(evolve(self.header, keys=tuple(keys)), self.payload)
+
+    def open(self, data_key: bytes | None) -> Records:
+        """
+        Decrypt and decode it.
+
+        :raises ArchiveError: it is damaged.
+        """
+        packed, size = self.payload, self.header.records_bytes
+        try:
+            if data_key is not None:
+                nonce, sealed = packed[:NONCE_BYTES], packed[NONCE_BYTES:]
+                packed = AESGCM(data_key).decrypt(nonce, sealed, None)
+            records = zstandard.ZstdDecompressor().stream_reader(packed).read(size + 1)
+            if len(records) != size:
+                raise ArchiveError("its records do not have the stated size")
+            return _decode_records(records)
+        except (InvalidTag, ValueError, zstandard.ZstdError, struct.error):
+            raise ArchiveError("its records cannot be decoded") from None
+
+
+@frozen
+class DataKey:
+    """A key that encrypts many segments, and its wrapped forms."""
+
+    key: bytes = field(repr=False)
+    wrapped: tuple[WrappedKey, ...]
+
+
+def make_segment(
+    folder: ClusterFolder,
+    start: Position,
+    mark: Mark,
+    content: Records,
+    *,
+    key: DataKey | None,
+    nonce: bytes,
+) -> Segment:
+    """
+    Pack the changes that follow a position.
+
+    :param mark: the last one at or before the end of the changes.
+    """
+    changes = content.changes
+    others = [(_LEASE, lease, _TTL.pack(ttl)) for lease, ttl in content.leases.items()]
+    if content.follows is not None:
+        others.append((_FINGERPRINT, start.revision, content.follows))
+    puts = ((_DELETE if e.is_delete else _PUT, e.revision, e.row) for e in changes)
+    records = b"".join(
+        _RECORD.pack(kind, number, len(data)) + data
+        for kind, number, data in chain(others, puts)
+    )
+    payload = zstandard.ZstdCompressor(_ZSTD_LEVEL).compress(records)
+    if key is not None:
+        payload = nonce + AESGCM(key.key).encrypt(nonce, payload, None)
+    last = changes[-1].revision
+    header = Header(
+        folder=folder,
+        start=start,
+        end=Position(revision=last, hash=public_hash(changes, last), mark=mark),
+        records_bytes=len(records),
+        keys=() if key is None else key.wrapped,
+    )
+    return Segment(header, payload)
+
+
+def fingerprint(changes: Sequence[Change], revision: int) -> bytes | None:
+    """See Note [The chain]. None if this revision has no put among the changes."""
+    row = _last_put(changes, revision)
+    return None if row is None else hashlib.sha256(row).digest()
+
+
+def public_hash(changes: Sequence[Change], revision: int) -> str:
+    """See Note [The chain]."""
+    row, at, key_bytes = _last_put(changes, revision) or b"", 1, 0
+    for shift, byte in enumerate(row[1:6]):  # the key's length, as a varint
+        at, key_bytes = at + 1, key_bytes | (byte & 0x7F) << 7 * shift
+        if byte < 0x80:  # noqa: PLR2004 - the last byte
+            break
+    numbers = _NUMBERS.match(row, at + key_bytes)
+    known = (b"" if numbers is None else numbers[0]) + _LENGTH.pack(len(row))
+    return hashlib.sha256(known).hexdigest()
+
+
+def _last_put(changes: Sequence[Change], revision: int) -> bytes | None:
+    puts = (
+        e.row for e in reversed(changes) if e.revision == revision and not e.is_delete
+    )
+    return next(puts, None)
+
+
+def read_segments(
+    source: Iterator[bytes], trust: Callable[[Mapping[str, object]], None]
+) -> Iterator[Segment]:
+    """
+    The segments of an object, each checked against its header.
+
+    :param trust: checks the signature of a header; raises `ArchiveError`.
+    :raises ArchiveError: the object is damaged; the segments before were whole.
+    """
+    reader = ByteReader(source)
+    while magic := reader.read(len(MAGIC)):
+        if magic != MAGIC:
+            raise ArchiveError(
+                "it is damaged, or was written by a later version of e2d"
+            )
+        length = int.from_bytes(reader.read(_LENGTH.size), "big")
+        written = reader.read(min(length, MAX_MANIFEST_BYTES + 1))
+        try:
+            fields = Fields(check.parse_json(written, MAX_MANIFEST_BYTES))
+            header = _header(fields)
+            size = fields.required("payload_bytes", _size)
+            sha256 = fields.required("payload_sha256", _sha256)
+        except InvalidDocument as error:
+            raise ArchiveError(f"a header is damaged ({error})") from None
+        trust(fields.document)
+        payload = reader.read(size)
+        if hashlib.sha256(payload).hexdigest() != sha256:
+            how = "truncated" if len(payload) < size else "damaged"
+            raise ArchiveError(f"it is {how}: its SHA-256 does not match")
+        yield Segment(header, payload, magic + _LENGTH.pack(length) + written)
+
+
+def _decode_records(records: bytes) -> Records:
+    changes, leases, follows, at = [], {}, None, 0
+    while at < len(records):
+        kind, number, size = _RECORD.unpack_from(records, at)
+        at += _RECORD.size + size
+        if at > len(records) or kind > _FINGERPRINT:
+            raise ValueError(kind)
+        content = records[at - size : at]
+        if kind == _LEASE:
+            leases[number] = _TTL.unpack(content)[0]
+        elif kind == _FINGERPRINT:
+            follows = content
+        else:
+            changes.append(Change(number, kind == _DELETE, content))
+    return Records(changes, leases, follows)
+
+
+_revision = check.number((1 << 63) - 1)
+_size = check.number(MAX_RECORDS_BYTES)
+_sha256 = check.matching("[0-9a-f]{64}", "64 hex digits")
+_wrapped_key = check.typed(dict, "a JSON object")
+
+
+def _header(fields: Fields) -> Header:
+    folder = ClusterFolder.parse(fields.required("folder", check.string))
+    if folder is None:
+        raise Mismatch("of a cluster's folder")
+    return Header(
+        folder=folder,
+        start=fields.required("start", _position),
+        end=fields.required("end", _position),
+        records_bytes=fields.required("records_bytes", _size),
+        keys=fields.required("keys", check.list_of(_wrapped_key)),
+    )
+
+
+def _position_to_json(position: Position) -> dict[str, object]:
+    mark = position.mark
+    return {
+        "revision": position.revision,
+        "hash": position.hash,
+        "read": mark.revision,
+        "began_at": mark.began_at.astimezone(UTC).isoformat(),
+        "ended_at": mark.ended_at.astimezone(UTC).isoformat(),
+    }
+
+
+def _position(value: object) -> Position:
+    fields = Fields(value)
+    return Position(
+        revision=fields.required("revision", _revision),
+        hash=fields.optional("hash", _sha256),
+        mark=Mark(
+            fields.required("began_at", check.utc_time),
+            fields.required("ended_at", check.utc_time),
+            fields.required("read", _revision),
+        ),
+    )

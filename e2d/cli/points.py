@@ -1,0 +1,104 @@
+"""The options that name a point in the past, and what commands say of it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from e2d.cli.text import format_count
+
+if TYPE_CHECKING:
+    from e2d.snapshots.changes.points import Point
+
+
+Wanted = int | datetime | None
+"""A revision, a time, or the newest state."""
+
+_TIME = re.compile(
+    r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d(\.\d+)?)? ?([Zz]|[+-]\d\d:\d\d)?"
+)
+
+_HOLE = timedelta(seconds=5)
+"""Marks are a second apart, unless the log was not written."""
+
+
+def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add ``--revision`` and ``--time`` beside VERSION; the command gets ``wanted``."""
+
+    @wraps(command)
+    def called(revision: int | None, time: str | None, **others: object) -> object:
+        if [revision, time, others["version"]].count(None) < 2:  # noqa: PLR2004 - all but one
+            raise click.UsageError("give only one of VERSION, --revision and --time")
+        now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
+        wanted = revision if time is None else parse_moment(time, now_at)
+        return command(wanted=wanted, **others)
+
+    decorated = click.option(
+        "--time",
+        metavar="TIME",
+        help="The state at this time: RFC 3339, '2026-03-01 14:03:20' in local time, or"
+        " '10m ago'.",
+    )(called)
+    return click.option(
+        "--revision",
+        metavar="N",
+        type=click.IntRange(1, (1 << 63) - 2),
+        help="The state at exactly this revision.",
+    )(decorated)
+
+
+def parse_moment(text: str, now_at: datetime) -> datetime:
+    """
+    Read the value of ``--time``, as a time in the local zone.
+
+    :raises click.BadParameter: it is no time, or is in the future.
+    """
+    from e2d.config.quantities import parse_duration
+
+    try:
+        if text.endswith(" ago"):
+            length = parse_duration(text.removesuffix(" ago").replace(" ", ""))
+            moment = (now_at - timedelta(seconds=length)).astimezone()
+        elif _TIME.fullmatch(text):
+            moment = datetime.fromisoformat(text.upper()).astimezone()
+        else:
+            raise ValueError(text)  # noqa: TRY301 - one message for all
+    except (ValueError, OverflowError, OSError):
+        raise click.BadParameter(
+            f"{text[:40]!a} is not a time; write 2026-03-01T14:03:20Z,"
+            " '2026-03-01 14:03:20' or '10m ago'",
+            param_hint="--time",
+        ) from None
+    if moment > now_at:
+        raise click.BadParameter(
+            f"{local_time(moment)} is in the future", param_hint="--time"
+        )
+    return moment
+
+
+def local_time(moment: datetime) -> str:
+    """``2026-03-01 14:03:20 CET``."""
+    return f"{moment.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+
+
+def point_lines(point: Point, wanted: Wanted) -> list[str]:
+    """Which state a point is, and what is after it."""
+    at = "" if point.reached_at is None else f", as of {local_time(point.reached_at)}"
+    asked = f"For {local_time(wanted)}, the" if isinstance(wanted, datetime) else "The"
+    lines = [f"{asked} state is that of revision {point.revision}{at}."]
+    following, reached_at = point.following, point.reached_at
+    if following and reached_at and following.began_at - reached_at > _HOLE:
+        lines.append(
+            "The store does not say when the next changes were made. The next known"
+            f" point is revision {following.revision}, at"
+            f" {local_time(following.ended_at)}."
+        )
+    if point.newest > point.revision:
+        later = format_count(point.newest - point.revision, "later revision")
+        lines.append(f"It lacks {later} that the store has, up to {point.newest}.")
+    return lines

@@ -1,0 +1,1 @@
+"""The change log: records the changes between snapshots, and replays them."""

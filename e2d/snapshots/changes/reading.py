@@ -1,0 +1,237 @@
+"""Lists and reads the objects of a change log, and applies them to a snapshot."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import BinaryIO
+
+from attrs import define, field
+
+from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.manifest import check_signature
+from e2d.archive.names import ClusterFolder
+from e2d.archive.replay import Replay
+from e2d.archive.segments import Header, Segment, read_segments
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import PAGE
+
+MAX_LISTED = 200_000
+"""Two days of objects that were never merged, which take about 60 MB."""
+
+_PIECE_BYTES = 1024 * 1024
+
+_ATTEMPTS = 3
+"""A merge may remove an object between a listing and its reading."""
+
+
+class LogBroken(ArchiveError):
+    """The change log cannot be applied beyond a revision."""
+
+    def __init__(self, reached: int, reason: str) -> None:
+        super().__init__(
+            f"the change log can be restored only up to revision {reached}: {reason};"
+            " to accept the loss of later changes, run e2d snapshot restore --revision"
+            f" {reached}"
+        )
+        self.reached, self.reason = reached, reason
+
+
+async def list_log(
+    store: ISnapshotStore,
+    folder: ClusterFolder,
+    after: int = 0,
+    enough: Callable[[Sequence[LogObject]], bool] = lambda _found: False,
+) -> list[LogObject]:
+    """
+    The objects of a cluster's log that have revisions after this one.
+
+    :param enough: whether to stop after a page, given all that was found.
+    :raises StoreError: the store did not answer, or there are too many.
+    """
+    prefix, found = log_prefix(folder), list[LogObject]()
+    position = f"{prefix}{after + 1:020d}"
+    while len(found) <= MAX_LISTED:
+        page = await store.objects_after(position, PAGE)
+        inside = [each for each in page.objects if each.name.startswith(prefix)]
+        names = ((LogName.parse(each.name), each.size_bytes) for each in inside)
+        found += [LogObject(name, size) for name, size in names if name is not None]
+        if (
+            not page.more
+            or len(inside) < len(page.objects)
+            or (found and enough(found))
+        ):
+            return found
+        position = inside[-1].name
+    raise StoreError(
+        f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
+        " snapshot: let e2d delete objects there, or name a snapshot from e2d snapshot"
+        " list"
+    )
+
+
+def reaching(revision: int) -> Callable[[Sequence[LogObject]], bool]:
+    """For `list_log`: an object that has this revision is enough."""
+    return lambda found: any(
+        each.name.first <= revision <= each.name.last for each in found[-PAGE:]
+    )
+
+
+def name_of(first: Header, last: Header) -> LogName:
+    """The name of an object that begins and ends with these segments."""
+    return LogName(
+        folder=last.folder,
+        last=last.end.revision,
+        first=first.start.revision + 1,
+        ended_at=last.end.mark.ended_at.replace(microsecond=0),
+    )
+
+
+@define(eq=False)
+class LogReader:
+    """
+    Reads objects, and checks all that can be checked.
+
+    :param allow_unsigned: as of `e2d.snapshots.fetching.SnapshotFetcher`.
+    """
+
+    _store: ISnapshotStore
+    _keys: SnapshotKeys
+    _allow_unsigned: bool = False
+    _data_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
+
+    async def read(self, name: LogName, take: Callable[[Segment], object]) -> None:
+        """
+        Pass on each segment of an object, in a thread.
+
+        :raises ArchiveError: it is damaged; the segments before were passed on.
+        :raises StoreError: it could not be read.
+        """
+
+        def consume(reader: BlockingReader) -> None:
+            for each in self.segments(
+                name, iter(partial(reader.read, _PIECE_BYTES), b"")
+            ):
+                take(each)
+
+        await self._store.read(str(name), consume)
+
+    def segments(self, name: LogName, pieces: Iterator[bytes]) -> Iterator[Segment]:
+        """The segments of an object's content, which must be what its name says."""
+        first = last = None
+        try:
+            for each in read_segments(pieces, self._trust):
+                _require_next(name, last, each.header)
+                first, last = first or each.header, each.header
+                yield each
+        except ArchiveError as error:
+            raise error.about(_title(name)) from None
+        if first is None or last is None or name_of(first, last) != name:
+            raise ArchiveError(f"{_title(name)}: it does not end where its name says")
+
+    def data_key(self, header: Header) -> bytes | None:
+        """
+        The key of a segment; None if it is not encrypted. Many have the same.
+
+        :raises ArchiveError: none of our keys opens it.
+        """
+        if not header.keys:
+            return None
+        wrapped = json.dumps(header.keys)
+        if self._data_key[0] != wrapped:
+            self._data_key = wrapped, self._keys.opening_keys.unwrap(header.keys)
+        return self._data_key[1]
+
+    async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
+        """
+        Apply a cluster's log, up to the target.
+
+        :raises ArchiveError: a key is missing, or the log is `LogBroken`.
+        :raises StoreError: the store did not answer.
+        """
+        for _ in range(_ATTEMPTS):
+            with suppress(ObjectMissing):
+                await self._follow(replay, folder)
+            if replay.revision == replay.target:
+                return
+        missing = f"revision {replay.revision + 1} is not in the store"
+        raise LogBroken(replay.revision, missing)
+
+    async def _follow(self, replay: Replay, folder: ClusterFolder) -> None:
+        """Apply what is listed now, as far as it goes."""
+        listed = await list_log(
+            self._store, folder, replay.revision, reaching(replay.target)
+        )
+
+        def apply(segment: Segment) -> None:
+            if replay.needs(segment):
+                replay.apply(segment, self.data_key(segment.header))
+
+        for each in chain_from(listed, replay.revision):
+            try:
+                await self.read(each.name, apply)
+            except KeyMissing:
+                raise
+            except ArchiveError as error:
+                if replay.revision < replay.target:
+                    raise LogBroken(replay.revision, str(error)) from None
+            if replay.revision == replay.target:
+                return
+
+    def _trust(self, header: Mapping[str, object]) -> None:
+        keys = self._keys
+        if not keys.trusted_keys:
+            return
+        try:
+            check_signature(header, keys.trusted_keys)
+        except KeyMissing:
+            if keys.signing_keys and not self._allow_unsigned:
+                raise
+        except ArchiveError:
+            raise ArchiveError("a header was changed after it was signed") from None
+
+
+def _require_next(name: LogName, before: Header | None, header: Header) -> None:
+    start, end = header.start.revision, header.end.revision
+    if before is None:
+        follows = start + 1 == name.first
+    else:
+        follows = start <= before.end.revision < end
+    if header.folder != name.folder or not follows or end > name.last:
+        raise ArchiveError("a segment in it is missing, repeated or out of place")
+
+
+def _title(name: LogName) -> str:
+    return str(name).removeprefix(f"{name.folder}/")
+
+
+def replay_into(file: BinaryIO, revision: int, target: int) -> Replay:
+    """
+    Begin to append changes to the file of a snapshot that has this revision. Blocks.
+
+    :raises BboltError: the file is damaged.
+    """
+
+    def write(at: int, data: bytes) -> None:
+        file.seek(at)
+        file.write(data)
+
+    file.flush()
+    writer = open_for_writing(lambda at, size: os.pread(file.fileno(), size, at), write)
+    return Replay(writer, revision, target)
+
+
+def append_checksum(file: BinaryIO) -> None:
+    """Make a database a snapshot, as etcd does. Blocks."""
+    file.seek(0)
+    digest = hashlib.sha256()
+    while piece := file.read(_PIECE_BYTES):
+        digest.update(piece)
+    file.write(digest.digest())

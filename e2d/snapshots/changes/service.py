@@ -1,0 +1,388 @@
+"""
+Keeps the change log, while this node is the one that takes snapshots.
+
+Segments are recorded into the spool at each interval, and uploaded from there. So a
+store that hangs does not hold up the recording.
+
+Note [After a gap]
+------------------
+If changes cannot be read any more, the log begins again at the present revision. Its
+first segment then has no hash to follow. It stays in the spool, with all behind it,
+until the store has a snapshot that reaches it. So a hole behind the newest snapshot is
+never e2d's own doing, and a restore may refuse it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from datetime import datetime, timedelta
+from itertools import accumulate, takewhile
+from typing import Any
+
+from attrs import define, evolve, field
+
+from twisted.application.service import Service
+from twisted.internet import defer
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.names import ClusterFolder
+from e2d.archive.segments import Mark, Position
+from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.files import RunInPool, explain_error
+from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
+from e2d.services import Repeater
+from e2d.snapshots.changes.reading import name_of
+from e2d.snapshots.changes.recording import MAX_BACKLOG, Diverged, Gap, Recorder
+from e2d.snapshots.changes.spool import Spool, Spooled
+from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.service import SnapshotService
+from e2d.snapshots.taking import NotReady, SnapshotTaker
+from e2d.status.report import ChangeLogReport
+
+MAX_SPOOL_BYTES = 256 * 1024 * 1024
+MAX_SPOOLED = 7200
+"""Two hours at the default interval. Then the log pauses until the store is back."""
+
+UPLOAD_BYTES = 8 * 1024 * 1024
+"""Segments that have waited are uploaded together, up to this size."""
+
+RETRY_SECONDS = 2.0
+SNAPSHOT_RETRY_SECONDS = 30.0
+"""The least time between two snapshots that the log asks for."""
+
+UPKEEP_SECONDS = 60.0
+
+_TIDYINGS = 2
+"""After an upload, of which the second finds its minute ended. Then the store rests."""
+
+STOP_SECONDS = 4.0
+"""For storing the rest. The whole daemon has fifteen seconds to stop."""
+
+LATE_SECONDS = 30.0
+"""A failure is reported once the log is so far behind: etcd may just be electing."""
+
+_FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
+
+
+@define(eq=False, kw_only=True)
+class ChangeLogService(Service):
+    """
+    Records, uploads and merges segments.
+
+    :param folder: returns the cluster's folder if this node is responsible, else None.
+    :param interval: seconds between two segments.
+    """
+
+    _clock: IReactorTime
+    _wall_clock: Callable[[], datetime]
+    _store: ISnapshotStore
+    _recorder: Recorder
+    _spool: Spool
+    _upkeep: LogUpkeep
+    _taker: SnapshotTaker
+    _snapshots: SnapshotService
+    _run_in_pool: RunInPool
+    _folder: Callable[[], ClusterFolder | None]
+    _interval: float
+    _log: Logger = field(factory=Logger)
+    _waiting: list[Spooled] | None = field(default=None, init=False)
+    _writing: ClusterFolder | None = field(default=None, init=False)
+    _writing_since: float = field(default=0.0, init=False)
+    _position: Position | None = field(default=None, init=False)
+    _stored: tuple[ClusterFolder, Mark] | None = field(default=None, init=False)
+    _gap: Position | None = field(default=None, init=False)
+    _tidyings_left: int = field(default=_TIDYINGS, init=False)
+    _snapshot_due: float = field(default=0.0, init=False)
+    _problems: dict[str, str] = field(factory=dict, init=False)
+    _reported: bool = field(default=False, init=False)
+    _work: dict[str, Deferred[float]] = field(factory=dict, init=False)
+    _repeaters: dict[str, Repeater] = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        turns = {"record": self._tick, "upload": self._upload, "merge": self._tidy}
+        self._repeaters = {name: self._repeat(name, turns[name]) for name in turns}
+
+    def startService(self) -> None:
+        """Begin to record as soon as this node is responsible."""
+        super().startService()
+        for each in self._repeaters.values():
+            each.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Store the last changes, if that takes only a few seconds."""
+        super().stopService()
+        stopping = Deferred.fromCoroutine(self._stop())
+        stopping.addTimeout(STOP_SECONDS, self._clock)  # type: ignore[unused-awaitable]
+        return stopping.addErrback(
+            lambda failure: failure.trap(defer.TimeoutError) and None
+        )
+
+    def report(self) -> ChangeLogReport:
+        """This node's part of the status."""
+        if self._writing is None:
+            return ChangeLogReport()
+        failing = self._problems.get("upload") or self._problems.get("record")
+        if self._stored is None:
+            late = self._clock.seconds() - self._writing_since >= LATE_SECONDS
+            return ChangeLogReport(problem=failing if late else None)
+        lag = self._lag(self._stored[1])
+        late = lag >= LATE_SECONDS + self._interval
+        return ChangeLogReport(
+            revision=self._stored[1].revision,
+            lag_seconds=lag,
+            problem=failing or "the snapshot store does not answer" if late else None,
+            merge_problem=self._problems.get("merge"),
+        )
+
+    def stored_revision(self, folder: ClusterFolder) -> int | None:
+        """Up to which revision this node knows a cluster's changes to be stored."""
+        stored = self._stored
+        return stored[1].revision if stored and stored[0] == folder else None
+
+    def _lag(self, stored: Mark) -> float:
+        age = max(0.0, (self._wall_clock() - stored.began_at).total_seconds())
+        position = self._position
+        is_idle = position is not None and position.mark is stored and not self._waiting
+        return 0.0 if is_idle and age <= 1.5 * self._interval else age
+
+    # -- the three turns --------------------------------------------------------------
+
+    def _repeat(
+        self, name: str, turn: Callable[[], Coroutine[Any, Any, float]]
+    ) -> Repeater:
+        async def guarded() -> float:
+            work = self._work[name] = Deferred.fromCoroutine(turn())
+            try:
+                wait = await work
+            except CancelledError:
+                return RETRY_SECONDS
+            except _FAILURES as error:
+                self._problems[name] = self._explain(error)
+                wait = {"record": self._interval, "upload": RETRY_SECONDS}.get(
+                    name, UPKEEP_SECONDS
+                )
+            else:
+                self._problems.pop(name, None)
+            self._log_news()
+            return wait
+
+        return Repeater(clock=self._clock, turn=guarded, retry_seconds=RETRY_SECONDS)
+
+    async def _tick(self) -> float:
+        began, folder = self._clock.seconds(), self._folder()
+        if self._waiting is None:
+            self._waiting = await self._run_in_pool(self._spool.load)
+            self._repeaters["upload"].wake()
+        if folder != self._writing:
+            self._writing, self._writing_since = folder, began
+            self._position = self._stored = self._gap = None
+        if folder is not None and not await self._record(folder):
+            return 0.0
+        return (
+            min(self._interval, 1.0)
+            if folder is None
+            else (self._interval - (self._clock.seconds() - began))
+        )
+
+    async def _record(self, folder: ClusterFolder) -> bool:
+        """Record what is new. Returns whether that was all."""
+        waiting = self._waiting
+        assert waiting is not None
+        size = sum(each.size_bytes for each in waiting)
+        if size >= MAX_SPOOL_BYTES or len(waiting) >= MAX_SPOOLED:
+            return True
+        start = self._position = self._position or await self._resume(folder)
+        mark = await self._recorder.mark()
+        if mark.revision == start.revision:
+            self._position = evolve(start, mark=mark)
+            if not waiting and self._gap is None:
+                self._stored = folder, mark
+            return True
+        try:
+            spooled = await self._recorder.record(folder, start, mark)
+        except Gap as gap:
+            self._position = await self._after_gap(folder, start, mark, str(gap))
+            return False
+        except Diverged:
+            await self._taker.begin_generation(folder, folder.generation + 1)
+            self._position = self._stored = None
+            raise NotReady("the cluster was restored with etcd's own tools") from None
+        waiting.append(spooled)
+        self._position = spooled.header.end
+        self._repeaters["upload"].wake()
+        return spooled.header.end.revision == mark.revision
+
+    async def _upload(self) -> float:
+        waiting = self._waiting
+        if not waiting:
+            gap, folder = self._gap, self._writing
+            is_done = gap is None or folder is None or await self._reach(folder, gap)
+            return UPKEEP_SECONDS if is_done else RETRY_SECONDS  # a segment wakes it
+        first = waiting[0].header
+        if first.start.hash is None and not await self._reach(
+            first.folder, first.start
+        ):
+            return RETRY_SECONDS
+        follows = takewhile(
+            lambda n: not n or _follows(waiting[n - 1], waiting[n]), range(len(waiting))
+        )
+        sizes = accumulate(waiting[each].size_bytes for each in follows)
+        segments = waiting[: max(1, sum(each <= UPLOAD_BYTES for each in sizes))]
+        last = segments[-1].header
+        try:
+            content = await self._run_in_pool(lambda: self._spool.read(segments))
+        except FileNotFoundError:  # deleted by hand: read them from etcd again
+            await self._discard()
+            return 0.0
+        await self._store.write(str(name_of(first, last)), content)
+        del waiting[: len(segments)]
+        self._tidyings_left = _TIDYINGS
+        if self._writing == last.folder:
+            self._stored = last.folder, last.end.mark
+        await self._run_in_pool(lambda: self._spool.remove(segments))
+        return 0.0
+
+    async def _tidy(self) -> float:
+        folder = self._folder()
+        state = None if folder is None else await self._taker.observe()
+        if state is None or (last := state.last_snapshot) is None:
+            return UPKEEP_SECONDS
+        # Users and roles change without a revision, so only a snapshot has them.
+        if last.state != state.members_digest:
+            await self._snapshots.save()
+        elif self._tidyings_left:
+            if broken := await self._upkeep.tidy(state.folder, last.revision):
+                self._log.warn(
+                    "The change log in the snapshot store is broken, so a snapshot is"
+                    " taken: {reason}",
+                    reason=broken,
+                )
+                await self._snapshots.save()
+            self._tidyings_left -= 1
+        return UPKEEP_SECONDS
+
+    # -- where the log goes on ---------------------------------------------------------
+
+    async def _resume(self, folder: ClusterFolder) -> Position:
+        """Find the end of the log: in the store, in the spool, or at the snapshot."""
+        spooled = [
+            e.header.end for e in self._waiting or () if e.header.folder == folder
+        ]
+        try:
+            snapshot = _position_of(await self._last_snapshot(folder))
+            self._stored = self._stored or (folder, snapshot.mark)
+            end = await self._upkeep.end_of(folder, snapshot.revision - MAX_BACKLOG)
+        except (StoreError, SnapshotFailed):
+            if spooled:
+                return spooled[-1]
+            raise
+        if end is not None and end.revision >= snapshot.revision:
+            self._stored = folder, end.mark
+        ends = [each for each in (end, *spooled) if each is not None]
+        return max(ends, key=lambda each: each.revision, default=snapshot)
+
+    async def _after_gap(
+        self, folder: ClusterFolder, start: Position, mark: Mark, why: str
+    ) -> Position:
+        """See Note [After a gap]."""
+        with suppress(SnapshotFailed):
+            snapshot = _position_of(await self._last_snapshot(folder))
+            if snapshot.revision > start.revision:
+                return snapshot
+        self._log.warn(
+            "The change log has a gap after revision {revision}, and continues with a"
+            " new snapshot: {reason}",
+            revision=start.revision,
+            reason=why,
+        )
+        self._gap = Position(revision=mark.revision, hash=None, mark=mark)
+        self._repeaters["upload"].wake()
+        return self._gap
+
+    async def _last_snapshot(self, folder: ClusterFolder) -> LastSnapshot:
+        state = await self._taker.observe()
+        if state.folder != folder:
+            raise NotReady("the cluster has begun a new generation")
+        if state.last_snapshot is not None:
+            return state.last_snapshot
+        if folder.generation > 1 and not self._snapshots.report().taking:
+            await self._save_unless_recent()  # the interval may have hours to go
+        raise NotReady("the change log begins with the cluster's first snapshot")
+
+    async def _save_unless_recent(self) -> bool:
+        began = self._clock.seconds()
+        if began < self._snapshot_due:
+            return False
+        try:
+            await self._snapshots.save()
+        finally:
+            now = self._clock.seconds()
+            self._snapshot_due = now + max(SNAPSHOT_RETRY_SECONDS, now - began)
+        return True
+
+    async def _reach(self, folder: ClusterFolder, start: Position) -> bool:
+        """Have a snapshot stored that reaches a position. False if it is too early."""
+        state = await self._taker.observe()
+        if state.folder != folder:
+            await self._discard()  # no snapshot of that cluster will ever come
+            return False
+        last = state.last_snapshot
+        lacks = last is None or last.revision < start.revision or state.unfound
+        if lacks and not await self._save_unless_recent():
+            return False
+        if self._gap is not None and self._gap.revision <= start.revision:
+            self._gap = None
+        return True
+
+    async def _discard(self) -> None:
+        assert self._waiting is not None
+        segments, self._waiting[:], self._position = list(self._waiting), [], None
+        await self._run_in_pool(lambda: self._spool.remove(segments))
+
+    # -- the rest ----------------------------------------------------------------------
+
+    async def _stop(self) -> None:
+        idle = [each.stop() for each in self._repeaters.values()]
+        try:
+            if "merge" in self._work:
+                self._work["merge"].cancel()
+            for each in idle:
+                await each
+            with suppress(*_FAILURES):
+                while self._position and self._writing:
+                    if await self._record(self._writing):
+                        break
+                while self._waiting and not await self._upload():
+                    continue
+        finally:
+            for work in self._work.values():
+                work.cancel()
+
+    def _explain(self, error: Exception) -> str:
+        if isinstance(error, OSError):
+            return explain_error(error, self._spool.directory, "write")
+        return str(error)
+
+    def _log_news(self) -> None:
+        problem = self.report().problem
+        if problem is not None and not self._reported:
+            self._log.warn("The change log is falling behind: {why}", why=problem)
+        elif problem is None and self._reported and self._writing is not None:
+            self._log.info("The change log has caught up")
+        self._reported = problem is not None
+
+
+def _follows(before: Spooled, segment: Spooled) -> bool:
+    one, other = before.header, segment.header
+    is_next = (one.folder, one.end.revision) == (other.folder, other.start.revision)
+    return is_next and other.start.hash is not None
+
+
+def _position_of(snapshot: LastSnapshot) -> Position:
+    ended_at = snapshot.taken_at + timedelta(seconds=snapshot.seconds + 1)
+    mark = Mark(snapshot.taken_at, ended_at, snapshot.revision)
+    return Position(revision=snapshot.revision, hash=None, mark=mark)

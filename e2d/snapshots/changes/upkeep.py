@@ -1,0 +1,229 @@
+"""
+Merges the objects of a change log, and removes those that are not needed any more.
+
+It decides from a listing each time, so any node can go on where another was killed. An
+object is removed only after one that covers it was read back and found whole.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from datetime import datetime
+from math import ceil
+
+from attrs import define, field
+
+from e2d.archive.change_log import (
+    LogName,
+    LogObject,
+    Span,
+    bases_of,
+    chain_from,
+    merges,
+    spans_of,
+)
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.segments import Position, Segment
+from e2d.files import RunInPool
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, RemovalDenied
+from e2d.snapshots.changes.reading import LogReader, list_log, reaching
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import backups_after
+
+_PIECE_BYTES = 1024 * 1024
+
+_AT_ONCE = 20_000
+
+
+@define(eq=False, kw_only=True)
+class LogUpkeep:
+    """
+    Looks after a log in the store. Its methods raise `StoreError` if that fails.
+
+    :param keys: loads the keys whose signatures count; called in a thread.
+    :param may_prune: whether old changes may be removed, which a pause forbids.
+    :param keep: seconds for which each revision can be restored.
+    """
+
+    _store: ISnapshotStore
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    _wall_clock: Callable[[], datetime]
+    _may_prune: Callable[[], bool]
+    _keep: float
+    _denied: bool = field(default=False, init=False)
+    _damaged: dict[LogName, str] = field(factory=dict, init=False)
+
+    async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
+        """Where the log ends; None if that is not after a revision, or is not clear."""
+        listed = await list_log(self._store, folder, max(0, after))
+        if not listed:
+            return None
+        name, last = max(listed).name, deque[Segment](maxlen=1)
+        try:
+            await (await self._reader()).read(name, last.append)
+        except ArchiveError as error:
+            self._damaged[name] = str(error)
+            return None
+        return last[0].header.end
+
+    async def tidy(self, folder: ClusterFolder, snapshot: int) -> str | None:
+        """
+        Merge and remove what is due.
+
+        :param snapshot: the revision of the newest one.
+        :return: why the log behind that snapshot cannot be restored; None if it can.
+        """
+        # Where nothing may be deleted, a merge would only add objects.
+        if not self._denied:
+            try:
+                await self._reduce(folder, await _oldest(self._store, folder))
+            except RemovalDenied:
+                self._denied = True
+        listed = await list_log(self._store, folder, snapshot)
+        chain = chain_from(listed, snapshot)
+        end = chain[-1].name.last if chain else snapshot
+        if any(each.name.last > end for each in listed):
+            return f"revision {end + 1} is missing"
+        return next(filter(None, (self._damaged.get(e.name) for e in chain)), None)
+
+    async def _reduce(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> None:
+        if not listed:
+            return
+        names = {each.name for each in listed}
+        self._damaged = {k: why for k, why in self._damaged.items() if k in names}
+        expired = await self._expired(folder, listed) if self._may_prune() else 0
+        await self._remove(each for each in listed if each.name.last <= expired)
+        listed = [each for each in listed if each.name.last > expired]
+        reader = await self._reader()
+        for span in spans_of(listed):
+            for each in span:  # a merge may have been interrupted before its removals
+                await self._remove_covered(reader, each.name, listed)
+            for parts in merges(span, self._wall_clock()):
+                name = await self._merge(reader, parts)
+                if name and not await self._remove_covered(reader, name, listed):
+                    await self._undo_merge(name, parts)
+
+    async def _undo_merge(self, name: LogName, parts: Span) -> None:
+        """A restore would prefer it. But another node may have removed the parts."""
+        found = await list_log(
+            self._store, name.folder, name.first - 1, reaching(name.last)
+        )
+        if name in self._damaged and set(parts) <= set(found):
+            await self._store.remove(str(name))
+
+    async def _remove_covered(
+        self, reader: LogReader, whole: LogName, listed: Sequence[LogObject]
+    ) -> bool:
+        """Remove what an object covers. False if it is damaged, and they stay."""
+        begin = bisect_left(listed, whole.first, key=lambda each: each.name.last)
+        end = bisect_right(listed, whole.last, key=lambda each: each.name.last)
+        covered = [each for each in listed[begin:end] if _covers(whole, each.name)]
+        if covered and not await self._is_whole(reader, whole):
+            return False
+        await self._remove(covered)
+        return True
+
+    async def _expired(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> int:
+        """The revision of the newest snapshot from before the time that is kept."""
+        # Only hours that have changes count. So neither downtime nor a clock that was
+        # wrong for a while removes what is to be kept.
+        ends = (each.name.ended_at for each in listed)
+        hours = sorted({each.replace(minute=0, second=0) for each in ends})
+        count = ceil(self._keep / 3600) + 2
+        if len(hours) <= count:
+            return 0
+        horizon = hours[-count]
+        first = min(each.name.first for each in listed if each.name.ended_at >= horizon)
+        snapshots = await snapshots_in(self._store, folder)
+        old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
+        return max((each.revision for each in old), default=0)
+
+    async def _merge(self, reader: LogReader, parts: Span) -> LogName | None:
+        if any(each.name in self._damaged for each in parts):
+            return None
+        name = LogName.joined([each.name for each in parts])
+        size = sum(each.stored_bytes for each in parts)
+        upload, end = await self._store.upload(str(name), size), 0
+        try:
+            for each in parts:
+                content, end = await self._content(reader, each, end)
+                await upload.write(content)
+            await upload.complete()
+        except BaseException as error:
+            await upload.abort()
+            if isinstance(error, ArchiveError | ObjectMissing):
+                return None
+            raise
+        return name
+
+    async def _content(
+        self, reader: LogReader, part: LogObject, after: int
+    ) -> tuple[bytes, int]:
+        """A part's segments that reach beyond a revision, and the last revision."""
+
+        def consume(source: BlockingReader) -> bytes:
+            pieces = iter(lambda: source.read(_PIECE_BYTES), b"")
+            segments = reader.segments(part.name, pieces)
+            return b"".join(
+                e.head + e.payload for e in segments if e.header.end.revision > after
+            )
+
+        try:
+            return await self._store.read(str(part.name), consume), part.name.last
+        except KeyMissing:
+            raise  # it may be whole, for a node with other keys
+        except ArchiveError as error:
+            self._damaged[part.name] = str(error)
+            raise
+
+    async def _is_whole(self, reader: LogReader, name: LogName) -> bool:
+        try:
+            await reader.read(name, lambda _segment: None)
+        except (KeyMissing, ObjectMissing):
+            return False
+        except ArchiveError as error:
+            self._damaged[name] = str(error)
+            return False
+        return True
+
+    async def _remove(self, objects: Iterable[LogObject]) -> None:
+        for each in objects:
+            await self._store.remove(str(each.name))
+
+    async def _reader(self) -> LogReader:
+        return LogReader(self._store, await self._run_in_pool(self._keys))
+
+
+async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[SnapshotName]:
+    """The snapshots that a cluster's log needs, whatever the retention says."""
+    spans = spans_of(await _oldest(store, folder))
+    return bases_of(spans, await snapshots_in(store, folder)) if spans else set()
+
+
+async def _oldest(store: ISnapshotStore, folder: ClusterFolder) -> list[LogObject]:
+    """All objects of a log, unless it could not be merged for hours."""
+    return await list_log(store, folder, 0, lambda found: len(found) >= _AT_ONCE)
+
+
+async def snapshots_in(
+    store: ISnapshotStore, folder: ClusterFolder
+) -> list[SnapshotName]:
+    """
+    All complete snapshots of a cluster, the oldest first.
+
+    :raises StoreError: the store did not answer.
+    """
+    names: list[SnapshotName] = []
+    after: str | None = ""
+    while after is not None:
+        page, after = await backups_after(store, folder, after)
+        names += [each.name for each in page.snapshots]
+    return names
+
+
+def _covers(whole: LogName, part: LogName) -> bool:
+    return whole != part and whole.first <= part.first and part.last <= whole.last

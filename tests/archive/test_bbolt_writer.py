@@ -1,0 +1,61 @@
+"""Tests of `e2d.archive.bbolt_writer`."""
+
+import struct
+from random import Random
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.bbolt import open_database
+from e2d.archive.bbolt_layout import BRANCH_PAGE, PAGE
+from e2d.archive.bbolt_writer import open_for_writing
+from tests.archive.samples import DATABASE
+from tests.archive.test_bbolt import reading
+from tests.archive.test_page_check import checked
+
+
+def appended(content, rows):
+    """The database with these rows at the end of its history."""
+    data = bytearray(content)
+
+    def write(at, piece):
+        data[at : at + len(piece)] = piece
+
+    file = open_for_writing(reading(content), write)
+    file.append_to(b"key").add(rows)
+    return bytes(data[: file.commit()])
+
+
+def rows_of(content, bucket=b"key"):
+    """The rows of a bucket."""
+    return list(open_database(reading(content), whole=True).pairs(bucket))
+
+
+def rows_after(old, count, size):
+    """Rows of the next revisions."""
+    first = int.from_bytes(old[-1][0][:8]) + 1
+    keys = (struct.pack(">QcQ", first + each, b"_", 0) for each in range(count))
+    return [(key, key[:8] * (size() // 8)) for key in keys]
+
+
+class WriterTests(SynchronousTestCase):
+    """`BboltWriter`."""
+
+    def test_again_and_again(self) -> None:
+        """Each result is a sound tree, with all rows and the other buckets."""
+        random, content, expected = Random(1), DATABASE, rows_of(DATABASE)
+        for count in (0, 1, 3, 200, 1, 3000, 2, 500):
+            new = rows_after(expected, count, lambda: random.choice([0, 80, 9000]))
+            content, expected = appended(content, new), expected + new
+            self.assertTrue(rows_of(content) == expected, count)
+            checked(content)
+        self.assertEqual(rows_of(content, b"members"), rows_of(DATABASE, b"members"))
+
+    def test_no_lonely_child(self) -> None:
+        """A branch with one child makes bbolt panic. These counts nearly fill one."""
+        old = rows_of(DATABASE)
+        for count in range(110, 130):
+            content = appended(DATABASE, rows_after(old, count, lambda: 3000))
+            pages = range(len(DATABASE), len(content), 4096)
+            headers = [PAGE.unpack_from(content, at) for at in pages]
+            children = [each[2] for each in headers if each[1] == BRANCH_PAGE]
+            self.assertGreaterEqual(min(children), 2, count)

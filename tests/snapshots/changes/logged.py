@@ -1,0 +1,142 @@
+"""A simulated cluster whose changes one or two nodes log to a store in memory."""
+
+from functools import partial
+from random import Random
+
+from twisted.internet.defer import Deferred
+
+from e2d.archive.change_log import LogName
+from e2d.interfaces import EtcdRefused
+from e2d.model.changes import Change, Changes
+from e2d.snapshots.changes import service
+from e2d.snapshots.changes.recording import Recorder
+from e2d.snapshots.changes.spool import Spool
+from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.survey import StoreSurvey
+from tests.snapshots.saved import Saving, at_once
+
+
+def result(coroutine):
+    """Of a coroutine that waits for nothing."""
+    found = []
+    Deferred.fromCoroutine(coroutine).addBoth(found.append)
+    return found[0].raiseException() if hasattr(found[0], "value") else found[0]
+
+
+class History:
+    """
+    The changes of the simulated etcd: one row for each revision.
+
+    :ivar row: of each revision. Another one stands for another history.
+    """
+
+    def __init__(self, saving):
+        """Of this cluster."""
+        (cluster,) = saving.world.clusters.values()
+        (self._node,) = cluster.nodes.values()
+        self.row = b"\n\x01k\x20\x01*\x01v"
+
+    @property
+    def store(self):
+        """Its keys."""
+        return self._node.replica.store
+
+    async def revision(self):
+        """See `IChangeSource`."""
+        return self.store.revision
+
+    async def changes(self, first, last, most_bytes):
+        """See `IChangeSource`; 50 revisions at most."""
+        assert most_bytes
+        if first < self.store.compacted:
+            raise EtcdRefused("OUT_OF_RANGE", "required revision has been compacted")
+        revisions = range(first, min(last, first + 50) + 1)
+        return Changes([Change(e, False, self.row) for e in revisions], frozenset())
+
+    async def has_history(self, revision):
+        """See `IChangeSource`."""
+        return revision >= self.store.compacted
+
+
+class Logging:
+    """
+    It has its first snapshot, and takes no others by itself for a day.
+
+    :ivar writers: the numbers of the nodes that hold themselves responsible.
+    """
+
+    def __init__(self, directory, keys=SnapshotKeys(), keep=86400.0, code=service):  # noqa: B008 - frozen
+        """Start node 0."""
+        self.saving = Saving(interval=86400.0)
+        self.store, self.keys, self._keep = self.saving.store, keys, keep
+        self._directory, self._code = directory, code
+        self.history, self.writers, self.nodes = History(self.saving), {0}, {}
+        self.saving.pass_seconds(5)
+        self.saving.founded()
+        self.saving.service.startService()
+        self.saving.pass_seconds(2)
+        self.start(0)
+
+    def start(self, number):
+        """Start e2d on a node, with the spool that it had."""
+        saving, spool = self.saving, Spool(f"{self._directory}-{number}")
+        common = {"wall_clock": saving.wall_clock, "run_in_pool": at_once}
+        self.nodes[number] = self._code.ChangeLogService(
+            clock=saving.clock,
+            store=self.store,
+            recorder=Recorder(
+                clock=saving.clock,
+                source=self.history,
+                spool=spool,
+                keys=lambda: self.keys,
+                nonce=Random(number).randbytes,
+                **common,
+            ),
+            spool=spool,
+            upkeep=LogUpkeep(
+                store=self.store,
+                keys=lambda: self.keys,
+                may_prune=lambda: saving.may_prune,
+                keep=self._keep,
+                **common,
+            ),
+            taker=saving.taker,
+            snapshots=saving.service,
+            folder=partial(self._folder, number),
+            interval=1.0,
+            **common,
+        )
+        self.nodes[number].startService()
+
+    def kill(self, number):
+        """Its timers never fire again."""
+        for each in self.nodes.pop(number)._repeaters.values():
+            each.stop()
+
+    def _folder(self, number):
+        if number in self.writers:
+            return result(self.saving.taker._read_state()).folder
+        return None
+
+    def write(self, seconds, each=1):
+        """Write so many keys in each of these seconds."""
+        for _ in range(seconds):
+            for _ in range(each):
+                self.saving.put()
+            self.saving.pass_seconds(1)
+
+    def names(self):
+        """The objects of the log."""
+        return sorted(filter(None, map(LogName.parse, self.store.content)))
+
+    def restorable(self, wanted=None):
+        """The revision that a command would restore, once it has checked all."""
+        fetcher = SnapshotFetcher(self.store, self.keys, allow_unsigned=True)
+        backup, _ = result(fetcher.choose_point(wanted))
+        return result(fetcher.verify(backup, lambda _done: None))
+
+    def survey(self):
+        """What a node without data makes of the store."""
+        return result(StoreSurvey(self.store, SnapshotKeys()).run())[0]
