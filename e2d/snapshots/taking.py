@@ -306,7 +306,8 @@ class SnapshotTaker:
         """
         if (last := state.last_snapshot) is None:
             return None
-        catalogue, folder = await self._search(), state.folder
+        # The change log may have passed the state since that was read.
+        catalogue, folder = evolve(await self._search(), log=()), state.folder
         if catalogue.generation_of(folder, state.revision) != folder.generation:
             return None
         good = (

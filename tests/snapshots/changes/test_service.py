@@ -58,6 +58,13 @@ class LogCase(SynchronousTestCase):
 class RecordingTests(LogCase):
     """Good days, and a store that is away."""
 
+    def test_log_has_moved_on(self) -> None:
+        """That is no sign of a restore by hand, so a full store is still pruned."""
+        state = result(self.saving.taker.observe())
+        self.log.write(3)
+        good = result(self.saving.taker.last_good(state))
+        self.assertEqual(str(good), state.last_snapshot.name)
+
     def test_a_second(self) -> None:
         """Each interval with changes costs one write, and no listing."""
         self.log.write(2)
