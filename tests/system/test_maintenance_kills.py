@@ -10,6 +10,8 @@ import os
 import random
 import signal
 import time
+from functools import cache
+from threading import Thread
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.full import VALUE
@@ -156,11 +158,14 @@ class KillTests(MaintainedTestCase):
         steps = ("taking a snapshot", "compacting the", "transferring the", "disarming")
         for moment, how in self.points(4, *steps):
             self.gateway.close()
+            command(nodes[0], "pause")  # or the moment may pass before it is awaited
             with self.assertRaisesRegex(GatewayError, "space exceeded"):
                 for number in range(500):
                     self.gateway.put(f"large/{number}", VALUE)
             nodes[0].etcdctl("del", "--prefix", "large/")
-            self.kill_at(cluster, moment, how, lambda: None)
+            resume = Thread(target=command, args=(nodes[0], "resume"))
+            self.kill_at(cluster, moment, how, cache(resume.start))
+            resume.join()
             self.client.await_write()
         self.assert_intact(cluster, *nodes)
 

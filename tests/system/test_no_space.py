@@ -14,13 +14,16 @@ from tests.harness.watching import until
 QUOTA = {"quotaBackendBytes": "16MiB"}
 PASSWORD = "not a secret"
 
+ONLINE = {"defrag": "online"}
+"""If a test is slow, an ordinary defragmentation becomes due. It must stop no etcd."""
+
 
 class NoSpaceCase(FullTestCase):
     """Clusters with a small quota."""
 
     def overwrite(self, etcd, count, **keys) -> None:
         """Twice, since the second alarm must be repaired like the first."""
-        cluster, nodes = self.small(etcd, count, **keys)
+        cluster, nodes = self.small(etcd, count, maintenance=ONLINE, **keys)
         cluster.write(nodes[0])
         pids = [each.etcd_pid() for each in nodes]
         for _ in range(2):
@@ -48,7 +51,7 @@ class NoSpaceCase(FullTestCase):
 
     def flood(self, etcd, count) -> None:
         """Overwrites of more than the quota raise no alarm; recent history stays."""
-        cluster, nodes = self.small(etcd, count, "32MiB")
+        cluster, nodes = self.small(etcd, count, "32MiB", maintenance=ONLINE)
         cluster.write(nodes[0])
         self.write(800)
         self.assertTrue(self.has_history(nodes[0], 100))
@@ -123,8 +126,8 @@ class ThreeNodeTests(NoSpaceCase):
         cluster.write(nodes[0])
         self.fill()
         acting = until(
-            "a node compacts",
-            lambda: next((e for e in nodes if "compacting" in e.log()), None),
+            "a node defragments",
+            lambda: next((e for e in nodes if "defragmenting" in e.log()), None),
             FORMING,
             0.005,
         )
@@ -137,7 +140,8 @@ class ThreeNodeTests(NoSpaceCase):
     @long
     def test_dead_store(self, etcd) -> None:
         """The repair goes on without its snapshot."""
-        _, [node] = self.small(etcd, 1, snapshot=self.directory())
+        # In a smaller file the free pages alone may be enough, and nothing is saved.
+        _, [node] = self.small(etcd, 1, "64MiB", snapshot=self.directory())
         shutil.move(self.store, f"{self.store}.away")
         self.store.write_text("not a directory")
         self.fill()
