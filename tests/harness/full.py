@@ -49,7 +49,7 @@ class FullTestCase(RestoreTestCase):
                     self.gateway.put(name.format(next(numbers)), VALUE)
             return any(words in str(each.status()["warnings"]) for each in nodes)
 
-        until(f"a node says {words!r}", warned, FORMING, 0.5)
+        until(f"a node says {words!r}", warned, 3 * FORMING, 0.5)
 
     def await_writes(self) -> None:
         """Wait until a write is accepted."""

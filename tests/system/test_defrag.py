@@ -20,7 +20,7 @@ class DefragCase(FullTestCase):
         """Start one whose file is nearly full, and more than half unused."""
         cluster, nodes = self.small(etcd, count, quota, **keys)
         cluster.write(nodes[0])
-        self.fragment(nodes[0], kept=12 * MB, size=41 * MB)
+        self.fragment(nodes[0], kept=12 * MB, size=43 * MB)  # 80 % on each
         return cluster, nodes
 
     def await_shrunk(self, *nodes) -> None:
@@ -101,7 +101,7 @@ class NewestTests(DefragCase):
     def test_snapshot_of_the_repair(self, etcd) -> None:
         """The status knows of it once etcd accepts its record."""
         snapshot = {**self.directory(), "interval": "1h"}
-        _, [node] = self.small(etcd, 1, snapshot=snapshot)
+        _, [node] = self.small(etcd, 1, "64MiB", snapshot=snapshot)  # mostly history
         until("there is a snapshot", lambda: node.status()["snapshots"]["newest"])
         self.fill()
         self.await_writes()
