@@ -11,13 +11,10 @@ from random import Random
 from e2d.archive.bbolt import open_database
 from tests.harness.clusters import FORMING, long
 from tests.harness.lines import on_each_line, on_newest_line
-from tests.harness.load import Gateway, GatewayError
-from tests.harness.restores import RestoreTestCase, command, lose, start
-from tests.harness.s3_server import CREDENTIALS
+from tests.harness.load import GatewayError
+from tests.harness.logged import LogCase
+from tests.harness.restores import command, lose, start
 from tests.harness.watching import until
-
-LOGGED = {"interval": "1h", "continuous": {"enabled": True}}
-PASSWORD = "not a secret"
 
 
 def b64(data):
@@ -73,46 +70,8 @@ def write_history(gateway, random, count):
     return gateway.put("last", "x")
 
 
-class LogCase(RestoreTestCase):
-    """Clusters whose snapshots are an hour apart."""
-
-    def one(self, etcd, *, snapshot=None, **keys):
-        """A cluster of one node, which has its first snapshot."""
-        snapshot = {**self.directory(), **LOGGED, **(snapshot or {})}
-        cluster = self.backed_up(
-            etcd, requiredClusterSize=1, discovery=None, snapshot=snapshot
-        )
-        node = cluster.add("n1")
-        node.configure(etcd={**node.keys["etcd"], **keys})
-        node.serve()
-        self.gateway = Gateway(node.client)
-        self.addCleanup(self.gateway.close)
-        self.stored(self.gateway.put("first", "x"), node)
-        return cluster, node
-
-    def stored(self, revision, *nodes):
-        """Wait until a node says that the store has a revision, and return it."""
-
-        def says(node):
-            changes = ((node.view() or {}).get("snapshots") or {}).get("changes") or {}
-            return (changes.get("revision") or 0) >= revision
-
-        return until(
-            f"revision {revision} is stored",
-            lambda: next(filter(says, nodes), None),
-            FORMING,
-            0.1,
-        )
-
-    def fetch(self, node, *words):
-        """The file that ``fetch`` writes, and its revision."""
-        path = os.path.abspath(self.mktemp())
-        done = command(node, "snapshot", "fetch", "--output", path, "--json", *words)
-        return path, json.loads(done.out)["revision"]
-
-    def objects(self):
-        """The files of the log, the oldest first."""
-        return sorted(self.store.glob("*/*/changes/*.log"))
+class ReplayCase(LogCase):
+    """Compares what is restored with its source."""
 
     def replay(self, etcd, seed, count) -> None:
         """Any revision has the source's rows, and the newest one serves again."""
@@ -139,15 +98,6 @@ class LogCase(RestoreTestCase):
         self.recover(node)
         self.assertEqual(self.lasting_keys(node), before)
 
-    def recover(self, node) -> None:
-        """Kill the only node, delete its disk, and restore the newest state."""
-        lose(node)
-        self.gateway.close()
-        node.start()
-        until("it sees the loss", lambda: node.view() and node.view()["plan"]["code"])
-        command(node, "recover", "--yes", "--now")
-        node.wait_ready(FORMING)
-
     def lasting_keys(self, node):
         """The keys whose leases do not end by themselves soon, each with the TTL."""
         found = json.loads(node.ctl("get", "--prefix", "k/", "-w", "json"))["kvs"]
@@ -161,7 +111,7 @@ class LogCase(RestoreTestCase):
 
 
 @on_newest_line
-class NewestTests(LogCase):
+class NewestTests(ReplayCase):
     """On the newest etcd."""
 
     def test_replay(self, etcd) -> None:
@@ -170,7 +120,7 @@ class NewestTests(LogCase):
 
 
 @on_each_line
-class LongTests(LogCase):
+class LongTests(ReplayCase):
     """On each release line of etcd."""
 
     @long
@@ -227,30 +177,7 @@ class FaultTests(LogCase):
     @long
     def test_total_loss(self, etcd) -> None:
         """Three nodes on S3 with TLS, users and encryption come back by themselves."""
-        auth, key = (
-            {"user": "root", "password": PASSWORD},
-            Path(self.mktemp()).absolute(),
-        )
-        key.write_text("ab" * 32)
-        cluster = self.backed_up(
-            etcd,
-            self.tls(),
-            etcd={"binary": etcd.binary("etcd"), "auth": auth},
-            snapshot={
-                **self.bucket(),
-                **LOGGED,
-                "encryption": True,
-                "keyFiles": str(key),
-            },
-        )
-        cluster.variables = CREDENTIALS
-        nodes = cluster.found()
-        nodes[0].ctl("user", "add", f"root:{PASSWORD}")
-        nodes[0].ctl("user", "grant-role", "root", "root")
-        nodes[0].ctl("auth", "enable")
-        for each in nodes:
-            each.options = (*each.options, f"--user=root:{PASSWORD}")
-        command(nodes[0], "snapshot", "save")
+        cluster, nodes = self.secured(etcd)
         writer = self.stored(self.put(cluster, nodes[0]), *nodes)
         writer.crash()
         others = [each for each in nodes if each is not writer]
@@ -261,9 +188,3 @@ class FaultTests(LogCase):
         writer.lose_volume()
         start(*nodes)
         self.assert_restored(cluster, *nodes)
-
-    def put(self, cluster, node):
-        """Write keys that the cluster checks later, and return their revision."""
-        cluster.write(node)
-        answer = json.loads(node.ctl("put", "mark", "x", "-w", "json"))
-        return int(answer["header"]["revision"])
