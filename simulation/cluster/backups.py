@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from attrs import frozen
 
@@ -11,8 +12,12 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
+from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
-from e2d.interfaces import ISnapshotStore
+from e2d.interfaces import IChangeSource, ISnapshotStore
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.spool import Spool
+from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.heartbeats import (
     HeartbeatService,
@@ -25,14 +30,18 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from simulation.cluster.stores import SimulatedStore, StoreAccess
+from simulation.etcd.changes import FakeChangeSource
 from simulation.etcd.restorer import SnapshottingClient
 
 if TYPE_CHECKING:
     from simulation.cluster.daemon import SimulatedDaemon
 
-__all__ = ["Backups", "make_backups"]
+__all__ = ["TICK_SECONDS", "Backups", "make_backups"]
 
 _T = TypeVar("_T")
+
+TICK_SECONDS = 1.0
+"""Between two segments of the change log."""
 
 _RETENTION = RetentionPolicy(last=3, hourly=0, daily=0, weekly=0)
 
@@ -45,6 +54,8 @@ class Backups:
     check: StoreCheck
     claims: StoreClaims
     snapshots: SnapshotService
+    changes: ChangeLogService | None
+    store_fails: Callable[[], bool]
     services: Sequence[IService]
 
 
@@ -62,7 +73,8 @@ def make_backups(
     """Make them for a daemon, whose loop need not exist yet."""
     clock, policy, machine = daemon.clock, daemon.policy, daemon.host.machine
     world, nonce = daemon.simulation.world, daemon.simulation.random.randbytes
-    store = StoreAccess(clock, simulated, machine.name)
+    logs = daemon.simulation.spools is not None
+    store = StoreAccess(clock, simulated, machine.name, slow_removals=logs)
     client = SnapshottingClient(world=world, origin=machine, url=machine.client_url)
     duties = daemon.parts.duties(daemon.loop)
     taker = SnapshotTaker(
@@ -91,6 +103,7 @@ def make_backups(
             cluster_name=policy.cluster_name,
             interval=heartbeat_interval(policy.snapshot_interval),
             instances=duties.instances,
+            logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,
         content=duties.heartbeat_content,
@@ -100,7 +113,9 @@ def make_backups(
         clock=clock,
         wall_clock=daemon.wall_clock,
         taker=taker,
-        pruner=Pruner(store, _RETENTION),
+        pruner=Pruner(store, _RETENTION, partial(log_bases, store))
+        if logs
+        else Pruner(store, _RETENTION),
         is_responsible=duties.takes_snapshots,
         may_prune=duties.may_prune,
         on_taken=heartbeats.beat,
@@ -108,6 +123,7 @@ def make_backups(
         interval=policy.snapshot_interval,
         log=log,
     )
+    changes = _change_log(daemon, store, taker, snapshots, log) if logs else None
     return Backups(
         store=store,
         check=daemon.parts.store_check(
@@ -115,5 +131,51 @@ def make_backups(
         ),
         claims=daemon.parts.claims(store, _no_keys),
         snapshots=snapshots,
-        services=(heartbeats, snapshots),
+        changes=changes,
+        store_fails=lambda: heartbeats.problem is not None,
+        services=(heartbeats, snapshots, *([changes] if changes else [])),
+    )
+
+
+def _change_log(
+    daemon: SimulatedDaemon,
+    store: ISnapshotStore,
+    taker: SnapshotTaker,
+    snapshots: SnapshotService,
+    log: Logger,
+) -> ChangeLogService:
+    simulation, parts, machine = daemon.simulation, daemon.parts, daemon.host.machine
+    duties = parts.duties(daemon.loop)
+    source = FakeChangeSource(
+        world=simulation.world, origin=machine, url=machine.client_url
+    )
+    spool = Spool(f"{simulation.spools}/{machine.mount.disk.node_id}")
+    return parts.change_log(
+        clock=daemon.clock,
+        wall_clock=daemon.wall_clock,
+        store=store,
+        recorder=parts.recorder(
+            clock=daemon.clock,
+            wall_clock=daemon.wall_clock,
+            source=cast("IChangeSource", daemon.client(source)),
+            spool=spool,
+            keys=SnapshotKeys,
+            run_in_pool=_at_once,
+            nonce=simulation.random.randbytes,
+        ),
+        spool=spool,
+        upkeep=parts.upkeep(
+            store=store,
+            keys=SnapshotKeys,
+            run_in_pool=_at_once,
+            wall_clock=daemon.wall_clock,
+            may_prune=duties.may_prune,
+            keep=DAY,
+        ),
+        taker=taker,
+        snapshots=snapshots,
+        run_in_pool=_at_once,
+        folder=duties.log_folder,
+        interval=TICK_SECONDS,
+        log=log,
     )

@@ -50,6 +50,10 @@ from e2d.interfaces import (
 )
 from e2d.jobs import JobRunner
 from e2d.model import ChildFailed, ChildState, MemberID, NodeName, Serving, Starting
+from e2d.snapshots.changes.reading import LogReader
+from e2d.snapshots.changes.recording import Recorder
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.store_check import StoreCheck
@@ -90,6 +94,10 @@ class DaemonParts:
     duties: type[SnapshotDuties] = SnapshotDuties
     store_check: type[StoreCheck] = StoreCheck
     claims: type[StoreClaims] = StoreClaims
+    change_log: type[ChangeLogService] = ChangeLogService
+    recorder: type[Recorder] = Recorder
+    upkeep: type[LogUpkeep] = LogUpkeep
+    log_reader: type[LogReader] = LogReader
     directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
 
 
@@ -275,6 +283,11 @@ class SimulatedDaemon:
         """Start a turn of the loop."""
         self.loop.wake()
 
+    @property
+    def change_log(self) -> ChangeLogService | None:
+        """None if the simulation has none."""
+        return None if self._backups is None else self._backups.changes
+
     def wall_clock(self) -> datetime:
         """Its time of day."""
         wrong = self.simulation.walls * (self.wall + self.host.wall)
@@ -420,6 +433,7 @@ class SimulatedDaemon:
             nonce=random.randbytes,
             ring=self.membership,
             store=backups.check.current_answer if backups else lambda _age: None,
+            store_fails=backups.store_fails if backups and backups.changes else bool,
             instances=self._discovery.current if self._discovery else None,
             watch=self._discovery.watch if self._discovery else lambda _ids: None,
             jobs=self._jobs.jobs,
@@ -518,7 +532,9 @@ class SimulatedDaemon:
             client=client,
             peers=peers,
             jobs=self._jobs,
-            restorer=FakeRestorer(self.clock, self.simulation.world, machine, store),
+            restorer=FakeRestorer(
+                self.clock, self.simulation.world, machine, store, self.parts.log_reader
+            ),
             claims=None if backups is None else backups.claims,
             log=self._logger,
         )

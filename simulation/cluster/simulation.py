@@ -119,6 +119,8 @@ class ClusterSimulation:
     :param walls: factor for the errors of wall clocks; 0 makes them right.
     :param make_ring: makes the gossip ring.
     :param maintained: whether daemons defragment, and repair a full database.
+    :param spools: a directory for the segments that wait on the machines' disks; None:
+        daemons keep no change log.
     :ivar cloud: the provider of daemons that start; None: they have none.
     :ivar late: the part of all changes, 0 to 1, that take effect after their callers
         timed out.
@@ -140,6 +142,7 @@ class ClusterSimulation:
     walls: float = 1.0
     make_ring: MakeRing = instant_ring
     maintained: bool = False
+    spools: str | None = None
     random: Random = field(init=False)
     world: EtcdWorld = field(init=False)
     ring: SimulatedRing = field(init=False)

@@ -111,11 +111,13 @@ class StoreAccess:
 
     :param clock: of that daemon: nothing is answered while it does not run.
     :param machine: the name of its machine.
+    :param slow_removals: whether a fault can come between two removals.
     """
 
     _clock: IReactorTime
     _store: SimulatedStore
     _machine: str
+    _slow_removals: bool = False
     url: str = "memory://"
 
     async def objects(self) -> tuple[StoredObject, ...]:
@@ -163,6 +165,8 @@ class StoreAccess:
     async def remove(self, name: str) -> None:
         """See `ISnapshotStore.remove`."""
         await (await self._reach()).remove(name)
+        if self._slow_removals:
+            await self._travel()
 
     async def _reach(self) -> MemorySnapshotStore:
         store = self._store

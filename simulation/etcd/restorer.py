@@ -18,7 +18,8 @@ from twisted.internet.task import deferLater
 from zope.interface import implementer
 
 from e2d.archive import bbolt_layout as bbolt
-from e2d.archive.names import SNAPSHOT_SUFFIX
+from e2d.archive.errors import ArchiveError
+from e2d.archive.names import SNAPSHOT_SUFFIX, SnapshotName
 from e2d.interfaces import (
     IByteSource,
     IRestorer,
@@ -40,6 +41,9 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
+from e2d.snapshots.changes.reading import LogReader
+from e2d.snapshots.keys import SnapshotKeys
+from simulation.etcd.changes import StoreReplay
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.data_directory import EtcdData, FakeDataDirectory
 from simulation.etcd.member import FakeEtcd, Logged, Replica, member_id_of
@@ -121,12 +125,14 @@ class FakeRestorer:
 
     :param clock: of its daemon, so that a restore ends when that is killed.
     :param store: None if there is none.
+    :param reader: the class that reads change logs.
     """
 
     _clock: IReactorTime
     _world: EtcdWorld
     _machine: Machine
     _store: ISnapshotStore | None
+    _reader: type[LogReader] = LogReader
 
     async def prepare(
         self, request: RestoreRequest, progress: ReportProgress
@@ -135,7 +141,7 @@ class FakeRestorer:
         await self.discard()
         progress(JobProgress("restoring"))
         if isinstance(request.source, SnapshotSource):
-            keys, voters = _decode(await self._fetch(request.source))
+            keys, voters = await self._fetch(request.source)
         else:
             keys, voters = self._copy(request.source), ()
         await deferLater(self._clock, self._world.random.choice(_SECONDS))
@@ -162,15 +168,25 @@ class FakeRestorer:
         """See `IRestorer.discard`."""
         self._machine.mount.disk.restoring = None
 
-    async def _fetch(self, source: SnapshotSource) -> bytes:
+    async def _fetch(
+        self, source: SnapshotSource
+    ) -> tuple[bytes, tuple[EtcdMember, ...]]:
         if self._store is None:
             raise JobFailed("this node has no store")
         try:
-            return await self._store.read(
-                source.name + SNAPSHOT_SUFFIX, lambda reader: reader.read(_MAX_BYTES)
+            snapshot = await self._store.read(
+                source.snapshot + SNAPSHOT_SUFFIX, lambda each: each.read(_MAX_BYTES)
             )
-        except StoreError as error:
+            keys, voters = _decode(snapshot)
+            if source.revision is not None:
+                name, store = SnapshotName.parse(source.snapshot), Store.load(keys)
+                assert name is not None
+                reader = self._reader(self._store, SnapshotKeys())
+                await reader.replay(StoreReplay(store, source.revision), name.folder)
+                keys = store.dump()
+        except (StoreError, ArchiveError) as error:
             raise JobFailed(str(error)) from None
+        return keys, voters
 
     def _copy(self, source: SurvivorSource) -> bytes:
         data = self._machine.mount.disk.etcd

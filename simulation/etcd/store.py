@@ -11,6 +11,7 @@ import hashlib
 import json
 import zlib
 from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 from attrs import define, evolve, field
 
@@ -28,7 +29,14 @@ from e2d.interfaces import (
 )
 from e2d.model import LeaseID, Revision
 
-__all__ = ["Store", "check_size", "check_transaction", "value_of_size"]
+__all__ = [
+    "Store",
+    "check_size",
+    "check_transaction",
+    "item_of",
+    "row_of",
+    "value_of_size",
+]
 
 _MAX_OPERATIONS = 128
 _MAX_REQUEST = 1_572_864
@@ -125,7 +133,7 @@ class Store:
         A snapshot file in etcd's format: whole sectors, followed by their SHA-256.
         """
         rows = [
-            _row(item) for key in sorted(self._history) for item in self._history[key]
+            row_of(item) for key in sorted(self._history) for item in self._history[key]
         ]
         body = json.dumps(self._lines(rows)).encode()
         body += b" " * (-len(body) % _SECTOR)
@@ -168,16 +176,8 @@ class Store:
         store.revision = Revision(lines["revision"])
         store.compacted = Revision(lines["compacted"])
         store.leases = {LeaseID(lease): ttl for lease, ttl in lines["leases"]}
-        for key, value, created, modified, version, lease in lines["history"]:
-            item = KeyValue(
-                key=bytes.fromhex(key),
-                value=bytes.fromhex(value),
-                create_revision=Revision(created),
-                mod_revision=Revision(modified),
-                version=version,
-                lease=lease,
-            )
-            store._keep(item)
+        for row in lines["history"]:
+            store._keep(item_of(row))
         return store
 
     # -- writing --------------------------------------------------------------------
@@ -207,6 +207,11 @@ class Store:
                 self._check_lease(operation.lease)
         self._write(branch)
         return TxnResult(succeeded=succeeded, revision=self.revision)
+
+    def append(self, item: KeyValue) -> None:
+        """Add a version as it is, as the replay of a change log does."""
+        self._keep(item)
+        self.revision = item.mod_revision
 
     def compact(self, revision: Revision) -> None:
         """As `IEtcdClient.compact`."""
@@ -398,7 +403,8 @@ def _compare(held: bytes | int, condition: Compare) -> bool:
     }[condition.result]
 
 
-def _row(item: KeyValue) -> Sequence[object]:
+def row_of(item: KeyValue) -> Sequence[object]:
+    """One version of a key, for JSON."""
     return (
         item.key.hex(),
         item.value.hex(),
@@ -409,8 +415,21 @@ def _row(item: KeyValue) -> Sequence[object]:
     )
 
 
+def item_of(row: Sequence[Any]) -> KeyValue:
+    """The reverse of `row_of`."""
+    key, value, created, modified, version, lease = row
+    return KeyValue(
+        key=bytes.fromhex(key),
+        value=bytes.fromhex(value),
+        create_revision=Revision(created),
+        mod_revision=Revision(modified),
+        version=version,
+        lease=lease,
+    )
+
+
 def _row_bytes(item: KeyValue) -> int:
-    return len(json.dumps(_row(item))) + len(_COMMA)
+    return len(json.dumps(row_of(item))) + len(_COMMA)
 
 
 def _tombstone(item: KeyValue, revision: Revision) -> KeyValue:

@@ -120,6 +120,7 @@ class Write:
     cluster_id: ClusterID
     key: bytes
     index: int
+    revision: int
     at: float
 
     def is_on(self, disk: FakeDisk) -> bool:
@@ -360,13 +361,14 @@ class EtcdWorld:
             return None
         key = f"user/{len(self.writes) + 1}".encode()
         try:
-            consensus.write(node, lambda store: store.put(Put(key, b"")))
+            revision = consensus.write(node, lambda store: store.put(Put(key, b"")))
         except EtcdRefused:
             return None
         write = Write(
             cluster_id=consensus.cluster_id,
             key=key,
             index=node.applied,
+            revision=revision,
             at=self.clock.seconds(),
         )
         self.writes.append(write)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import nullcontext
 from math import inf
+from tempfile import TemporaryDirectory
 
 from attrs import evolve, frozen
 
@@ -70,6 +72,7 @@ class RecoveryScenario:
 
     :param helped: whether that may take an operator's commands, beyond the story's.
     :param overlap: as of `RecoveryInvariants`.
+    :param logs: whether the daemons keep a change log.
     """
 
     story: Callable[[RecoveryRun], None]
@@ -80,6 +83,7 @@ class RecoveryScenario:
     overlap: float | None = None
     parts: DaemonParts = REAL_PARTS
     make_ring: MakeRing = instant_ring
+    logs: bool = False
 
     def run(self, seed: int) -> int:
         """
@@ -88,12 +92,17 @@ class RecoveryScenario:
         :return: how many restores were committed.
         :raises PropertyViolated: an invariant was violated.
         """
+        with TemporaryDirectory() if self.logs else nullcontext() as spools:
+            return self._simulate(seed, spools)
+
+    def _simulate(self, seed: int, spools: str | None) -> int:
         simulation = ClusterSimulation(
             seed=seed,
             size=self.size,
             parts=evolve(self.parts, directory=_Directory),
             policy=self.policy,
             make_ring=self.make_ring,
+            spools=spools,
         )
         checks = RecoveryInvariants(simulation, self.overlap)
         simulation.watches.append(checks.look)
@@ -144,6 +153,7 @@ _S = RecoveryScenario
 
 SCENARIOS = {
     "in_place": _S(stories.replaced_in_place),
+    "in_place_logged": _S(stories.replaced_in_place, logs=True),
     "in_place_alone": _S(stories.replaced_in_place, size=1, faults=KILLS),
     "in_place_at_once": _S(
         stories.replaced_in_place, evolve(STORED, serves_at_once=True), faults=KILLS
