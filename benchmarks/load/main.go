@@ -5,7 +5,8 @@
 // from the schedule. It prints a line of JSON for each request. It ends
 // when its standard input is closed and all requests have succeeded.
 //
-// With -fill it writes data instead, and deletes half of it again.
+// With -fill it writes data instead, and deletes half of it again. For other uses see
+// changes.go.
 package main
 
 import (
@@ -153,9 +154,16 @@ func main() {
 	flag.Parse()
 	client, err := clientv3.New(clientv3.Config{Endpoints: flag.Args(), Logger: zap.NewNop()})
 	check(err)
-	if *fill > 0 {
+	switch {
+	case *fill > 0:
 		fragment(client)
-	} else {
+	case *writers > 0:
+		write(client)
+	case *record != "":
+		recordChanges(client)
+	case *replay != "":
+		replayChanges(client)
+	default:
 		load(client)
 	}
 }
