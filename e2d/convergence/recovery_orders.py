@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from attrs import define, evolve, field
+from attrs import define, field
 
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -21,16 +21,6 @@ from e2d.model import OrderKind
 
 _ATTEMPTS = 8
 """A restore writes its record a few times on its way to the commit."""
-
-_REVISION_GOES_BACK = {
-    OrderKind.SNAPSHOT.value: "The revision goes back to that of the snapshot",
-    OrderKind.SURVIVORS.value: "The revision goes back if writes are lost",
-}
-_OLD_TOOL = (
-    "this node's etcd restore tool cannot raise it (that needs etcd 3.4.27, 3.5.10 or"
-    " later). Afterwards, restart all clients that watch or cache keys, such as"
-    " kube-apiserver."
-)
 
 
 @implementer(IRecoveryControl)
@@ -52,16 +42,13 @@ class RecoveryOrders:
         """See `IRecoveryControl.preview`."""
         situation = await (self._recent or self._situation)()
         found = _preview(situation, command)
-        warning = _REVISION_GOES_BACK.get(found.action)
-        try:
-            if warning is None or not await self._runner.revision_goes_back():
-                return found
-        except JobFailed as error:
-            stops_first = found.action == OrderKind.SURVIVORS.value
-            if stops_first and situation.observation.quorum:
+        if found.action == OrderKind.SURVIVORS.value and situation.observation.quorum:
+            # This order stops a cluster that serves before it needs the tool.
+            try:
+                await self._runner.check_tools()
+            except JobFailed as error:
                 raise ClusterChangeRefused(str(error)) from None
-            return found  # the restore fails, and says why
-        return evolve(found, lines=(*found.lines, f"{warning}: {_OLD_TOOL}"))
+        return found
 
     async def order(
         self, command: RecoveryCommand, premise: str | None = None

@@ -45,7 +45,6 @@ from e2d.model import (
     JobProgress,
     RecoveryRecord,
     RestoreClaim,
-    RestoredData,
     RestorePhase,
     RestoreProposal,
     RestoreRequest,
@@ -101,13 +100,9 @@ class RecoveryRunner:
             case _:
                 assert_never(step)
 
-    async def revision_goes_back(self) -> bool:
-        """
-        Whether this node's restore tool does not raise the revision.
-
-        :raises JobFailed: there is no such tool.
-        """
-        return not await self._restorer.raises_revision()
+    async def check_tools(self) -> None:
+        """:raises JobFailed: this node lacks etcd or its restore tool."""
+        await self._restorer.check()
 
     async def record(self, before: RecoveryRecord, after: RecoveryRecord) -> None:
         """
@@ -144,7 +139,7 @@ class RecoveryRunner:
     async def _work(self, request: JobRequest, progress: ReportProgress) -> object:
         match request:
             case RestoreRequest():
-                return await self._prepare(request, progress)
+                return await self._restorer.prepare(request, progress)
             case DiscardRestore():
                 progress(JobProgress("cleaning up"))
                 await self._restorer.discard()
@@ -158,19 +153,6 @@ class RecoveryRunner:
                 return await self._compare(request)
             case _:
                 assert_never(request)
-
-    async def _prepare(
-        self, request: RestoreRequest, progress: ReportProgress
-    ) -> RestoredData:
-        data = await self._restorer.prepare(request, progress)
-        if data.first_revision == data.revision:
-            self._log.warn(
-                "This version of etcd's restore tool cannot raise the revision, so it"
-                " goes back to {revision}: restart all clients that watch or cache"
-                " keys",
-                revision=data.revision,
-            )
-        return data
 
     async def _compare(self, request: CompareKeys) -> tuple[str, ...]:
         """The names of the members whose keys differ from this member's."""

@@ -46,9 +46,6 @@ class IEtcdTools(Interface):
     async def defragment(directory: str) -> None:
         """Defragment the database in a data directory on which no etcd runs."""
 
-    async def raises_revision() -> bool:
-        """Whether `restore` can raise the revision."""
-
     async def has_alarms(snapshot: str) -> bool:
         """Whether a snapshot has alarms, which `restore` keeps."""
 
@@ -67,9 +64,9 @@ class IEtcdTools(Interface):
 
         :param snapshot: a file as ``etcdctl snapshot save`` writes it; it stays.
         :param directory: must not exist.
-        :param above_revision: if the tool can, the data begins a billion revisions
-            above this one and the snapshot's, and all before counts as compacted. None
-            keeps the revision and the history.
+        :param above_revision: the data begins a billion revisions above this one and
+            the snapshot's, and all before counts as compacted. None keeps the revision
+            and the history.
         :param verified: the caller has just compared the file's checksum, so that the
             tool need not.
         """

@@ -42,9 +42,9 @@ class IRestorer(Interface):
             the attempt is left on disk. Data that is only too large is no failure.
         """
 
-    async def raises_revision() -> bool:
+    async def check() -> None:
         """
-        Whether the revision of prepared data is raised above all earlier ones.
+        Make sure that the programs that `prepare` needs are installed.
 
         :raises JobFailed: etcd or its restore tool is missing.
         """

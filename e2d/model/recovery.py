@@ -99,8 +99,7 @@ class RestoredData:
     The data of a new cluster, complete and on disk, but not in its place yet.
 
     :param revision: of the newest write in the source.
-    :param first_revision: at which the new cluster begins: the same if etcd's tool
-        cannot raise it.
+    :param first_revision: at which the new cluster begins.
     :param old_members: the members that a snapshot lists; none for a survivor's data.
     :param too_large: why it would take no writes here, in a line; None if it fits.
     :param database_bytes: the size of its database file.

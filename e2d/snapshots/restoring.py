@@ -107,9 +107,9 @@ class Restorer:
                 raise
         return data
 
-    async def raises_revision(self) -> bool:
-        """See `IRestorer.raises_revision`."""
-        return await self._tools.raises_revision()
+    async def check(self) -> None:
+        """See `IRestorer.check`."""
+        await self._tools.check()
 
     async def discard(self) -> None:
         """See `IRestorer.discard`."""

@@ -60,10 +60,10 @@ class LazyRestorer:
         with self._restorer() as restorer:
             return await restorer.prepare(request, progress)
 
-    async def raises_revision(self) -> bool:
-        """See `IRestorer.raises_revision`."""
+    async def check(self) -> None:
+        """See `IRestorer.check`."""
         with self._restorer() as restorer:
-            return await restorer.raises_revision()
+            await restorer.check()
 
     async def discard(self) -> None:
         """See `IRestorer.discard`."""

@@ -160,9 +160,8 @@ class FakeRestorer:
             old_members=voters,
         )
 
-    async def raises_revision(self) -> bool:
-        """See `IRestorer.raises_revision`."""
-        return True
+    async def check(self) -> None:
+        """See `IRestorer.check`."""
 
     async def discard(self) -> None:
         """See `IRestorer.discard`."""

@@ -100,6 +100,36 @@ class OtherSizeTests(RestoreTestCase):
 
 @long
 @on_each_line
+class RevisionTests(RestoreTestCase):
+    """The revision is raised, whether or not etcd's own tool can do that."""
+
+    def test_raised(self, etcd: EtcdLine) -> None:
+        """Watchers are told, and the data can be maintained and restored again."""
+        cluster = self.backed_up(etcd)
+        nodes = cluster.found()
+        for _ in range(2):
+            revision = save(cluster, nodes[0])
+            lose(*nodes)
+            start(*nodes)
+            self.assert_restored(cluster, *nodes)
+            for each in nodes:
+                watch = each.etcdctl("watch", "after", f"--rev={revision + 1}")
+                self.assertIn("required revision has been compacted", watch.err)
+            header = json.loads(nodes[0].ctl("get", "after", "-w", "json"))["header"]
+            self.assertGreater(header["revision"], revision + 1_000_000_000)
+        nodes[0].ctl("compact", "--physical", str(header["revision"]))
+        for each in nodes:
+            each.ctl("defrag")
+        for each in nodes:
+            each.crash()
+        start(*nodes)
+        self.assert_same_keys(cluster, *nodes)
+        after = json.loads(nodes[0].ctl("get", "after", "-w", "json"))["header"]
+        self.assertGreater(after["revision"], header["revision"])
+
+
+@long
+@on_each_line
 class SecuredTests(RestoreTestCase):
     """Three nodes with TLS and authentication come back at their addresses."""
 
@@ -121,7 +151,6 @@ class SecuredTests(RestoreTestCase):
         self.assert_restored(cluster, *nodes)
         cluster.check_logs()
         header = json.loads(first.ctl("get", "after", "-w", "json"))["header"]
-        warned = any("cannot raise the revision" in each.log() for each in nodes)
-        self.assertEqual(header["revision"] < revision + 1_000_000_000, warned)
+        self.assertGreater(header["revision"], revision + 1_000_000_000)
         first.options = cluster.options
         self.assertIn("permission denied", first.etcdctl("get", "after").err)

@@ -9,7 +9,8 @@ above the start of its era, by as much as ``last-id`` was above the start of the
 which it was written. That needs nothing but the reply that has ``last-id``. It differs
 for each restore of one snapshot, and it keeps the format that e2db 0.1.0 knows.
 
-Where e2d can't raise the revision, its count of restores serves instead.
+With old versions of etcd, e2d 0.1.0 did not raise the revision. Its count of restores
+then serves instead.
 """
 
 from __future__ import annotations

@@ -98,12 +98,9 @@ class DatabaseSummary:
     What a restore needs to know of a database.
 
     :param revision: at which etcd would serve it.
-    :param last_key_revision: of the newest change that is kept, or 0. It is lower than
-        ``revision`` if that was a deletion, and is compacted.
     """
 
     revision: int
-    last_key_revision: int
     members: tuple[EtcdMember, ...]
     has_alarms: bool
 
@@ -125,7 +122,6 @@ def summarize_database(path: str) -> DatabaseSummary:
         finished = _main_revision(meta.get(b"finishedCompactRev"))
         return DatabaseSummary(
             revision=max(1, last, scheduled, finished),
-            last_key_revision=last,
             members=members_in_database(database),
             has_alarms=database.last_key(b"alarm") is not None,
         )

@@ -25,15 +25,10 @@ _RESTORE_SECONDS = 3 * 3600.0
 
 @frozen
 class RestoreTool:
-    """
-    A program that restores snapshots, and defragments data that no etcd uses.
-
-    :param can_bump: whether it has ``--bump-revision``, as from 3.4.27 and 3.5.10 on.
-    """
+    """A program that restores snapshots, and defragments data that no etcd uses."""
 
     _runner: ProgramRunner
     path: str
-    can_bump: bool
 
     async def restore(
         self, snapshot: str, directory: str, member: FirstMember, flags: Sequence[str]
@@ -104,4 +99,4 @@ async def _examine(
     )
     if "--initial-cluster-token" not in usage:
         raise JobFailed(f"{tool} cannot restore snapshots")
-    return RestoreTool(runner, tool, "--bump-revision" in usage)
+    return RestoreTool(runner, tool)

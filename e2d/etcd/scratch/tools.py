@@ -11,6 +11,8 @@ from attrs import define, field
 from zope.interface import implementer
 
 from e2d.archive.bbolt import BboltError
+from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.bump import bump_revision
 from e2d.etcd.data.database import (
     DatabaseSummary,
     DataFormat,
@@ -77,10 +79,6 @@ class EtcdTools:
         """See `IEtcdTools.defragment`."""
         await (await self._find_tool()).defragment(directory)
 
-    async def raises_revision(self) -> bool:
-        """See `IEtcdTools.raises_revision`."""
-        return (await self._find_tool()).can_bump
-
     async def has_alarms(self, snapshot: str) -> bool:
         """See `IEtcdTools.has_alarms`."""
         return (await self._summarize(snapshot)).has_alarms
@@ -100,13 +98,13 @@ class EtcdTools:
         flags = [f"--initial-cluster-token={self._make_token()}"]
         if verified:
             flags.append("--skip-hash-check")
-        if above_revision is not None and tool.can_bump:
-            first = max(old.revision, above_revision) + ADDED_REVISIONS
-            # The tool counts from the last key, even if a compaction went further.
-            bump = first - old.last_key_revision
-            flags += [f"--bump-revision={bump}", "--mark-compacted"]
         await tool.restore(snapshot, directory, member, flags)
-        new = await self._summarize(os.path.join(directory, "member", "snap", "db"))
+        database = os.path.join(directory, "member", "snap", "db")
+        if above_revision is not None:
+            first = max(old.revision, above_revision) + ADDED_REVISIONS
+            with _as_job_failure(database, "write"):
+                await self._run_in_pool(lambda: _raise_revision(database, first))
+        new = await self._summarize(database)
         wal = os.path.join(directory, "member", "wal")
         with _as_job_failure(wal, "read"):
             head = await self._run_in_pool(lambda: read_newest_head(wal))
@@ -190,6 +188,20 @@ class EtcdTools:
         if self._found is None or self._found[0] != etcd:
             self._found = etcd, await find_restore_tool(self._runner, etcd, self._path)
         return self._found[1]
+
+
+def _raise_revision(database: str, revision: int) -> None:
+    """Change the copy that the tool has made. Blocks."""
+    with open(database, "r+b") as file:
+
+        def write(at: int, data: bytes) -> None:
+            file.seek(at)
+            file.write(data)
+
+        descriptor = file.fileno()
+        writer = open_for_writing(lambda at, n: os.pread(descriptor, n, at), write)
+        bump_revision(writer, revision)
+        file.truncate(writer.commit())
 
 
 @contextmanager

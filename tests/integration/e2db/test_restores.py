@@ -408,10 +408,7 @@ class DaemonTests(RestoreTestCase):
 
     @long
     def test_old_tool(self) -> None:
-        """Without a higher revision, later programs skip and connected ones raise."""
+        """The same holds with an etcd whose tool cannot raise the revision."""
         users, bob = self.lose_bob(line_at_hand("3.4"))
-        cy = self.connect().table(User).insert(User(0, "cy"))
-        self.assertRaises(e2db.Restored, users.update, bob, age=9)
-        self.restore()
-        di = self.connect().table(User).insert(User(0, "di"))
-        self.assertEqual((BILLION + 1, 2 * BILLION + 1), (cy.id, di.id))
+        self.assertGreater(users.insert(User(0, "cy")).id, BILLION)
+        self.assertRaises(e2db.NotFound, users.update, bob, age=9)

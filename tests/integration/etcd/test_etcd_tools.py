@@ -8,9 +8,11 @@ import sys
 from pathlib import Path
 
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.trial.unittest import SkipTest
 
 from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import EtcdUnavailable, JobFailed
 from e2d.model import Address
@@ -34,8 +36,10 @@ class RestoreTests(ScratchTestCase):
         revision = (await old.status()).revision
         await old.compact(revision)
         tools, place = self.tools(), str(self.root / "scratch")
-        data = await tools.restore(self.save(), place, above_revision=70)
-        first = revision if etcd.version == "3.4.23" else 1_000_000_070
+        saved = Path(self.save())
+        content, first = saved.read_bytes(), 1_000_000_070
+        data = await tools.restore(str(saved), place, above_revision=70)
+        self.assertTrue(saved.read_bytes() == content)
         self.assertEqual((data.revision, data.first_revision), (revision, first))
         self.assertEqual([each.name for each in data.old_members], ["n1"])
         async with tools.boot(place) as client:
@@ -44,6 +48,27 @@ class RestoreTests(ScratchTestCase):
             (status.cluster_id, status.member_id, status.revision),
             (data.cluster_id, data.member_id, first),
         )
+
+    async def test_as_etcdutl(self, etcd: EtcdLine) -> None:
+        """The rows are those that ``--bump-revision --mark-compacted`` leaves."""
+        if etcd.version == "3.4.23":
+            raise SkipTest("its tool has no such flags")
+        self.configure(etcd)
+        old = await self.found()
+        for number in range(20):
+            last = await old.put(b"%d" % number, bytes(3000), None)
+        saved, ours, theirs = self.save(), f"{self.root}/ours", f"{self.root}/theirs"
+        await self.tools().restore(saved, ours, above_revision=last)
+        command = [etcd.binary("etcdutl"), "snapshot", "restore", saved]
+        flags = ["--bump-revision=1000000000", "--mark-compacted", "--data-dir", theirs]
+        subprocess.run([*command, *flags], check=True, capture_output=True)
+        self.assertEqual(_history(ours), _history(theirs))
+
+
+def _history(directory: str) -> list[tuple[bytes, bytes]]:
+    with open_unused_database(f"{directory}/member/snap/db") as database:
+        assert database is not None
+        return [*database.pairs(b"key"), *database.pairs(b"meta")]
 
 
 @on_newest_line

@@ -13,7 +13,6 @@ from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, long
 from tests.harness.daemon import E2D
-from tests.harness.lines import lines
 from tests.harness.restores import (
     RestoreTestCase,
     await_code,
@@ -157,7 +156,6 @@ class PreviewTests(RestoreTestCase):
         taken = shown["taken_at"].replace("T", " ").replace("+00:00", " UTC")
         said = command(node, "snapshot", "restore", path, "--dry-run")
         self.assertRegex(said.err, f"{known}.* snapshot {version} .* taken at {taken}")
-        self.assertNotIn("revision goes back", said.out)
         node.configure(snapshot={"file": f"file://{node.root}/not-mounted/"})
         said = command(node, "snapshot", "restore", path, "--dry-run", "--json")
         self.assertIn(f"{known}, and was last modified at {taken}", said.err)
@@ -165,20 +163,6 @@ class PreviewTests(RestoreTestCase):
         os.truncate(path, 8192)
         said = command(node, "snapshot", "restore", path, "--dry-run", code=1)
         self.assertIn("truncated", said.err)
-
-    def test_revision_goes_back(self) -> None:
-        """The tool of etcd 3.4.23 cannot raise it, with a daemon or without."""
-        old = next((each for each in lines() if each.version == "3.4.23"), None)
-        if old is None:
-            raise SkipTest("etcd 3.4.23 is not installed")
-        cluster = self.backed_up(old, requiredClusterSize=1, discovery=None)
-        node = cluster.add("n1")
-        node.serve()
-        save(cluster, node)
-        dry_run = ("snapshot", "restore", "--dry-run")
-        self.assertIn("The revision goes back", command(node, *dry_run).out)
-        lose(node)
-        self.assertIn("The revision goes back", command(node, *dry_run).out)
 
 
 class WithDaemonTests(RestoreTestCase):

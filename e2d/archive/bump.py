@@ -1,0 +1,26 @@
+"""
+Raises the revision of a database, and marks all earlier revisions as compacted.
+
+The result is that of ``etcdutl snapshot restore --bump-revision --mark-compacted``,
+which the tools before 3.4.27 and 3.5.10 lack. etcd takes its revision from the last row
+of the bucket ``key``, and carries out a scheduled compaction when it starts.
+"""
+
+from __future__ import annotations
+
+import struct
+
+from e2d.archive.bbolt_writer import BboltWriter
+
+
+def bump_revision(file: BboltWriter, revision: int) -> None:
+    """
+    Make this the database's revision. The caller commits.
+
+    :param revision: above the present one.
+    :raises BboltError: the file is damaged.
+    """
+    stored = struct.pack(">QcQ", revision, b"_", 0)
+    file.append_to(b"key").add([(stored, b"")])
+    meta = {**dict(file.old.pairs(b"meta")), b"scheduledCompactRev": stored}
+    file.replace(b"meta").add(sorted(meta.items()))
