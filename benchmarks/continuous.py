@@ -16,7 +16,7 @@ peak
     The writes a second of 64 clients, with the log and without. The two daemons take
     turns. Aim: 0.97 times as many, and a log without a gap.
 memory
-    The most memory of the daemon with the log, less that of the other, once it has
+    The most memory of the daemon with the log, less the other's now, once it has
     merged its segments. It covers the parts ``processor`` and ``peak``. Aim: 32 MB.
 bytes
     All that is written to the store in ten minutes, of 1 GB and 700 writes a second,
@@ -376,7 +376,7 @@ def measure_memory(on: Node, off: Node, pids: list[int]) -> Figures:
         time.sleep(WARM_SECONDS)
         recent = max(on.log())
         on.until("a merge", lambda: recent not in on.log())
-    logged, plain = (resident("VmHWM", pid) for pid in pids)
+    logged, plain = resident("VmHWM", pids[0]), resident("VmRSS", pids[1])
     grown = logged - plain
     print(f"memory: at most {logged:.0f} MB with the log, {plain:.0f} MB without")
     return {
