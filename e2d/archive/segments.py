@@ -209,10 +209,10 @@ def make_segment(
     if content.follows is not None:
         others.append((_FINGERPRINT, start.revision, content.follows))
     puts = ((_DELETE if e.is_delete else _PUT, e.revision, e.row) for e in changes)
-    records = b"".join(
-        _RECORD.pack(kind, number, len(data)) + data
-        for kind, number, data in chain(others, puts)
-    )
+    records = bytearray()  # a join would hold them twice
+    for kind, number, data in chain(others, puts):
+        records += _RECORD.pack(kind, number, len(data))
+        records += data
     payload = zstandard.ZstdCompressor(_ZSTD_LEVEL).compress(records)
     if key is not None:
         payload = nonce + AESGCM(key.key).encrypt(nonce, payload, None)

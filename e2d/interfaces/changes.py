@@ -20,7 +20,8 @@ class IChangeSource(Interface):
         """
         The changes of these revisions, both included. Call `revision` right before.
 
-        It returns fewer if they take more bytes, but at least one after the first.
+        It returns fewer if they take more bytes or are many thousands, but at least one
+        after the first.
 
         :raises EtcdRefused: with the code ``OUT_OF_RANGE`` if they are compacted, and
             ``RESOURCE_EXHAUSTED`` if etcd sends too many of them at once.

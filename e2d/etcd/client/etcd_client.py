@@ -75,9 +75,6 @@ _MAX_PAGE = 10_000
 _PROBE_KEY = b"/.e2d/"
 """The key that is read to prove quorum, whether it exists or not."""
 
-_TOO_LARGE = "message larger than max"
-"""How gRPC refuses a message above ``grpc.max_receive_message_length``."""
-
 
 @implementer(IEtcdClient, IChangeSource)
 class EtcdClient:
@@ -336,22 +333,7 @@ class EtcdClient:
 
     async def changes(self, first: int, last: int, most_bytes: int) -> Changes:
         """``Watch.Watch``, until it has caught up."""
-        request = {"key": b"\0", "range_end": b"\0", "start_revision": first}
-        stream = await self._connection.open_stream(
-            methods.WATCH,
-            {"create_request": request},
-            lambda messages: read_changes(messages, last, most_bytes, first),
-            token_works=True,
-        )
-        try:
-            found: Changes = await stream.receive(self._timeouts.stall)
-        except EtcdUnavailable as error:
-            if _TOO_LARGE in str(error):
-                raise EtcdRefused("RESOURCE_EXHAUSTED", str(error)) from None
-            raise
-        finally:
-            stream.stop()
-        return found
+        return await read_changes(self._connection, first, last, most_bytes)
 
     async def has_history(self, revision: int) -> bool:
         """``KV.Range``."""

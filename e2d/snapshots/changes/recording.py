@@ -48,8 +48,8 @@ from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.keys import SnapshotKeys
 
 MAX_BACKLOG = 30_000
-"""Revisions. To catch up costs etcd their square: one second for these, twelve for
-100,000, under a lock that writes need."""
+"""Revisions. For each segment etcd reads all that are left, under a lock that writes
+need. So to catch up costs it their square."""
 
 SEGMENT_BYTES = 4 * 1024 * 1024
 """A segment ends with the message of etcd's that makes it larger than this."""
@@ -121,7 +121,7 @@ class Recorder:
         changes = [each for each in found.changes if each.revision > start.revision]
         if len(self._known_leases) > _KNOWN_LEASES:
             self._known_leases.clear()
-        unknown = sorted(found.leases - self._known_leases.keys())
+        unknown = sorted(e for e in found.leases if e not in self._known_leases)
         self._known_leases |= await self._ttls(unknown)
         leases = {each: self._known_leases[each] for each in sorted(found.leases)}
         records = Records(changes, leases, fingerprint(found.changes, start.revision))

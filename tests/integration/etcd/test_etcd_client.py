@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 
 from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
@@ -16,6 +16,7 @@ from e2d.etcd.client.session import Login
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
+from tests.harness.clusters import long
 from tests.harness.etcds import EtcdLine, Etcds, Node, find_lines, shared
 from tests.harness.watching import loads
 
@@ -261,6 +262,27 @@ class Behaviour(ClientTestCase):
             await client.defragment()
         await source.close()
         await client.defragment()
+
+    @long
+    @driven
+    async def test_many_changes(self) -> None:
+        """Ten watches give each revision once, up to the last or to so many bytes."""
+        self.etcds.found(1)
+        client = self.connect(self.etcds.nodes[0])
+        await self.serving(client)
+        for _ in range(101):
+            puts = (client.put(b"key", bytes(1000), None) for _ in range(100))
+            await gatherResults(map(Deferred.fromCoroutine, puts))
+        for last, most_bytes, end in (
+            (1001, 10**8, 1001),
+            (1002, 10**8, 1002),
+            (3500, 10**8, 3500),
+            (3500, 1_500_000, 2001),
+            (10_100, 10**8, 10_001),
+        ):
+            found = await client.changes(2, last, most_bytes)
+            revisions = [each.revision for each in found.changes]
+            self.assertEqual(revisions, list(range(2, end + 1)))
 
     @driven
     async def test_snapshot_breaks_off(self) -> None:
