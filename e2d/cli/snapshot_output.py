@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections import deque
-from collections.abc import AsyncIterable, Callable, Iterator
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 
 import click
@@ -13,13 +13,16 @@ from attrs import asdict, define, evolve, field
 from click._termui_impl import ProgressBar
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
-from e2d.archive.change_log import LogName
+from e2d.archive.change_log import LogName, LogObject, bases_of
 from e2d.archive.names import SnapshotName
 from e2d.cli.terminal import print_lines
 from e2d.cli.text import Line, Tone, format_count, format_size, format_time, printable
-from e2d.model import format_id
+from e2d.model import Revision, format_id
 from e2d.snapshots.fetching import Backup
 from e2d.status.json_form import Document
+
+RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
+"""Reads the revision of a snapshot, which may be higher than its name says."""
 
 
 def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:
@@ -36,7 +39,9 @@ def snapshot_document(name: SnapshotName, stored_bytes: int) -> Document:
     }
 
 
-async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -> None:
+async def print_catalogues(
+    pages: AsyncIterable[Catalogue], revision_of: RevisionOf, *, original: bool
+) -> None:
     """
     List all backups as they arrive, with a heading for each cluster.
 
@@ -59,7 +64,7 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
         unknown += len(catalogue.unknown)
         missing += len(catalogue.missing)
         last_missing = [last_missing, *(e.version for e in catalogue.missing)][-1]
-    lines = [Line(_run_row(*each)) for each in runs.restorable()]
+    lines = [Line(_run_row(*each)) async for each in runs.restorable(revision_of)]
     if original:
         lines.append(Line("original  the snapshot that Go e2d wrote"))
     elif folder is None:
@@ -76,7 +81,7 @@ async def print_catalogues(pages: AsyncIterable[Catalogue], *, original: bool) -
 
 
 async def print_catalogues_as_json(
-    pages: AsyncIterable[Catalogue], *, original: bool
+    pages: AsyncIterable[Catalogue], revision_of: RevisionOf, *, original: bool
 ) -> None:
     """As `print_catalogues`, in one document."""
     opening = '{"snapshots": ['
@@ -87,7 +92,7 @@ async def print_catalogues_as_json(
         if found:
             click.echo(before + json.dumps(found)[1:-1], nl=False)
             before = ", "
-    spans = [_run_document(*each) for each in runs.restorable()]
+    spans = [_run_document(*each) async for each in runs.restorable(revision_of)]
     changes = f', "changes": {json.dumps(spans)}' if spans else ""
     end = f'], "original": {json.dumps(original)}{changes}}}'
     click.echo(opening + end if before == opening else end)
@@ -108,13 +113,17 @@ class _LogRuns:
                 run = evolve(run, first=min(run.first, self._runs.pop().first))
             self._runs.append(run)
 
-    def restorable(self) -> Iterator[tuple[SnapshotName, LogName]]:
+    async def restorable(
+        self, revision_of: RevisionOf
+    ) -> AsyncIterator[tuple[SnapshotName, LogName]]:
         """Each with its first snapshot: a part before that cannot be restored."""
         for run in self._runs:
             own = [s for s in self._snapshots if s.folder == run.folder]
-            inside = [s for s in own if run.first - 1 <= s.revision <= run.last]
-            if inside:
-                yield inside[0], run
+            for base in sorted(bases_of([[LogObject(run, 0)]], own)):
+                revision = await revision_of(base)
+                if run.first - 1 <= revision <= run.last:
+                    yield evolve(base, revision=revision), run
+                    break
 
 
 def _touches(before: LogName, run: LogName) -> bool:

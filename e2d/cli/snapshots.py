@@ -39,6 +39,7 @@ from e2d.cli.terminal import (
 from e2d.cli.text import format_count, printable
 from e2d.config import needs
 from e2d.interfaces import SnapshotFailed, StoreError
+from e2d.snapshots.documents import revision_of
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
@@ -141,7 +142,9 @@ def list_snapshots(config: str | None, *, as_json: bool) -> None:
     async def look(_pool: SnapshotThreads, store: ISnapshotStore) -> None:
         original = await store.original() is not None
         show = print_catalogues_as_json if as_json else print_catalogues
-        await show(all_catalogues(store), original=original)
+        await show(
+            all_catalogues(store), partial(revision_of, store), original=original
+        )
 
     _with_store(_configuration(config, needs.LIST), look)
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from e2d.archive.manifest import MAX_MANIFEST_BYTES
-from e2d.interfaces import BlockingReader, ISnapshotStore
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
+from e2d.archive.names import SnapshotName
+from e2d.interfaces import BlockingReader, ISnapshotStore, StoreError
+from e2d.model import Revision
 
 
 async def read_document(store: ISnapshotStore, name: str) -> bytes:
@@ -16,6 +19,14 @@ async def read_document(store: ISnapshotStore, name: str) -> bytes:
     return await store.read(
         name, lambda reader: _read_up_to(reader, MAX_MANIFEST_BYTES + 1)
     )
+
+
+async def revision_of(store: ISnapshotStore, name: SnapshotName) -> Revision:
+    """What a snapshot's manifest says, unchecked; its name, if that cannot be read."""
+    try:
+        return decode_manifest(await read_document(store, name.manifest), ()).revision
+    except (StoreError, ArchiveError):
+        return name.revision
 
 
 def _read_up_to(reader: BlockingReader, limit: int) -> bytes:

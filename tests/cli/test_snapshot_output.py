@@ -19,16 +19,19 @@ NAME = (
 
 
 class ListTests(SynchronousTestCase):
-    """What ``e2d snapshot list`` says of objects that are no whole backup."""
+    """What ``e2d snapshot list`` says beside the snapshots."""
 
-    def listed(self, name: str) -> str:
-        """The list of a store with this one object."""
+    def listed(self, *names: str, revision: int = 50) -> str:
+        """The list of a store with these objects, whose manifests have a revision."""
+
+        async def revision_of(_name: object) -> int:
+            return revision
 
         async def pages() -> AsyncIterator[Catalogue]:
-            yield catalogue_of([(name, 1)])
+            yield catalogue_of((name, 1) for name in names)
 
         with redirect_stdout(StringIO()) as output:
-            printing = print_catalogues(pages(), original=False)
+            printing = print_catalogues(pages(), revision_of, original=False)
             self.successResultOf(Deferred.fromCoroutine(printing))
         return output.getvalue()
 
@@ -37,6 +40,15 @@ class ListTests(SynchronousTestCase):
         text = self.listed(f"{NAME}.json")
         self.assertRegex(text, "missing.*e418b6cf")
         self.assertNotIn("object", text)
+
+    def test_log_of_a_busy_cluster(self) -> None:
+        """It begins at the revision in the manifest, beyond that in the name."""
+        log = (
+            f"{NAME.rpartition('/')[0]}/changes/{60:020}-{54:020}-20260101T024219Z.log"
+        )
+        names = f"{NAME}.json", f"{NAME}.snap", log
+        self.assertRegex(self.listed(*names, revision=53), "from 53 .* to 60 ")
+        self.assertNotIn("change log", self.listed(*names, revision=52))
 
     def test_foreign(self) -> None:
         """Other JSON files are."""
