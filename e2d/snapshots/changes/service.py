@@ -94,6 +94,7 @@ class ChangeLogService(Service):
     _writing_since: float = field(default=0.0, init=False)
     _position: Position | None = field(default=None, init=False)
     _stored: tuple[ClusterFolder, Mark] | None = field(default=None, init=False)
+    _idle: Mark | None = field(default=None, init=False)
     _gap: Position | None = field(default=None, init=False)
     _tidyings_left: int = field(default=_TIDYINGS, init=False)
     _snapshot_due: float = field(default=0.0, init=False)
@@ -144,10 +145,9 @@ class ChangeLogService(Service):
         return stored[1].revision if stored and stored[0] == folder else None
 
     def _lag(self, stored: Mark) -> float:
+        """A cluster that had no changes at the last tick is idle until the next one."""
         age = max(0.0, (self._wall_clock() - stored.began_at).total_seconds())
-        position = self._position
-        is_idle = position is not None and position.mark is stored and not self._waiting
-        return 0.0 if is_idle and age <= 1.5 * self._interval else age
+        return max(0.0, age - self._interval) if stored is self._idle else age
 
     # -- the three turns --------------------------------------------------------------
 
@@ -200,7 +200,7 @@ class ChangeLogService(Service):
         if mark.revision == start.revision:
             self._position = evolve(start, mark=mark)
             if not waiting and self._gap is None:
-                self._stored = folder, mark
+                self._stored, self._idle = (folder, mark), mark
             return True
         try:
             spooled = await self._recorder.record(folder, start, mark)

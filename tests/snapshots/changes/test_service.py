@@ -81,6 +81,13 @@ class RecordingTests(LogCase):
         self.saving.pass_seconds(3600)
         self.assertEqual((self.store.calls, self.lag()), ([], 0))
 
+    def test_lag_while_busy(self) -> None:
+        """A change after the last segment is not stored, so the lag is not zero."""
+        self.log.write(3)
+        self.saving.put()
+        self.saving.pass_seconds(0.75)
+        self.assertGreaterEqual(self.lag(), 0.75)
+
     def test_store_away(self) -> None:
         """Segments wait on the disk, also across a restart and a compaction."""
         self.log.write(2)
