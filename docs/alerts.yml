@@ -159,6 +159,21 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had no snapshot for more than a day."
           manual: backups
+      - alert: E2dBackupLagging
+        expr: min by (job) (e2d_backup_lag_seconds) > 120
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The change log of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
+          manual: runbook/E2D-W38
+      - alert: E2dRestoreSlow
+        # Set this to the time for which your service may be down.
+        expr: max by (job) (e2d_restore_estimate_seconds) > 900
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore of {{ $labels.job }} would take {{ $value | humanizeDuration }}."
+          manual: continuous-backup
       - alert: E2dDrillFailed
         expr: max by (job) (e2d_drill_failed) == 1
         labels: {severity: warning}

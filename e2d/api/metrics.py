@@ -187,6 +187,12 @@ def _snapshots(report: Report) -> Iterator[Metric]:
                 "The age of the oldest change that may not be in the store.",
                 own.changes.lag_seconds,
             )
+        if own.restore_seconds is not None:
+            yield _gauge(
+                "e2d_restore_estimate_seconds",
+                "About how long a restore from the store would take.",
+                own.restore_seconds,
+            )
     if last is not None:
         yield _gauge(
             "e2d_snapshot_last_success_timestamp_seconds",

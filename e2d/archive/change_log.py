@@ -85,6 +85,12 @@ class LogObject:
     name: LogName
     stored_bytes: int
 
+    def bytes_after(self, revision: int) -> int:
+        """About how many of its bytes belong to later revisions."""
+        whole = self.name.last - self.name.first + 1
+        later = min(whole, max(0, self.name.last - revision))
+        return self.stored_bytes * later // whole
+
 
 Span = Sequence[LogObject]
 """Objects without a hole between them. Each ends later than the one before."""

@@ -8,6 +8,7 @@ the age of the backup. Details that an operator seldom needs come last.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import ceil
 
 from e2d.cli.database_rows import database_rows
 from e2d.cli.member_table import member_rows
@@ -196,14 +197,30 @@ def _snapshots(status: Status) -> list[str]:
     failing = (
         ["backups are FAILING: see the warning above"] if snapshots.problem else []
     )
-    return [*failing, words, *_changes(snapshots.changes), *_drill(snapshots.drill)]
+    return [
+        *failing,
+        words,
+        *_changes(snapshots.changes),
+        *_drill(snapshots.drill),
+        *_total_loss(snapshots.loss_seconds, snapshots.restore_seconds),
+    ]
+
+
+def _total_loss(loss: float | None, restore: float | None) -> list[str]:
+    if loss is None or restore is None:
+        return []
+    lost = f"up to {duration_text(ceil(loss))} of writes" if loss else "no writes"
+    takes = duration_text(restore)
+    return [f"a total loss would cost {lost}; a restore would take about {takes}"]
 
 
 def _changes(changes: ChangeLogReport | None) -> list[str]:
     if changes is None:
         return []
     if changes.lag_seconds is None:
-        return ["change log: not written by this node"]
+        return [f"change log: written by {changes.writer or 'no reachable node'}"]
+    if changes.revision is None:
+        return ["change log: waiting for the snapshot store, or for the first snapshot"]
     lag = duration_text(changes.lag_seconds)
     return [f"change log: stored up to revision {changes.revision}, {lag} behind"]
 

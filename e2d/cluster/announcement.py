@@ -185,6 +185,7 @@ def own_state(
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,
         maintenance=own_report(situation),
+        change_log=observation.change_log,
         cannot_act=observation.cannot_act,
         max_learners=observation.max_learners,
         data_holders=()

@@ -162,6 +162,8 @@ class DrillRecord:
     :param verified: the version of the last backup that passed.
     :param problem: why a drill failed; None once another has passed.
     :param skipped: why the last drill was skipped; None if it was not.
+    :param time_percent: how long the last restore that passed took, in percent of
+        `e2d.cluster.change_log.expected_restore_seconds`.
     """
 
     generation: int
@@ -172,6 +174,7 @@ class DrillRecord:
     verified_at: datetime | None = None
     problem: str | None = None
     skipped: str | None = None
+    time_percent: int | None = None
 
 
 @frozen(kw_only=True)
@@ -294,6 +297,7 @@ def encode_drill(drill: DrillRecord) -> bytes:
         {
             key: value.isoformat() if isinstance(value, datetime) else value
             for key, value in asdict(drill).items()
+            if value is not None or key != "time_percent"
         }
     )
 
@@ -423,6 +427,7 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         verified_at=record.if_valid("verified_at", _time),
         problem=record.if_valid("problem", _text),
         skipped=record.if_valid("skipped", _text),
+        time_percent=record.if_valid("time_percent", check.number(1_000_000)),
     )
 
 

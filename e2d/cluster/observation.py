@@ -19,6 +19,7 @@ from e2d.model import (
     BootstrapProposal,
     BootstrapRecord,
     CertificateFinding,
+    ChangeLogState,
     ChildState,
     DataKind,
     DataState,
@@ -131,6 +132,7 @@ class Observation:
     :param ca_file: None without TLS, and before it was read.
     :param store: the last answer of the snapshot store; None if there is none yet.
     :param store_fails: whether the last heartbeat could not be written.
+    :param change_log: None if it is switched off.
     :param early_claims: while there is none, the claims that have been read so far.
     :param recovery_record: this node's record of recoveries.
     :param recovery_problem: why that cannot be read; it is an empty one then.
@@ -190,6 +192,7 @@ class Observation:
     ca_file: CAFile | None = None
     store: StoreAnswer | None = None
     store_fails: bool = False
+    change_log: ChangeLogState | None = None
     early_claims: tuple[RestoreClaim, ...] = ()
     recovery_record: RecoveryRecord = RecoveryRecord()
     recovery_problem: str | None = None

@@ -62,6 +62,7 @@ class Policy:
         holds decides whether a cluster may be new.
     :param require_snapshot: ``recovery.requireSnapshot``: never found an empty cluster.
     :param snapshot_interval: ``snapshot.interval``, in seconds.
+    :param rare_snapshots: whether that is not set, so the change log may lengthen it.
     :param restores_snapshots: whether ``recovery.mode`` is not ``manual``.
     :param restores_from_survivors: ``recovery.mode: survivor``.
     :param recovery_after: ``recovery.after``, in seconds; None for never.
@@ -108,6 +109,7 @@ class Policy:
     store: str | None = None
     require_snapshot: bool = False
     snapshot_interval: float = 60.0
+    rare_snapshots: bool = False
     restores_snapshots: bool = True
     restores_from_survivors: bool = False
     recovery_after: float | None = None

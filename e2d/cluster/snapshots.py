@@ -65,7 +65,7 @@ def should_take_snapshots(situation: Situation, interval: float) -> bool:
     if membership.local_id not in turns:
         return False
     before = turns.index(membership.local_id)
-    return not before or _unsaved_for(situation.observation) > before * _patience(
+    return not before or unsaved_for(situation.observation) > before * _patience(
         situation.observation, interval
     )
 
@@ -140,7 +140,7 @@ def snapshots_are_late(observation: Observation, interval: float) -> str | None:
             "no snapshots are taken, because etcd refuses e2d's requests: see e2d"
             " explain E2D-W11"
         )
-    age = _unsaved_for(observation)
+    age = unsaved_for(observation)
     if age <= _patience(observation, interval):
         return None
     if _last(observation) is None:
@@ -153,7 +153,7 @@ def _last(observation: Observation) -> LastSnapshot | None:
     return None if observation.keys is None else observation.keys.snapshot
 
 
-def _unsaved_for(observation: Observation) -> float:
+def unsaved_for(observation: Observation) -> float:
     """For how many seconds at most there have been changes without a snapshot."""
     status, child, last = observation.status, observation.child, _last(observation)
     if observation.keys is None or status is None:

@@ -52,6 +52,7 @@ from e2d.model import (
     Absent,
     BootstrapRecord,
     CertificateFinding,
+    ChangeLogState,
     ChildFailed,
     ChildState,
     DataState,
@@ -102,7 +103,7 @@ class Observer:
     :param refuses_plaintext: as in `Observation`.
     :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
-    :param store_fails: as in `Observation`.
+    :param store_fails: as in `Observation`; likewise ``change_log``.
     :param jobs: the last job of each kind.
     :param instances: what discovery says now; None without a provider.
     :param space: the room that etcd has; None where nothing is defragmented.
@@ -125,6 +126,7 @@ class Observer:
     _ca_file: Callable[[], CAFile | None] = lambda: None
     _store: Callable[[float], StoreAnswer | None] = lambda _max_age: None
     _store_fails: Callable[[], bool] = lambda: False
+    _change_log: Callable[[], ChangeLogState | None] = lambda: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
@@ -226,6 +228,7 @@ class Observer:
             store=None if store and store.is_partial else store,
             early_claims=store.claims if store and store.is_partial else (),
             store_fails=self._store_fails(),
+            change_log=self._change_log(),
             recovery_record=recovery_record,
             recovery_problem=recovery_problem,
             restore_files=self._restore_files,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
@@ -30,6 +32,13 @@ IDLE_SECONDS = 1.0
 FAST_SECONDS = 0.25
 """Between two requests for the member's status while the database grows fast."""
 
+AwaitLog = Callable[[Revision], Awaitable[object]]
+"""Waits a few seconds at most until the change log has a revision."""
+
+
+async def no_log(_revision: Revision) -> None:
+    """The `AwaitLog` of a node without a change log."""
+
 
 async def oldest_revision(client: IEtcdClient, newest: Revision) -> Revision:
     """The oldest revision that can be read. etcd's status does not tell it."""
@@ -48,7 +57,7 @@ async def oldest_revision(client: IEtcdClient, newest: Revision) -> Revision:
 
 
 async def compact(
-    client: IEtcdClient, newest: Revision, keep: float
+    client: IEtcdClient, newest: Revision, keep: float, await_log: AwaitLog
 ) -> Revision | None:
     """
     Compact the history, but keep a part of its revisions.
@@ -59,6 +68,7 @@ async def compact(
     revision = first_kept(oldest, newest, keep)
     if revision <= oldest:
         return None
+    await await_log(revision)
     try:
         await client.compact(revision)
     except EtcdRefused as error:
@@ -79,6 +89,7 @@ class EarlyCompaction:
     _clock: IReactorTime
     _loop: ILoop
     _client: IEtcdClient
+    _await_log: AwaitLog
     _log: Logger
     _filling: Filling = field(factory=Filling, init=False)
 
@@ -121,7 +132,8 @@ class EarlyCompaction:
                 if not may_compact_early(await self._loop.next_situation()):
                     break
                 newest = (await self._client.status()).revision
-                reached = await compact(self._client, newest, keep) or reached
+                step = await compact(self._client, newest, keep, self._await_log)
+                reached = step or reached
                 await recount(self._clock, self._client)
                 if await self._measure(quota_bytes) < CROWDED * quota_bytes:
                     break

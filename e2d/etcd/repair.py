@@ -36,7 +36,14 @@ from e2d.cluster.maintenance.no_space import (
 )
 from e2d.cluster.membership.members import title
 from e2d.cluster.situation import Situation
-from e2d.etcd.compaction import IDLE_SECONDS, EarlyCompaction, compact, oldest_revision
+from e2d.etcd.compaction import (
+    IDLE_SECONDS,
+    AwaitLog,
+    EarlyCompaction,
+    compact,
+    no_log,
+    oldest_revision,
+)
 from e2d.etcd.recount import RECOUNT_SECONDS, recount_when_full
 from e2d.interfaces import (
     EtcdError,
@@ -81,6 +88,7 @@ class SpaceRepair(Service):
     _defragmenter: IDefragmenter
     _snapshots: ISnapshotControl | None
     _compacts: Callable[[], bool]
+    _await_log: AwaitLog = no_log
     _skipped_seconds: Callable[[], float] = float
     _log: Logger = field(factory=Logger)
     doing: str | None = field(default=None, init=False)
@@ -95,7 +103,11 @@ class SpaceRepair(Service):
 
     def __attrs_post_init__(self) -> None:
         self._early = EarlyCompaction(
-            clock=self._clock, loop=self._loop, client=self._client, log=self._log
+            clock=self._clock,
+            loop=self._loop,
+            client=self._client,
+            await_log=self._await_log,
+            log=self._log,
         )
         self._repeater = Repeater(
             clock=self._clock, turn=self._turn, retry_seconds=RETRY_SECONDS
@@ -218,7 +230,10 @@ class SpaceRepair(Service):
     async def _compact(self, step: Compact) -> None:
         part = "the older part of the history" if step.keep else "all history"
         self._tell(f"compacting {part}")
-        if revision := await compact(self._client, step.revision, step.keep):
+        revision = await compact(
+            self._client, step.revision, step.keep, self._await_log
+        )
+        if revision:
             self._tell(f"compacted the history up to revision {revision}")
         await self._recount()
 

@@ -79,6 +79,7 @@ from e2d.model.identities import (
 from e2d.model.instances import Instance, InstanceState
 from e2d.model.jobs import Job, JobKind, JobProgress
 from e2d.model.peer_state import (
+    ChangeLogState,
     DataKind,
     PeerReport,
     PeerState,
@@ -130,6 +131,7 @@ __all__ = [
     "BootstrapRecord",
     "CertificateExpiry",
     "CertificateFinding",
+    "ChangeLogState",
     "ChildFailed",
     "ChildProblem",
     "ChildState",

@@ -79,6 +79,32 @@ class VoterList:
     voters: tuple[Voter, ...]
 
 
+@frozen
+class ChangeLogState:
+    """
+    What a node with the change log switched on tells the others.
+
+    :param lag_seconds: at most how far the log is behind, rounded up so that it changes
+        rarely; None unless this node writes it.
+    """
+
+    lag_seconds: int | None = None
+
+    def values(self) -> list[object]:
+        """The state as it is sent."""
+        return [self.lag_seconds]
+
+    @classmethod
+    def from_values(cls, values: object) -> ChangeLogState | None:
+        """None if they are not understood: such a node counts as an older one."""
+        match values:
+            case [None, *_]:
+                return cls()
+            case [int(lag), *_] if lag >= 0:
+                return cls(lag)
+        return None
+
+
 @frozen(kw_only=True)
 class PeerState:
     """
@@ -105,6 +131,7 @@ class PeerState:
     :param trust: its CA, and its part in a rotation; None: no TLS, or not known.
     :param instance_id: of its machine, as discovery told this run of its e2d.
     :param maintenance: its quota, and whether it can defragment; None: an older e2d.
+    :param change_log: None: an older e2d, or the change log is switched off.
     """
 
     data: DataKind | None
@@ -125,6 +152,7 @@ class PeerState:
     trust: TrustReport | None = None
     instance_id: str | None = None
     maintenance: MaintenanceReport | None = None
+    change_log: ChangeLogState | None = None
 
 
 @frozen(kw_only=True)

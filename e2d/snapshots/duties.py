@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import define, field
 
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.change_log import log_is_written, should_write_log, snapshot_interval
 from e2d.cluster.drills import DrillView, drill_view
+from e2d.cluster.observation import Observation
 from e2d.cluster.snapshots import (
     heartbeat_content,
     may_prune,
@@ -16,32 +18,36 @@ from e2d.interfaces import ILoop
 from e2d.model import MemberRef
 
 
-@frozen
+@define(eq=False)
 class SnapshotDuties:
     """Applies the rules of `e2d.cluster.snapshots` to the last situation, if any."""
 
     _loop: ILoop
+    _folder: ClusterFolder | None = field(default=None, init=False)
 
     def takes_snapshots(self) -> bool:
         """Whether this node takes the cluster's snapshots."""
         last = self._loop.last_situation()
-        return last is not None and should_take_snapshots(
-            last, last.policy.snapshot_interval
-        )
+        return last is not None and should_take_snapshots(last, snapshot_interval(last))
+
+    def snapshot_interval(self) -> float:
+        """Seconds between two snapshots if the change log works; 0 if not known."""
+        last = self._loop.last_situation()
+        return 0.0 if last is None else snapshot_interval(last)
 
     def log_folder(self) -> ClusterFolder | None:
         """The cluster whose change log this node writes; None if it writes none."""
         last = self._loop.last_situation()
-        if last is None or not self.takes_snapshots():
-            return None
-        keys, status = last.observation.keys, last.observation.status
-        if keys is None or keys.lineage is None or status is None:
-            return None
-        return ClusterFolder(
-            lineage=keys.lineage,
-            generation=keys.generation,
-            cluster_id=status.cluster_id,
-        )
+        if last is None or not should_write_log(last):
+            self._folder = None
+        else:  # during an election, the loop cannot read it
+            self._folder = _folder_of(last.observation) or self._folder
+        return self._folder
+
+    def logged_folder(self) -> ClusterFolder | None:
+        """The cluster whose change log any node writes; None if none does."""
+        last = self._loop.last_situation()
+        return _folder_of(last.observation) if last and log_is_written(last) else None
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed."""
@@ -61,3 +67,12 @@ class SnapshotDuties:
         """What drills need to know of the cluster."""
         last = self._loop.last_situation()
         return None if last is None else drill_view(last.observation)
+
+
+def _folder_of(observation: Observation) -> ClusterFolder | None:
+    keys, status = observation.keys, observation.status
+    if keys is None or keys.lineage is None or status is None:
+        return None
+    return ClusterFolder(
+        lineage=keys.lineage, generation=keys.generation, cluster_id=status.cluster_id
+    )

@@ -37,7 +37,30 @@ async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str 
     if manifest is None or manifest.key_hash is None:
         await restored.hash_kv(None)  # shows that etcd can read all keys
         return "no hash of the keys was stored with the snapshot"
-    expected = manifest.key_hash
+    return await _compare(restored, manifest.key_hash, manifest.etcd_version)
+
+
+async def compare_replayed(restored: IEtcdClient, expected: KeyHash) -> str | None:
+    """Like `compare_keys`, for a hash that this node's member has just reported."""
+    status = await restored.status()
+    # The change log has the history that the cluster has compacted since the snapshot.
+    await compact_up_to(restored, expected.compact_revision)
+    return await _compare(restored, expected, status.version)
+
+
+async def compact_up_to(client: IEtcdClient, revision: Revision) -> None:
+    """Compact the history, unless that has been done."""
+    try:
+        if revision:
+            await client.compact(revision)
+    except EtcdRefused as error:
+        if not is_compacted(error.message):
+            raise
+
+
+async def _compare(
+    restored: IEtcdClient, expected: KeyHash, version: str
+) -> str | None:
     found = await hash_keys(restored, expected.revision)
     if found is None or found.compact_revision != expected.compact_revision:
         return (
@@ -46,7 +69,7 @@ async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str 
         )
     if found == expected:
         return None
-    if (await restored.status()).version != manifest.etcd_version:
+    if (await restored.status()).version != version:
         return "the stored hash was computed by another version of etcd"
     raise ArchiveError(
         f"the restored keys have the hash {found.value} at revision {found.revision},"

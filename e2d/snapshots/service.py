@@ -73,6 +73,8 @@ class SnapshotService(Service):
     :param on_taken: awaited after each snapshot, before old ones are removed.
     :param url: the store's URL, for the status.
     :param interval: seconds between two snapshots.
+    :param logged_interval: returns a longer one, if the change log has all that has
+        happened since a snapshot; else 0.
     """
 
     _clock: IReactorTime
@@ -84,6 +86,7 @@ class SnapshotService(Service):
     _on_taken: Callable[[], Awaitable[object]]
     _url: str
     _interval: float
+    _logged_interval: Callable[[LastSnapshot], float] = lambda _last: 0.0
     _log: Logger = field(factory=Logger)
     _repeater: Repeater = field(init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -191,6 +194,23 @@ class SnapshotService(Service):
 
         return await self._run_exclusively(save)
 
+    async def hashed_state(self) -> ClusterState:
+        """
+        The state of the cluster with the hash of its keys, without a snapshot.
+
+        :raises SnapshotFailed: etcd failed.
+        """
+        return await self._taker.with_hash(await self._taker.observe())
+
+    async def is_still_last(self, state: ClusterState) -> bool:
+        """Whether no snapshot was taken since a state was read."""
+        return (await self._taker.observe()).last_snapshot == state.last_snapshot
+
+    async def still_has_last(self, state: ClusterState) -> bool:
+        """Whether the store still has what was the last snapshot in a state."""
+        last = state.last_snapshot
+        return last is not None and await self._taker.is_stored(last, state)
+
     async def _run_exclusively(self, work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
         """Run one piece of work at a time, and none after the service has stopped."""
         async with self._lock:
@@ -276,7 +296,11 @@ class SnapshotService(Service):
             return 0.0
         if age < self._interval:
             return min(self._interval, MAX_AGE_SECONDS) - age
-        if state.changed or not await self._is_stored(last, state):
+        # The log has neither users nor members.
+        is_logged = last.state == state.members_digest and (
+            age < self._logged_interval(last)
+        )
+        if (state.changed and not is_logged) or not await self._is_stored(last, state):
             return 0.0
         return min(self._interval, MAX_AGE_SECONDS - age)
 

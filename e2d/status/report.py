@@ -178,8 +178,9 @@ class DrillReport:
 @frozen(kw_only=True)
 class ChangeLogReport:
     """
-    The change log. All is None unless this node writes it.
+    The change log. All but ``writer`` is None unless this node writes it.
 
+    :param writer: the name of a node that does; None if no such node is reachable.
     :param revision: up to which the changes are stored.
     :param lag_seconds: the age of the oldest change that may not be; 0 if none.
     :param problem: why it has fallen behind.
@@ -190,6 +191,7 @@ class ChangeLogReport:
     lag_seconds: float | None = None
     problem: str | None = None
     merge_problem: str | None = None
+    writer: str | None = None
 
 
 @frozen(kw_only=True)
@@ -209,6 +211,8 @@ class SnapshotReport:
         up to keep them all.
     :param blind: whether they are encrypted with a key that this node doesn't have.
     :param changes: None: the change log is switched off.
+    :param loss_seconds: at most how many seconds of writes a total loss would cost.
+    :param restore_seconds: about how long the restore would take.
     :param drill: None: drills are switched off.
     """
 
@@ -222,6 +226,8 @@ class SnapshotReport:
     prune_problem: str | None = None
     blind: bool = False
     changes: ChangeLogReport | None = None
+    loss_seconds: float | None = None
+    restore_seconds: float | None = None
     drill: DrillReport | None = None
 
 

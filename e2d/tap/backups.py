@@ -12,8 +12,16 @@ from attrs import evolve, frozen
 
 from e2d import __version__
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.change_log import (
+    other_writers,
+    restore_estimate,
+    seconds_at_risk,
+    snapshot_interval,
+)
 from e2d.cluster.drills import drill_warnings
-from e2d.cluster.snapshots import snapshots_are_late
+from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.situation import Situation
+from e2d.cluster.snapshots import snapshots_are_late, unsaved_for
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import DAY
 from e2d.etcd.client.access import etcd_login, own_etcd_address, own_etcd_tls
@@ -27,11 +35,13 @@ from e2d.interfaces import (
     ISnapshotStore,
 )
 from e2d.jobs import JobRunner
+from e2d.model import ChangeLogState
 from e2d.services import ResourceService
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.changes.waiting import LogWait
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.workspace import remove_leftovers
@@ -74,6 +84,7 @@ class BackupParts(Feature):
     reconnect: Callable[[], None]
     _loop: ILoop
     snapshots: SnapshotService
+    log_wait: LogWait
     _heartbeats: HeartbeatService
     _drills: DrillService
     _changes: ChangeLogService | None = None
@@ -82,13 +93,46 @@ class BackupParts(Feature):
         """Whether the last heartbeat could not be written."""
         return self._heartbeats.problem is not None
 
+    def change_log(self) -> ChangeLogState | None:
+        """What the other nodes hear of it; None if it is switched off."""
+        return None if self._changes is None else self._changes.state()
+
     def report(self, report: Report) -> Report:
         """Add snapshots and drills."""
         changes = None if self._changes is None else self._changes.report()
         own = evolve(
             self.snapshots.report(), changes=changes, drill=self._drills.report()
         )
+        if (situation := self._loop.last_situation()) is not None:
+            own = self._with_cluster(own, situation)
         return evolve(report, snapshots=own)
+
+    def _with_cluster(
+        self, own: SnapshotReport, situation: Situation
+    ) -> SnapshotReport:
+        """Add what depends on the other nodes, and on etcd."""
+        changes, observation = own.changes, situation.observation
+        if changes is not None and self._changes and self._changes.is_writing:
+            lag = changes.lag_seconds
+            changes = evolve(
+                changes,
+                writer=observation.local_name,
+                # Until the store has answered, only the last snapshot counts.
+                lag_seconds=unsaved_for(observation) if lag is None else lag,
+            )
+        elif changes is not None:
+            changes = evolve(
+                changes, writer=min(other_writers(situation), default=None)
+            )
+        return evolve(
+            own,
+            changes=changes,
+            interval=snapshot_interval(situation),
+            loss_seconds=seconds_at_risk(
+                situation, changes.lag_seconds if changes else None
+            ),
+            restore_seconds=restore_estimate(situation),
+        )
 
     def warnings(self) -> Iterator[StatusWarning]:
         """What fails, or is late."""
@@ -111,7 +155,9 @@ class BackupParts(Feature):
             yield f"no snapshot was taken: {own.problem}"
             return
         if (situation := self._loop.last_situation()) is not None:
-            yield snapshots_are_late(situation.observation, own.interval)
+            yield snapshots_are_late(
+                situation.observation, snapshot_interval(situation)
+            )
         if own.blind:
             yield _CANNOT_RESTORE
         if (why := self._heartbeats.problem) is not None:
@@ -157,12 +203,17 @@ def backup_parts(
             wall_clock=wall_clock,
             nonce=secrets.token_bytes,
             cluster_name=configuration.cluster_name,
-            interval=heartbeat_interval(configuration.snapshot.interval),
+            interval=heartbeat_interval(configuration.snapshot.shortest_interval),
             logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,
         content=duties.heartbeat_content,
     )
+
+    def logged_interval(last: LastSnapshot) -> float:
+        is_logged = changes is not None and changes.replaces_snapshots(last)
+        return duties.snapshot_interval() if is_logged else 0.0
+
     snapshots = SnapshotService(
         clock=reactor,
         wall_clock=wall_clock,
@@ -172,7 +223,14 @@ def backup_parts(
         may_prune=duties.may_prune,
         on_taken=heartbeats.beat,
         url=url,
-        interval=configuration.snapshot.interval,
+        interval=configuration.snapshot.shortest_interval,
+        logged_interval=logged_interval,
+    )
+    log_wait = LogWait(
+        clock=reactor,
+        store=store,
+        folder=duties.logged_folder,
+        interval=configuration.snapshot.continuous.interval,
     )
     changes = None
     if configuration.snapshot.continuous.enabled:
@@ -189,6 +247,7 @@ def backup_parts(
         schedule=drill_schedule(configuration),
         make_drill=lambda: make_drill(current(), store, pool, keys, directory),
         clean_up=lambda: pool.run(partial(remove_leftovers, directory)),
+        await_log=None if changes is None else log_wait.until_stored,
         view=duties.drill_view,
         is_responsible=duties.takes_snapshots,
     )
@@ -218,6 +277,7 @@ def backup_parts(
         store.reconnect,
         loop,
         snapshots,
+        log_wait,
         heartbeats,
         drills,
         changes,

@@ -171,7 +171,7 @@ class Composition:
             reactor,
             lambda: self._loaded.configuration,
             etcd,
-            None if backups is None else backups.snapshots,
+            backups,
             loop,
             skipped_seconds=self._skipped_seconds,
         )
@@ -290,6 +290,7 @@ class Composition:
             ca_file=(lambda: None) if rotation is None else rotation.rotator.ca_file,
             store=_no_store if backups is None else backups.store_check.current_answer,
             store_fails=bool if backups is None else backups.store_fails,
+            change_log=(lambda: None) if backups is None else backups.change_log,
             jobs=self._jobs.jobs,
             space=maintenance.defragmenter.space,
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
@@ -12,12 +13,13 @@ from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
+from e2d.etcd.compaction import no_log
 from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.largest_prefixes import LargestPrefixes
 from e2d.etcd.recount import Recounts
 from e2d.etcd.repair import SpaceRepair
-from e2d.interfaces import IDaemonReactor, ILoop, ISnapshotControl
+from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import Report
 from e2d.status.space_status import space_report, space_warning
@@ -26,6 +28,9 @@ from e2d.tap.etcd import EtcdParts, wall_clock
 from e2d.tap.feature import Feature
 from e2d.tap.restoring import make_tools
 from e2d.tap.threads import SnapshotThreads
+
+if TYPE_CHECKING:
+    from e2d.tap.backups import BackupParts
 
 
 @frozen
@@ -67,7 +72,7 @@ def maintenance_parts(
     reactor: IDaemonReactor,
     current: Callable[[], Configuration],
     etcd: EtcdParts,
-    snapshots: ISnapshotControl | None,
+    backups: BackupParts | None,
     loop: ILoop,
     *,
     skipped_seconds: Callable[[], float],
@@ -101,7 +106,8 @@ def maintenance_parts(
         loop=loop,
         client=etcd.client,
         defragmenter=defragmenter,
-        snapshots=snapshots,
+        snapshots=None if backups is None else backups.snapshots,
+        await_log=no_log if backups is None else backups.log_wait.until_stored,
         skipped_seconds=skipped_seconds,
         compacts=lambda: current().etcd.compaction_interval > 0,
     )

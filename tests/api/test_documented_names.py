@@ -69,6 +69,7 @@ def complete_report() -> Report:
         ring=evolve(report.ring, clashes=(clash,), traffic=traffic),
         snapshots=SnapshotReport(
             changes=ChangeLogReport(revision=9, lag_seconds=0.5),
+            restore_seconds=4.0,
             drill=DrillReport(),
             store="file:///b/",
             interval=60.0,

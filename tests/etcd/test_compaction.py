@@ -73,16 +73,24 @@ class CompactionCase(WorldCase):
         self.client = Lagging(self.direct)
         self.seen = evolve(cluster(), space=Space(quota_bytes=QUOTA))
         self.logged, self.turns, self.keys, self.last = [], 0, 0, None
+        self.awaited, self.stored = [], None
         self.repair = SpaceRepair(
             clock=self.clock,
             loop=self,
             client=self.client,
             defragmenter=None,
             snapshots=None,
+            await_log=self.await_log,
             compacts=lambda: self.compacts,
             log=Logger(observer=lambda event: self.logged.append(formatEvent(event))),
         )
         self.run_service(self.repair)
+
+    async def await_log(self, revision) -> None:
+        """Wait for the change log, if a test has one."""
+        self.awaited.append(revision)
+        if self.stored is not None:
+            await self.stored
 
     def run_service(self, service) -> None:
         """Run it until the test ends."""
@@ -155,6 +163,20 @@ class EarlyTests(CompactionCase):
         self.assertLess(abs(self.kept() - 1 / 2), 0.02)
         [line] = self.logged
         self.assertRegex(line, r"early, up to revision \d+, because")
+
+    def test_waits_for_the_change_log(self) -> None:
+        """Nothing is compacted before the log has the revision."""
+        self.stored = Deferred()
+        self.wait()
+        self.grow(0.72)
+        self.wait()
+        self.assertEqual(self.kept(), 1)
+        self.stored.callback(True)
+        self.wait()
+        newest = self.done(self.direct.status()).revision
+        self.assertEqual(
+            [self.done(oldest_revision(self.direct, newest))], self.awaited
+        )
 
     def test_never_all_and_no_loop(self) -> None:
         """If it does not help, a 16th stays until the database has grown again."""

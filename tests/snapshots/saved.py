@@ -124,6 +124,7 @@ class Saving:
     :ivar may_prune: whether nobody has paused it.
     :ivar seen: what the loop knows of the heartbeat's content.
     :ivar off: seconds that the wall clock is wrong by.
+    :ivar is_logged: whether a change log has all since a snapshot.
     """
 
     clock: MemoryDaemonReactor = field(factory=MemoryDaemonReactor)
@@ -140,6 +141,7 @@ class Saving:
     appointed: bool = True
     may_prune: bool = True
     off: float = 0.0
+    is_logged: Callable[[object], bool] = lambda _last: False
 
     def __attrs_post_init__(self) -> None:
         self.world = EtcdWorld(self.clock, Random(1))
@@ -187,6 +189,7 @@ class Saving:
             on_taken=self.heartbeats.beat,
             url="memory://",
             interval=self.interval,
+            logged_interval=lambda last: 3600.0 * self.is_logged(last),
         )
 
     def wall_clock(self) -> datetime:

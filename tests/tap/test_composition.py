@@ -45,6 +45,7 @@ def sealed(*keys: bytes) -> str:
 ALONE = Policy(
     required_size=1,
     peer_url="http://10.0.0.9:2380",
+    rare_snapshots=True,
 )
 """What is decided by where nothing is configured."""
 
@@ -64,6 +65,7 @@ class PolicyTests(SynchronousTestCase):
             policy_of(old),
             evolve(
                 ALONE,
+                rare_snapshots=False,
                 evict_after=420.0,
                 keep_seat=420.0,
                 joins_as_learner=False,

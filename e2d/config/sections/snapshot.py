@@ -28,6 +28,9 @@ from e2d.config.secret import Secret
 ROLE_SESSION_NAME = "RoleSessionName"
 """The only name in ``snapshot.extraArgs`` that means anything."""
 
+DEFAULT_INTERVAL = 60.0
+"""Seconds between two snapshots, unless the change log allows rare ones."""
+
 _MAXIMUM_URL = 2048
 _SCHEMES = ("file://", "s3://", "http://", "https://")
 _OTHER_SCHEME = re.compile(
@@ -229,7 +232,8 @@ class Continuous:
     enabled: bool = key(
         "snapshot.continuous.enabled",
         Boolean(),
-        default=False,
+        default=True,
+        old=False,
         about="Whether the changes between snapshots are stored too.",
     )
     interval: float = key(
@@ -311,10 +315,12 @@ class Snapshots:
         about="Where snapshots are kept: `file://<path>`, `s3://<bucket>[/path]` or "
         "`https://<region>.digitaloceanspaces.com/<bucket>[/path]`.",
     )
-    interval: float = key(
+    interval: float | None = key(
         "snapshot.interval",
         Duration(minimum=1.0, zero=True),
-        default=60.0,
+        default=None,
+        old=DEFAULT_INTERVAL,
+        default_words="`1h` while the change log works on all nodes, else `1m`",
         zero_is_default=True,
         since=ALPHA,
         about="How often a snapshot is taken if anything changed.",
@@ -389,6 +395,11 @@ class Snapshots:
         default=None,
         about="A file whose first line is that key, instead of `snapshot.signingKey`.",
     )
+
+    @property
+    def shortest_interval(self) -> float:
+        """Seconds between two snapshots without the change log."""
+        return self.interval or DEFAULT_INTERVAL
 
     @property
     def role_session_name(self) -> str | None:

@@ -33,6 +33,7 @@ from e2d.model import (
     BootstrapPhase,
     BootstrapProposal,
     BootstrapRecord,
+    ChangeLogState,
     ClusterID,
     DataKind,
     InitialMember,
@@ -151,6 +152,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
     trust = None if state.trust is None else state.trust.values()
     maintenance = None if state.maintenance is None else state.maintenance.values()
     values = [recovery, state.follows_restarts, trust, state.instance_id, maintenance]
+    values.append(None if state.change_log is None else state.change_log.values())
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
     return values
@@ -203,6 +205,7 @@ def read_peer_state(value: object) -> PeerState:
         trust=TrustReport.from_values(next(iter(value[15:]), None)),
         instance_id=read_instance_id(next(iter(value[16:]), None)),
         maintenance=MaintenanceReport.from_values(next(iter(value[17:]), None)),
+        change_log=ChangeLogState.from_values(next(iter(value[18:]), None)),
     )
 
 

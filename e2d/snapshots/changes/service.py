@@ -18,6 +18,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime, timedelta
 from itertools import accumulate, takewhile
+from math import ceil, inf
 from typing import Any
 
 from attrs import define, evolve, field
@@ -34,6 +35,7 @@ from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.files import RunInPool, explain_error
 from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
+from e2d.model import ChangeLogState
 from e2d.services import Repeater
 from e2d.snapshots.changes.reading import name_of
 from e2d.snapshots.changes.recording import MAX_BACKLOG, Diverged, Gap, Recorder
@@ -64,6 +66,9 @@ STOP_SECONDS = 4.0
 
 LATE_SECONDS = 30.0
 """A failure is reported once the log is so far behind: etcd may just be electing."""
+
+LIGHT_BYTES = 16 * 1024 * 1024
+"""A smaller log takes seconds to replay, so it never outweighs its snapshot."""
 
 _FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 
@@ -122,22 +127,41 @@ class ChangeLogService(Service):
             lambda failure: failure.trap(defer.TimeoutError) and None
         )
 
+    @property
+    def is_writing(self) -> bool:
+        """Whether it is this node's task now."""
+        return self._writing is not None
+
     def report(self) -> ChangeLogReport:
         """This node's part of the status."""
         if self._writing is None:
             return ChangeLogReport()
+        stored = None if self._stored is None else self._stored[1]
+        lag = None if stored is None else self._lag(stored)
+        tried = self._clock.seconds() - self._writing_since
+        late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
         failing = self._problems.get("upload") or self._problems.get("record")
-        if self._stored is None:
-            late = self._clock.seconds() - self._writing_since >= LATE_SECONDS
-            return ChangeLogReport(problem=failing if late else None)
-        lag = self._lag(self._stored[1])
-        late = lag >= LATE_SECONDS + self._interval
         return ChangeLogReport(
-            revision=self._stored[1].revision,
+            revision=None if stored is None else stored.revision,
             lag_seconds=lag,
             problem=failing or "the snapshot store does not answer" if late else None,
             merge_problem=self._problems.get("merge"),
         )
+
+    def state(self) -> ChangeLogState:
+        """What the other nodes hear. It stays the same while the log keeps up."""
+        lag, bound = self.report().lag_seconds, ceil(self._interval) + 1
+        if lag is None:
+            return ChangeLogState()
+        while bound < lag:
+            bound *= 2
+        return ChangeLogState(bound)
+
+    def replaces_snapshots(self, last: LastSnapshot) -> bool:
+        """Whether the log keeps up here, and is lighter than the last snapshot."""
+        since, size = self._upkeep.weight
+        is_heavy = since == last.revision and size > max(last.stored_bytes, LIGHT_BYTES)
+        return not is_heavy and self.report().problem is None
 
     def stored_revision(self, folder: ClusterFolder) -> int | None:
         """Up to which revision this node knows a cluster's changes to be stored."""

@@ -46,6 +46,8 @@ class LogUpkeep:
     :param keys: loads the keys whose signatures count; called in a thread.
     :param may_prune: whether old changes may be removed, which a pause forbids.
     :param keep: seconds for which each revision can be restored.
+    :ivar weight: the revision of a snapshot, and the stored bytes of the log after it,
+        as of the last `tidy`.
     """
 
     _store: ISnapshotStore
@@ -54,6 +56,7 @@ class LogUpkeep:
     _wall_clock: Callable[[], datetime]
     _may_prune: Callable[[], bool]
     _keep: float
+    weight: tuple[int, int] = field(default=(0, 0), init=False)
     _denied: bool = field(default=False, init=False)
     _damaged: dict[LogName, str] = field(factory=dict, init=False)
 
@@ -85,6 +88,7 @@ class LogUpkeep:
                 self._denied = True
         listed = await list_log(self._store, folder, snapshot)
         chain = chain_from(listed, snapshot)
+        self.weight = snapshot, sum(each.bytes_after(snapshot) for each in chain)
         end = chain[-1].name.last if chain else snapshot
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"

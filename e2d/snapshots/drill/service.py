@@ -1,8 +1,9 @@
 """
 Starts drills when they are due, and records in etcd what they found.
 
-A drill begins with a snapshot of its own. So it proves the newest backup, and the
-member need not hash its keys for all the other snapshots.
+A drill restores the newest snapshot with the change log, up to a revision at which the
+member has just hashed its keys. Without a log, or if the hashes cannot be compared, it
+takes a snapshot of its own. So the member need not hash its keys for all the others.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
+from math import ceil
 from typing import TYPE_CHECKING
 
 from attrs import define, evolve, field
@@ -21,6 +23,8 @@ from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.archive.names import SnapshotName
+from e2d.cluster.change_log import RESTORE_START_SECONDS, expected_restore_seconds
 from e2d.cluster.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
 from e2d.interfaces import (
@@ -34,13 +38,12 @@ from e2d.jobs import STOP_SECONDS, JobRunner
 from e2d.model import JobKind, JobProgress
 from e2d.services import Repeater
 from e2d.snapshots.drill.room import DrillSkipped
-from e2d.snapshots.fetching import Backup
 from e2d.snapshots.repeats import problem_kind
 from e2d.snapshots.service import SnapshotService
 from e2d.status.report import DrillReport
 
 if TYPE_CHECKING:
-    from e2d.snapshots.drill.trial import Drill
+    from e2d.snapshots.drill.trial import Drill, DrillResult
 
 
 POLL_SECONDS = 1.0
@@ -66,6 +69,8 @@ class DrillService(Service):
     :param clean_up: deletes what a killed drill has left.
     :param view: what the loop has last seen; None without quorum.
     :param is_responsible: whether this node takes the snapshots.
+    :param await_log: waits for the change log to have a revision, and returns whether
+        it has; None if the log is switched off.
     """
 
     _clock: IReactorTime
@@ -78,6 +83,7 @@ class DrillService(Service):
     _clean_up: Callable[[], Awaitable[None]]
     _view: Callable[[], DrillView | None]
     _is_responsible: Callable[[], bool]
+    _await_log: Callable[[int], Awaitable[bool]] | None = None
     _log: Logger = field(factory=Logger)
     _repeater: Repeater = field(init=False)
     _drilling: DeferredLock = field(factory=DeferredLock, init=False)
@@ -209,9 +215,15 @@ class DrillService(Service):
         # An idle cluster is compacted up to its last revision, and has no hash there.
         with suppress(EtcdError):
             await self._client.put(DRILL, encode_drill(before), None)
-        backup = await self._prove_a_snapshot(drill, report)
-        version, at = backup.title, self._wall_clock()
-        self._log.info("Snapshot {version} has passed a restore drill", version=version)
+        result = await self._prove_the_log(drill, report)
+        result = result or await self._prove_a_snapshot(drill, report)
+        backup, at = result.backup, self._wall_clock()
+        self._log.info(
+            "Snapshot {version} has passed a restore drill{log}",
+            version=backup.title,
+            log=f", with the change log up to revision {backup.up_to}"
+            * bool(backup.up_to),
+        )
         if problem := await drill.mark(backup, at):
             self._log.warn(
                 "The snapshot passed its restore drill, but the result could not be"
@@ -220,10 +232,40 @@ class DrillService(Service):
             )
         self._passed += 1
         return DrillRecord(
-            generation=before.generation, verified=version, verified_at=at
+            generation=before.generation,
+            verified=backup.title,
+            verified_at=at,
+            time_percent=_time_percent(view, result),
         )
 
-    async def _prove_a_snapshot(self, drill: Drill, report: ReportProgress) -> Backup:
+    async def _prove_the_log(
+        self, drill: Drill, report: ReportProgress
+    ) -> DrillResult | None:
+        """None if the log cannot be compared with the cluster now."""
+        if self._await_log is None:
+            return None
+        report(JobProgress("hashing the keys"))
+        state = await self._snapshots.hashed_state()
+        last, expected = state.last_snapshot, state.key_hash
+        name = None if last is None else SnapshotName.parse(last.name)
+        if name is None or expected is None:
+            return None
+        # After a gap, the log goes on only behind a new snapshot.
+        is_stored = await self._await_log(expected.revision)
+        if not is_stored or not await self._snapshots.is_still_last(state):
+            return None
+        self._newest = last
+        try:
+            result = await drill.run_logged(name, expected, report)
+        except JobFailed:
+            if await self._snapshots.still_has_last(state):
+                raise
+            return None  # the retention has removed it meanwhile
+        return result if result.not_compared is None else None
+
+    async def _prove_a_snapshot(
+        self, drill: Drill, report: ReportProgress
+    ) -> DrillResult:
         why = None
         for _ in range(_MAX_SNAPSHOTS):
             report(JobProgress("taking a snapshot"))
@@ -231,7 +273,7 @@ class DrillService(Service):
             self._newest = taken.record
             result = await drill.run_stored(taken.name, report)
             if (why := result.not_compared) is None:
-                return result.backup
+                return result
         raise DrillSkipped(
             f"{_MAX_SNAPSHOTS} snapshots were test-restored, but their keys could not"
             f" be compared with the cluster's: {why}; e2d retries"
@@ -274,6 +316,15 @@ class DrillService(Service):
             with suppress(EtcdError):
                 await self._client.put(DRILL, encode_drill(self._record), None)
                 self._unrecorded = False
+
+
+def _time_percent(view: DrillView, result: DrillResult) -> int:
+    manifest = result.backup.manifest
+    assert manifest is not None
+    expected = expected_restore_seconds(
+        view.database_bytes, result.revision - manifest.revision
+    )
+    return ceil(100 * (RESTORE_START_SECONDS + result.seconds) / expected)
 
 
 def _reason(view: DrillView, error: Exception) -> str:

@@ -13,18 +13,19 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import decode_manifest, mark_drilled
+from e2d.archive.manifest import KeyHash, decode_manifest, mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.cluster.wording import duration_text
 from e2d.files import RunInPool, explain_error
 from e2d.interfaces import (
+    IEtcdClient,
     IEtcdTools,
     ISnapshotStore,
     JobFailed,
     ReportProgress,
     StoreError,
 )
-from e2d.model import JobProgress, Revision
+from e2d.model import JobProgress, Revision, SnapshotSource
 from e2d.services import Repeater
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
@@ -36,7 +37,7 @@ from e2d.snapshots.drill.room import (
 )
 from e2d.snapshots.drill.workspace import Workspace
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.key_hash import compare_keys
+from e2d.snapshots.key_hash import compact_up_to, compare_keys, compare_replayed
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
 
@@ -52,11 +53,13 @@ class DrillResult:
     A backup from which etcd has served with this node's settings.
 
     :param not_compared: why its keys were not compared; None if they are equal.
+    :param seconds: for fetching, restoring and starting etcd, without the checks.
     """
 
     backup: Backup
     revision: Revision
     not_compared: str | None
+    seconds: float = 0.0
 
 
 @frozen(kw_only=True)
@@ -99,11 +102,27 @@ class Drill:
         """Find a backup in the store as a restore would, and `run` a drill on it."""
 
         async def find_and_try() -> DrillResult:
-            keys = await self._run_in_pool(self._keys)
-            fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._run_in_pool)
+            fetcher = await self._fetcher()
             return await self._try(fetcher, await fetcher.choose(str(name)), report)
 
         return await self._within_limits(name.version, find_and_try())
+
+    async def run_logged(
+        self, name: SnapshotName, expected: KeyHash, report: ReportProgress
+    ) -> DrillResult:
+        """`run` a drill on a snapshot and the change log, up to a hash's revision."""
+
+        async def find_and_try() -> DrillResult:
+            fetcher = await self._fetcher()
+            source = SnapshotSource.up_to(str(name), expected.revision)
+            backup = await fetcher.named(source.name)
+            return await self._try(fetcher, backup, report, expected)
+
+        return await self._within_limits(name.version, find_and_try())
+
+    async def _fetcher(self) -> SnapshotFetcher:
+        keys = await self._run_in_pool(self._keys)
+        return SnapshotFetcher(self._store, keys, run_in_pool=self._run_in_pool)
 
     async def run(
         self, fetcher: SnapshotFetcher, backup: Backup, report: ReportProgress
@@ -197,7 +216,11 @@ class Drill:
             ) from None
 
     async def _try(
-        self, fetcher: SnapshotFetcher, backup: Backup, report: ReportProgress
+        self,
+        fetcher: SnapshotFetcher,
+        backup: Backup,
+        report: ReportProgress,
+        expected: KeyHash | None = None,
     ) -> DrillResult:
         total = None if backup.manifest is None else backup.manifest.snapshot_bytes
 
@@ -211,23 +234,40 @@ class Drill:
             work = await self._run_in_pool(workspace.open)
             await self._require(room_to_restore(total or 0))
             snapshot, data = os.path.join(work, "snapshot"), os.path.join(work, "data")
+            began = self._clock.seconds()
             revision = await fetcher.fetch_unsynced(
                 backup, snapshot, counted("fetching")
             )
+            seconds = self._clock.seconds() - began
             keys = await check_pages(
                 self._clock, self._run_in_pool, snapshot, counted("checking")
             )
             await self._require(room_to_boot(keys))
             report(JobProgress(f"restoring {backup.title}"))
+            began = self._clock.seconds()
             await self._tools.restore(snapshot, data, verified=True)
             await self._run_in_pool(lambda: os.unlink(snapshot))
             report(JobProgress(f"starting etcd on {backup.title}"))
             async with self._tools.boot(data) as client:
+                seconds += self._clock.seconds() - began
                 report(JobProgress(f"verifying the restored keys of {backup.title}"))
-                not_compared = await compare_keys(client, backup.manifest)
-                too_large = await self._tools.try_out(client)
+                not_compared = await (
+                    compare_keys(client, backup.manifest)
+                    if expected is None
+                    else compare_replayed(client, expected)
+                )
+                too_large = await self._try_out(client, backup)
             if too_large is not None:
                 raise JobFailed(too_large)
-            return DrillResult(backup, revision, not_compared)
+            return DrillResult(backup, revision, not_compared, seconds)
         finally:
             await self._run_in_pool(workspace.close)
+
+    async def _try_out(self, client: IEtcdClient, backup: Backup) -> str | None:
+        """See Note [Replayed history] in `e2d.snapshots.restoring`."""
+        too_large = await self._tools.try_out(client)
+        if too_large is None or backup.up_to is None:
+            return too_large
+        await compact_up_to(client, (await client.status()).revision)
+        await client.defragment()
+        return await self._tools.try_out(client)

@@ -15,6 +15,7 @@ from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
 from e2d.model import (
     BootstrapPhase,
     BootstrapRecord,
+    ChangeLogState,
     MemberID,
     NodeID,
     NodeName,
@@ -81,6 +82,16 @@ class ReadingTests(SynchronousTestCase):
         self.assertEqual(peer_state_values(state), [*before, sent])
         self.assertEqual(read_peer_state([*before, [*sent, "newer"]]), state)
         for junk in (1, [], [0, *sent[1:]], ["9", *sent[1:]]):
+            self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
+
+    def test_change_log(self) -> None:
+        """It is value 18. One that is not understood costs nothing else."""
+        before = [*values(), None, False, None, None, None]
+        for lag in (None, 2):
+            state = evolve(PEER_STATE, change_log=ChangeLogState(lag))
+            self.assertEqual(peer_state_values(state), [*before, [lag]])
+            self.assertEqual(read_peer_state([*before, [lag, "newer"]]), state)
+        for junk in (1, [], [-1], ["2"]):
             self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
 
     def test_newer_version(self) -> None:

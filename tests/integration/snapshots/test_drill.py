@@ -26,6 +26,7 @@ from tests.snapshots.released import unpack
 KILLS = 50 if "E2D_LONG" in os.environ else 2
 
 ONCE = {"delay": "1s"}
+NO_LOG = {"enabled": False}
 AGAIN_AND_AGAIN = {"delay": "1s", "interval": "1s"}
 
 
@@ -55,7 +56,7 @@ class DrillTests(DaemonTestCase):
     def test_passes(self, etcd: EtcdLine) -> None:
         """A pass is shown everywhere; another hash or a damaged page fails by hand."""
         node = self.daemon(etcd)
-        store = with_store(node, ONCE, compression=False)
+        store = with_store(node, ONCE, compression=False, continuous=NO_LOG)
         node.serve()
         version = passed(node)["verified"]["version"]
         self.assertIn(f"{version} verified by a drill", node.e2d("status").out)

@@ -67,9 +67,16 @@ class Logging:
     :ivar writers: the numbers of the nodes that hold themselves responsible.
     """
 
-    def __init__(self, directory, keys=SnapshotKeys(), keep=86400.0, code=service):  # noqa: B008 - frozen
+    def __init__(
+        self,
+        directory,
+        keys=SnapshotKeys(),  # noqa: B008 - frozen
+        keep=86400.0,
+        code=service,
+        interval=86400.0,
+    ):
         """Start node 0."""
-        self.saving = Saving(interval=86400.0)
+        self.saving = Saving(interval=interval)
         self.store, self.keys, self._keep = self.saving.store, keys, keep
         self._directory, self._code = directory, code
         self.history, self.writers, self.nodes = History(self.saving), {0}, {}
