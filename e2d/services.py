@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 from attrs import define, field, frozen
 
@@ -198,6 +198,48 @@ class Repeater:
             idle.callback(None)
         if self._running:
             self._schedule(0.0 if self._woken else delay)
+
+
+@define(eq=False, kw_only=True)
+class RepeatingService(Service):
+    """
+    A service that takes turns, by a `Repeater`. To stop it cancels the turn under way.
+
+    :cvar retry_seconds: as of `Repeater`.
+    """
+
+    retry_seconds: ClassVar[float] = 1.0
+    _clock: IReactorTime
+    _repeater: Repeater = field(init=False)
+    _work: Deferred[float] | None = field(default=None, init=False)
+
+    @_repeater.default
+    def _make_repeater(self) -> Repeater:
+        return Repeater(self._clock, self._cancellable_turn, self.retry_seconds)
+
+    def startService(self) -> None:
+        """Take the first turn at once."""
+        super().startService()
+        self._repeater.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Fires when no turn is under way."""
+        super().stopService()
+        stopped = self._repeater.stop()
+        if self._work is not None:
+            self._work.cancel()
+        return stopped
+
+    async def _turn(self) -> float:
+        """Do the work, and return the seconds until the next turn."""
+        raise NotImplementedError
+
+    async def _cancellable_turn(self) -> float:
+        self._work = Deferred.fromCoroutine(self._turn())
+        try:
+            return await self._work
+        except CancelledError:
+            return self.retry_seconds
 
 
 @define(eq=False)

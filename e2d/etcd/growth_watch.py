@@ -6,42 +6,23 @@ from collections.abc import Callable
 
 from attrs import define, field
 
-from twisted.application.service import Service
-from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
-
 from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.maintenance.growth import SAMPLE_SECONDS, Growth, Sample
 from e2d.interfaces import ILoop
-from e2d.services import Repeater
+from e2d.services import RepeatingService
 
 
 @define(eq=False, kw_only=True)
-class GrowthWatch(Service):
+class GrowthWatch(RepeatingService):
     """
     Samples the loop's last situation, and so asks etcd nothing.
 
     :param compaction_interval: returns it, in seconds.
     """
 
-    _clock: IReactorTime
     _loop: ILoop
     compaction_interval: Callable[[], float]
     growth: Growth = field(factory=Growth, init=False)
-    _repeater: Repeater = field(init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._repeater = Repeater(clock=self._clock, turn=self._turn)
-
-    def startService(self) -> None:
-        """Take a sample every few seconds."""
-        super().startService()
-        self._repeater.start()
-
-    def stopService(self) -> Deferred[None]:
-        """Take no more."""
-        super().stopService()
-        return self._repeater.stop()
 
     async def _turn(self) -> float:
         last = self._loop.last_situation()

@@ -15,16 +15,14 @@ from math import inf
 
 from attrs import define, field
 
-from twisted.application.service import Service
-from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.defer import CancelledError
 
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
 from e2d.etcd.key_scan import Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdError, IEtcdClient, ILoop
 from e2d.model import Alarm
-from e2d.services import Repeater
+from e2d.services import RepeatingService
 from e2d.status.warnings import StatusWarning
 
 LOOK_SECONDS = 1.0
@@ -44,7 +42,7 @@ _MEBIBYTE = 1024 * 1024
 
 
 @define(eq=False, kw_only=True)
-class LargestPrefixes(Service):
+class LargestPrefixes(RepeatingService):
     """
     Counts the keys beside the repair, which does not wait for it.
 
@@ -52,32 +50,13 @@ class LargestPrefixes(Service):
     :param still_full: returns whether the repair waits for an operator to make room.
     """
 
-    _clock: IReactorTime
+    retry_seconds = REST_SECONDS
     _loop: ILoop
     _client: IEtcdClient
     _still_full: Callable[[], bool]
     _result: Counted | EtcdError | None = field(default=None, init=False)
-    _scan: Deferred[None] | None = field(default=None, init=False)
+    _scanning: bool = field(default=False, init=False)
     _rests_until: float = field(default=-inf, init=False)
-    _repeater: Repeater = field(init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._repeater = Repeater(
-            clock=self._clock, turn=self._turn, retry_seconds=REST_SECONDS
-        )
-
-    def startService(self) -> None:
-        """Look every second whether a scan is needed."""
-        super().startService()
-        self._repeater.start()
-
-    def stopService(self) -> Deferred[None]:
-        """Stop reading."""
-        super().stopService()
-        stopped = self._repeater.stop()
-        if self._scan is not None:
-            self._scan.cancel()
-        return stopped
 
     def warnings(self) -> list[StatusWarning]:
         """What was found; see Note [Key names are private]."""
@@ -90,7 +69,7 @@ class LargestPrefixes(Service):
         if isinstance(result, EtcdError):
             text = f"could not find the largest prefixes: {result}; run e2d keys top"
             return [StatusWarning(Code.NO_SPACE, text)]
-        if self._scan is not None:
+        if self._scanning:
             return [StatusWarning(Code.NO_SPACE, "looking for the largest prefixes")]
         return []
 
@@ -99,11 +78,11 @@ class LargestPrefixes(Service):
             self._result, self._rests_until = None, -inf
         elif self._is_due():
             began = self._clock.seconds()
-            self._scan = Deferred.fromCoroutine(self._count())
+            self._scanning = True
             try:
-                await self._scan
+                await self._count()
             finally:
-                self._scan, now = None, self._clock.seconds()
+                self._scanning, now = False, self._clock.seconds()
                 self._rests_until = now + max(REST_SECONDS, REST_FACTOR * (now - began))
         return LOOK_SECONDS
 

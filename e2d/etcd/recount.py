@@ -14,17 +14,15 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from attrs import define, field
+from attrs import define
 
-from twisted.application.service import Service
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.cluster.maintenance.history import NOBODY, wants_recount
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Alarm
-from e2d.services import Repeater
+from e2d.services import RepeatingService
 
 RECOUNT_SECONDS = 30.0
 """Between two recounts, since e2d does not learn of the compactions of others."""
@@ -52,32 +50,16 @@ async def recount_when_full(clock: IReactorTime, client: IEtcdClient) -> None:
 
 
 @define(eq=False, kw_only=True)
-class Recounts(Service):
+class Recounts(RepeatingService):
     """
     Lets the members of an idle cluster see that a defragmentation pays.
 
     :param client: of this node's own member.
     """
 
-    _clock: IReactorTime
+    retry_seconds = RECOUNT_SECONDS
     _loop: ILoop
     _client: IEtcdClient
-    _repeater: Repeater = field(init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self._repeater = Repeater(
-            clock=self._clock, turn=self._turn, retry_seconds=RECOUNT_SECONDS
-        )
-
-    def startService(self) -> None:
-        """Look twice a minute."""
-        super().startService()
-        self._repeater.start()
-
-    def stopService(self) -> Deferred[None]:
-        """Stop after the request that is under way."""
-        super().stopService()
-        return self._repeater.stop()
 
     async def _turn(self) -> float:
         last = self._loop.last_situation()

@@ -13,10 +13,8 @@ from typing import assert_never
 
 from attrs import define, field
 
-from twisted.application.service import Service
 from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.cluster.maintenance.no_space import (
@@ -54,7 +52,7 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.model import Alarm, format_id
-from e2d.services import Repeater, shielded
+from e2d.services import RepeatingService, shielded
 
 WAIT_SECONDS = 1.0
 """Between two looks while the repair waits."""
@@ -70,7 +68,7 @@ SAVE_SECONDS = 30.0
 
 
 @define(eq=False, kw_only=True)
-class SpaceRepair(Service):
+class SpaceRepair(RepeatingService):
     """
     Works beside the loop, since a compaction and a defragmentation may take minutes.
 
@@ -82,7 +80,7 @@ class SpaceRepair(Service):
     :ivar still_full: whether it waits for an operator to make room.
     """
 
-    _clock: IReactorTime
+    retry_seconds = RETRY_SECONDS
     _loop: ILoop
     _client: IEtcdClient
     _defragmenter: IDefragmenter
@@ -94,12 +92,10 @@ class SpaceRepair(Service):
     doing: str | None = field(default=None, init=False)
     still_full: bool = field(default=False, init=False)
     _progress: Progress = field(default=Progress(), init=False)
-    _work: Deferred[float] | None = field(default=None, init=False)
     _unrecorded: bool = field(default=False, init=False)
     _eager_until: float = field(default=-inf, init=False)
     _recounted: float = field(default=-inf, init=False)
     _early: EarlyCompaction = field(init=False)
-    _repeater: Repeater = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self._early = EarlyCompaction(
@@ -109,40 +105,20 @@ class SpaceRepair(Service):
             await_log=self._await_log,
             log=self._log,
         )
-        self._repeater = Repeater(
-            clock=self._clock, turn=self._turn, retry_seconds=RETRY_SECONDS
-        )
-
-    def startService(self) -> None:
-        """Look at the database every second."""
-        super().startService()
-        self._repeater.start()
-
-    def stopService(self) -> Deferred[None]:
-        """Stop waiting for etcd, which finishes what it was asked for by itself."""
-        super().stopService()
-        stopped = self._repeater.stop()
-        if self._work is not None:
-            self._work.cancel()
-        return stopped
 
     async def _turn(self) -> float:
         last = self._loop.last_situation()
         if last is None:
             return IDLE_SECONDS
         full = last.observation.alarmed(Alarm.NO_SPACE)
-        work = self._repair(last) if full else self._prevent(last)
-        self._work = Deferred.fromCoroutine(work)
         try:
-            return await self._work
+            return await (self._repair(last) if full else self._prevent(last))
         except (CancelledError, EtcdError, OSError) as error:
             if self.running and full:
                 self._tell(f"the last step failed, and e2d retries: {error}")
             elif self.running:  # the loop reports that etcd fails
                 self._log.debug("The early compaction failed: {why}", why=str(error))
             return RETRY_SECONDS if full else IDLE_SECONDS
-        finally:
-            self._work = None
 
     async def _prevent(self, last: Situation) -> float:
         if last.observation.alarms is not None:
