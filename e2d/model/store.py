@@ -44,7 +44,8 @@ class StoredCluster:
     :param instances: the instance ids of those voters that have one.
     :param size: its size in force; None if it is not known.
     :param revision: the highest of its heartbeat and its backups.
-    :param backup_revision: that its newest backup has at least; 0 if it has none.
+    :param backup_revision: that its snapshots or its change log are known to have
+        reached, even if that cannot be restored; 0 if it has neither.
     :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
     :param moved: whether this e2d has seen the heartbeat change.

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogObject
@@ -100,6 +100,10 @@ class StoreSurvey:
             doubt, unlisted = str(error), error.name
         except KeyMissing as error:
             doubt, advice = error.reason, error.advice_to_restore()
+        except LogBroken as error:
+            doubt, folder = str(error), catalogue.newest().name.folder
+            rest = await list_log(self._store, folder, error.reached)
+            catalogue = evolve(catalogue, log=tuple(rest))  # for `_cluster`
         except ArchiveError as error:
             doubt = str(error)
         if has_original and not heartbeats and doubt is None:
@@ -276,6 +280,9 @@ def _cluster(
     ):
         saved = best.source.revision
         written_at = max(filter(None, (written_at, best.taken_at)))
+    # Even a log that cannot be restored shows that a survivor is behind.
+    ends = (each.name.last for each in catalogue.log if each.name.folder == folder)
+    saved = max(saved, (beat and beat.logged) or 0, *ends)
     return StoredCluster(
         lineage=folder.lineage,
         generation=folder.generation,

@@ -309,8 +309,8 @@ def _backup_is_newer(
     if seconds_to_watch(situation, fences(situation)):
         return None  # the heartbeat may yet show that the snapshot's cluster serves
     return (
-        f"the surviving data ends at revision {data.revision}, but a snapshot has"
-        f" revision {newest}: run e2d snapshot restore to use the snapshot, or e2d"
+        f"the surviving data ends at revision {data.revision}, but the backup has"
+        f" revision {newest}: run e2d snapshot restore to use the backup, or e2d"
         f" recover --keep {view.local.name} to use the older data"
     )
 
