@@ -33,7 +33,15 @@ from simulation.etcd.world import EtcdWorld, Machine
 from simulation.swim.network import CALM, Quality
 from simulation.swim.simulation import PropertyViolated
 
-__all__ = ["LINE", "PATIENCE", "ClusterSimulation", "Host", "keys_of", "size_of"]
+__all__ = [
+    "LINE",
+    "PATIENCE",
+    "WALL_ERROR",
+    "ClusterSimulation",
+    "Host",
+    "keys_of",
+    "size_of",
+]
 
 LINE = RULES[(3, 5)]
 
@@ -59,6 +67,9 @@ DRIFTS = (0.0, 0.005, 0.02)
 """
 By how much clocks are fast or slow; one is drawn for each seed. The last is extreme.
 """
+
+WALL_ERROR = 5.0
+"""By so many seconds at most the wall clock of a daemon is wrong."""
 
 HIGHEST = 254
 """Hosts that move get the highest free address, new hosts the lowest."""
@@ -211,7 +222,7 @@ class ClusterSimulation:
                 peer_url=f"http://10.0.0.{host.address}:2380",
             ),
             rate=self.random.uniform(1.0 - self._drift, 1.0 + self._drift),
-            wall=self.random.uniform(-5.0, 5.0),
+            wall=self.random.uniform(-WALL_ERROR, WALL_ERROR),
             override=NodeName(f"n{host.number}") if host.named else None,
         )
         host.daemon.start()

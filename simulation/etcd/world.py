@@ -52,6 +52,7 @@ from e2d.model import (
     InitialState,
     NodeID,
     NodeName,
+    Revision,
 )
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.data_directory import (
@@ -120,7 +121,7 @@ class Write:
     cluster_id: ClusterID
     key: bytes
     index: int
-    revision: int
+    revision: Revision
     at: float
 
     def is_on(self, disk: FakeDisk) -> bool:

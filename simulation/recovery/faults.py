@@ -15,7 +15,15 @@ from simulation.cluster.simulation import Host
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.run import RecoveryRun
 
-__all__ = ["DISK_LOSSES", "KILLS", "LIES", "PARTITIONS", "Fault", "RecoveryFaults"]
+__all__ = [
+    "DISK_LOSSES",
+    "KILLS",
+    "LIES",
+    "PARTITIONS",
+    "Fault",
+    "RecoveryFaults",
+    "Undo",
+]
 
 Undo = Callable[[], None]
 Fault = Callable[[RecoveryRun, Host], Undo]

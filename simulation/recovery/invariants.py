@@ -68,13 +68,15 @@ class RecoveryInvariants:
     :ivar opened: the clusters that were ever open, in order.
     :ivar committed: the proposal of each restored cluster.
     :ivar promised: which nodes have ever promised to which proposals.
+    :ivar chosen: whether a person has named what to restore, or would not wait.
     :ivar is_open: whether any cluster is open now.
     """
 
     _simulation: ClusterSimulation
-    _overlap: float | None = None
+    overlap: float | None = None
     opened: list[ClusterID] = field(factory=list, init=False)
     committed: dict[ClusterID, RestoreProposal] = field(factory=dict, init=False)
+    chosen: bool = field(default=False, init=False)
     is_open: bool = field(default=False, init=False)
     _revisions: dict[ClusterID, int] = field(factory=dict, init=False)
     promised: set[tuple[NodeID, str]] = field(factory=set, init=False)
@@ -254,10 +256,10 @@ class RecoveryInvariants:
             self.violated("two clusters", f"{cluster_id:x} after {self.opened[-1]:x}")
 
     def _may_overlap(self, cluster_id: ClusterID) -> bool:
-        return self._overlap is not None and any(
+        return self.overlap is not None and any(
             each.assumed
             and cluster_id in each.replaces
-            and self._simulation.now - self._uninformed_at[cluster_id] <= self._overlap
+            and self._simulation.now - self._uninformed_at[cluster_id] <= self.overlap
             for each in self.committed.values()
         )
 

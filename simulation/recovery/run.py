@@ -14,11 +14,13 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
 from e2d.interfaces import ClusterChangeRefused
 from e2d.model import Missing, RecoveryOrder, SnapshotSource, format_id
+from e2d.snapshots.heartbeats import heartbeat_interval
 from simulation.cluster.daemon import SimulatedDaemon
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import ClusterSimulation, Host
 from simulation.cluster.stores import SimulatedStore
 from simulation.recovery.invariants import RecoveryInvariants
+from simulation.recovery.log_invariants import LogInvariants
 
 __all__ = ["RECOVER", "RecoveryRun"]
 
@@ -44,12 +46,14 @@ class RecoveryRun:
     What the stories of `simulation.recovery.scenarios` are told with.
 
     :param store: the one that all machines share; None if they share none.
+    :param log: None if the daemons keep no change log.
     :ivar begin_faults: starts the scenario's random faults.
     """
 
     simulation: ClusterSimulation
     checks: RecoveryInvariants
     store: SimulatedStore | None
+    log: LogInvariants | None = None
     begin_faults: Callable[[], None] = field(default=lambda: None, init=False)
     _commands: list[Deferred[None]] = field(factory=list, init=False)
 
@@ -167,13 +171,20 @@ class RecoveryRun:
         self.switch_on(self.hosts)
         self.until(self.is_whole)
         self.simulation.run(STEP)
-        self.wait(self.simulation.policy.snapshot_interval * 1.5)
+        self.wait(heartbeat_interval(self.simulation.policy.snapshot_interval) * 1.5)
         return self.hosts
+
+    def write_at_random(self, mean_seconds: float) -> None:
+        """Let one more user write from now on, with such pauses."""
+        self.simulation.world.put(self.random.choice(self.simulation.hosts).name)
+        pause = self.random.expovariate(1 / mean_seconds)
+        self.simulation.after(pause, lambda: self.write_at_random(mean_seconds))
 
     # -- the operator ---------------------------------------------------------------
 
     def command(self, host: Host, command: RecoveryCommand = RECOVER) -> None:
         """Give a command, with ``--gone`` for all who are missing."""
+        self.checks.chosen |= bool(command.snapshot or command.keep or command.now)
         if host.daemon is not None:
             giving = self._give(host.daemon, command)
             self._commands.append(Deferred.fromCoroutine(giving))
@@ -200,11 +211,13 @@ class RecoveryRun:
         self.until(lambda: answers, None)
         return Withdrawal(answers[0].value)  # a mutant has its own enum
 
-    def restore(self, host: Host) -> None:
-        """``e2d snapshot restore`` of the newest backup."""
+    def restore(self, host: Host, revision: int | None = None) -> None:
+        """``e2d snapshot restore`` of the newest backup, or of a revision after it."""
         assert host.store is not None
         name = host.store.backups()[-1]
         source = SnapshotSource(str(name))
+        if revision is not None:
+            source = SnapshotSource.up_to(str(name), revision)
         self.command(
             host, evolve(RECOVER, snapshot=source, lineage=name.folder.lineage)
         )

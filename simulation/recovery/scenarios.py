@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext
+from functools import partial
 from math import inf
 from tempfile import TemporaryDirectory
 
@@ -17,7 +18,7 @@ from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.simulation import PATIENCE, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.data_directory import FakeDataDirectory
-from simulation.recovery import stories
+from simulation.recovery import log_stories, stories
 from simulation.recovery.faults import (
     DISK_LOSSES,
     KILLS,
@@ -27,6 +28,7 @@ from simulation.recovery.faults import (
     RecoveryFaults,
 )
 from simulation.recovery.invariants import RecoveryInvariants
+from simulation.recovery.log_invariants import LogInvariants
 from simulation.recovery.run import RecoveryRun
 from simulation.swim.simulation import PropertyViolated
 
@@ -35,9 +37,14 @@ __all__ = ["SCENARIOS", "RecoveryScenario"]
 STORED = evolve(PATIENCE, store="memory://", snapshot_interval=15.0)
 AFTER = evolve(STORED, recovery_after=60.0)
 SURVIVOR = evolve(STORED, restores_from_survivors=True)
+HOURLY = evolve(STORED, snapshot_interval=3600.0)
+HOURLY_SURVIVOR = evolve(HOURLY, restores_from_survivors=True)
 
 WHILE_SERVING = 70.0
 """Seconds in which a daemon that serves finds the claim against its cluster."""
+
+_USER_PAUSES = (0.7, 5.0)
+"""Mean seconds between further writes beside a log: few ticks are idle, or many."""
 
 CALM = 10.0
 TOLD = 120
@@ -72,7 +79,7 @@ class RecoveryScenario:
 
     :param helped: whether that may take an operator's commands, beyond the story's.
     :param overlap: as of `RecoveryInvariants`.
-    :param logs: whether the daemons keep a change log.
+    :param logs: whether the daemons keep a change log, and `LogInvariants` hold.
     """
 
     story: Callable[[RecoveryRun], None]
@@ -103,6 +110,7 @@ class RecoveryScenario:
             policy=self.policy,
             make_ring=self.make_ring,
             spools=spools,
+            walls=seed // 2 % 2 if self.logs else 1.0,
         )
         checks = RecoveryInvariants(simulation, self.overlap)
         simulation.watches.append(checks.look)
@@ -111,8 +119,13 @@ class RecoveryScenario:
             store.page_size = 4  # see Note [Skipping] in `e2d.snapshots.listing`
         for host in simulation.hosts:
             host.store = store
+        run = RecoveryRun(simulation, checks, store)
+        if store is not None and self.logs:
+            run.log = LogInvariants(simulation, checks, store)
+            simulation.watches.append(run.log.look)
+            run.write_at_random(simulation.random.choice(_USER_PAUSES))
         try:
-            self._run(RecoveryRun(simulation, checks, store))
+            self._run(run)
         except PropertyViolated as violation:
             lines = (
                 str(violation),
@@ -150,10 +163,10 @@ _HARMLESS = (*KILLS, *PARTITIONS, *LIES)
 
 _ALL = (*_HARMLESS, *DISK_LOSSES)
 _S = RecoveryScenario
+_L = partial(RecoveryScenario, policy=HOURLY, logs=True)
 
 SCENARIOS = {
     "in_place": _S(stories.replaced_in_place),
-    "in_place_logged": _S(stories.replaced_in_place, logs=True),
     "in_place_alone": _S(stories.replaced_in_place, size=1, faults=KILLS),
     "in_place_at_once": _S(
         stories.replaced_in_place, evolve(STORED, serves_at_once=True), faults=KILLS
@@ -226,5 +239,19 @@ SCENARIOS = {
     "paused": _S(stories.paused),
     "manual": _S(stories.left_to_a_person, evolve(STORED, restores_snapshots=False)),
     "too_old": _S(stories.left_to_a_person, evolve(STORED, max_backup_age=100.0)),
+    "log_total_loss": _L(log_stories.lost_under_writes),
+    "log_total_loss_faults": _L(log_stories.lost_under_writes, faults=_HARMLESS),
+    "log_handovers": _L(log_stories.handovers),
+    "log_troubled": _L(log_stories.troubled),
+    "log_outage": _L(log_stories.outage),
+    "log_gap": _L(log_stories.gap),
+    "log_spool_back": _L(log_stories.spool_comes_back),
+    "log_damaged": _L(log_stories.damaged),
+    "log_mended": _L(log_stories.mended),
+    "log_survivor": _L(log_stories.survivor_behind),
+    "log_survivor_mode": _L(log_stories.survivor_behind, policy=HOURLY_SURVIVOR),
+    "log_survivor_damage": _L(
+        log_stories.survivor_behind_damage, policy=HOURLY_SURVIVOR
+    ),
 }
 """By the names that tests use."""

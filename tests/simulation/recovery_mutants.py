@@ -33,6 +33,10 @@ _FIRST_WRITE = "first_write"
 _CHECK = "snapshots.store_check"
 _CLAIMS = "snapshots.claims"
 _SURVEY = "snapshots.survey"
+_READING = "snapshots.changes.reading"
+_RECORDING = "snapshots.changes.recording"
+_LOG = "snapshots.changes.service"
+_UPKEEP = "snapshots.changes.upkeep"
 
 _COPIED = (
     *COPIED,
@@ -43,6 +47,12 @@ _COPIED = (
     _CHECK,
     _CLAIMS,
     _SURVEY,
+    "archive.change_log",
+    "snapshots.changes.points",
+    _READING,
+    _RECORDING,
+    _LOG,
+    _UPKEEP,
 )
 
 
@@ -80,6 +90,10 @@ def changed_parts(name: str, edits: tuple[Edit, ...]) -> DaemonParts:
         duties=modules["snapshots.duties"].SnapshotDuties,
         store_check=modules[_CHECK].StoreCheck,
         claims=modules[_CLAIMS].StoreClaims,
+        change_log=modules[_LOG].ChangeLogService,
+        recorder=modules[_RECORDING].Recorder,
+        upkeep=modules[_UPKEEP].LogUpkeep,
+        log_reader=modules[_READING].LogReader,
     )
 
 

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.recovery.scenarios import SCENARIOS
 from simulation.swim.simulation import PropertyViolated
+from tests.simulation.log_mutants import LOG_MUTANTS
 from tests.simulation.recovery_mutants import MUTANTS, RecoveryMutant
 from tests.simulation.trying import LONG, failing_seeds, failures
 
@@ -38,6 +39,12 @@ SHORT = (
     "all_moved",
     "two_orders",
     "set_back_interrupted",
+    "log_total_loss",
+    "log_handovers",
+    "log_troubled",
+    "log_gap",
+    "log_damaged",
+    "log_survivor_mode",
 )
 """The scenarios of which one seed runs each time."""
 
@@ -103,7 +110,7 @@ class MutantTests(SynchronousTestCase):
         """Each mutant finds the text that it replaces, once."""
         stale = [
             each.name
-            for each in MUTANTS
+            for each in (*MUTANTS, *LOG_MUTANTS)
             for module, old, _ in each.edits
             if getsource(import_module(f"e2d.{module}")).count(old) != 1
         ]
@@ -117,4 +124,9 @@ class MutantTests(SynchronousTestCase):
     def test_noticed(self) -> None:
         """Each violates the invariant that its rule is there for."""
         tried = {each.name: each for each in (MUTANTS if LONG else SHORT_MUTANTS)}
+        self.assertEqual(failures(unnoticed, tried), [])
+
+    def test_log_noticed(self) -> None:
+        """So does each mutant of the change log."""
+        tried = {each.name: each for each in LOG_MUTANTS[:: 1 if LONG else 3]}
         self.assertEqual(failures(unnoticed, tried), [])

@@ -1,0 +1,138 @@
+"""Mutants of the change log, and of the restores that use it."""
+
+# ruff: noqa: E501 - lines of the sources, as they are there
+
+from __future__ import annotations
+
+from tests.simulation.changed import Edit
+from tests.simulation.recovery_mutants import RecoveryMutant
+
+__all__ = ["LOG_MUTANTS"]
+
+_CHAIN = "archive.change_log"
+_POINTS = "snapshots.changes.points"
+_READING = "snapshots.changes.reading"
+_SERVICE = "snapshots.changes.service"
+_UPKEEP = "snapshots.changes.upkeep"
+_SURVEY = "snapshots.survey"
+
+
+def _mutant(name: str, caught: tuple[str, int, str], *edits: Edit) -> RecoveryMutant:
+    return RecoveryMutant(name, caught, edits)
+
+
+LOG_MUTANTS = (
+    # -- restoring
+    _mutant(
+        "the restore ignores the log",
+        ("log_total_loss", 0, "short restore"),
+        (_SURVEY, "if point.revision > manifest.revision", "if False"),
+    ),
+    _mutant(
+        "the restore ends at a hole, and says nothing",
+        ("log_damaged", 0, "short restore"),
+        (_POINTS, "if beyond:", "if False:"),
+    ),
+    _mutant(
+        "the heartbeat's logged is ignored",
+        ("log_damaged", 1, "short restore"),
+        (_POINTS, "revision < (logged or 0)", "False"),
+    ),
+    _mutant(
+        "the replay ends at a damaged object, and says nothing",
+        ("log_damaged", 2, "short restore"),
+        (
+            _READING,
+            "raise LogBroken(replay.revision, str(error)) from None",
+            "replay.target = replay.revision",
+        ),
+    ),
+    _mutant(
+        "the chain jumps a hole",
+        ("log_mended", 0, "hole"),
+        (_CHAIN, " or each.name.first > end + 1", ""),
+    ),
+    # -- survivors
+    _mutant(
+        "a survivor is compared with the snapshot only",
+        ("log_survivor_mode", 0, "short restore"),
+        (
+            _SURVEY,
+            "backup_revision=saved",
+            "backup_revision=newest.revision if newest else 0",
+        ),
+    ),
+    _mutant(
+        "a survivor is preferred to a log with a hole",
+        ("log_survivor_damage", 0, "short restore"),
+        (_SURVEY, ", *ends)", ")"),
+    ),
+    _mutant(
+        "a survivor is preferred to a log with a hole, in a large store",
+        ("log_survivor_damage", 3, "short restore"),
+        (_SURVEY, "log=tuple(rest)", "log=catalogue.log"),
+    ),
+    _mutant(
+        "a survivor is preferred to a log whose end is gone",
+        ("log_survivor_damage", 2, "short restore"),
+        (_SURVEY, "(beat and beat.logged) or 0", "0"),
+    ),
+    # -- writing
+    _mutant(
+        "the new writer starts at the present revision",
+        ("log_handovers", 2, "hole"),
+        (
+            _SERVICE,
+            "return max(ends, key=lambda each: each.revision, default=snapshot)",
+            "return evolve(snapshot, revision=(await self._recorder.mark()).revision) if ends else snapshot",
+        ),
+    ),
+    _mutant(
+        "the segments after a gap are uploaded before the snapshot",
+        ("log_gap", 3, "hole"),
+        (_SERVICE, "if lacks and not await self._save_unless_recent():", "if False:"),
+    ),
+    _mutant(
+        "a segment whose upload has failed is dropped",
+        ("log_outage", 2, "hole"),
+        (_SERVICE, "        del waiting[: len(segments)]\n", ""),
+        (
+            _SERVICE,
+            "await self._store.write(",
+            "del waiting[: len(segments)]; await self._store.write(",
+        ),
+    ),
+    _mutant(
+        "a segment waits for the next minute",
+        ("log_total_loss", 0, "late"),
+        (
+            _SERVICE,
+            'header.end\n        self._repeaters["upload"].wake()',
+            "header.end",
+        ),
+    ),
+    _mutant(
+        "a merge removes its parts first",
+        ("log_total_loss", 0, "hole"),
+        (
+            _UPKEEP,
+            "await upload.complete()",
+            "await self._remove(parts); await upload.complete()",
+        ),
+    ),
+    # -- the lag
+    _mutant(
+        "the lag counts from the recording",
+        ("log_outage", 0, "lag"),
+        (
+            _SERVICE,
+            "self._lag(self._stored[1])",
+            "self._lag(self._position.mark if self._position else self._stored[1])",
+        ),
+    ),
+    _mutant(
+        "an idle log has no lag while etcd does not answer",
+        ("log_survivor_mode", 1, "lag"),
+        (_SERVICE, "max(0.0, age - self._interval)", "0.0"),
+    ),
+)
