@@ -182,6 +182,15 @@ class SnapshotService(Service):
 
         return await self._run_exclusively(save)
 
+    async def save_first(self) -> None:
+        """Like `save`, unless the cluster has a snapshot, or is getting one."""
+
+        async def save() -> None:
+            if (state := await self._taker.read_state()).last_snapshot is None:
+                await self._take(state)
+
+        await self._run_exclusively(save)
+
     async def save_with_hash(self) -> TakenSnapshot:
         """Like `save`, with a hash of the keys in the manifest. Removes old ones."""
 

@@ -333,8 +333,11 @@ class ChangeLogService(Service):
             raise NotReady("the cluster has begun a new generation")
         if state.last_snapshot is not None:
             return state.last_snapshot
-        if folder.generation > 1 and not self._snapshots.report().taking:
-            await self._save_unless_recent()  # the interval may have hours to go
+        if folder.generation > 1 and self._clock.seconds() >= self._snapshot_due:
+            # Clients write already, and the interval may have hours to go.
+            self._snapshot_due = self._clock.seconds() + SNAPSHOT_RETRY_SECONDS
+            await self._snapshots.save_first()
+            return await self._last_snapshot(folder)
         raise NotReady("the change log begins with the cluster's first snapshot")
 
     async def _save_unless_recent(self) -> bool:
