@@ -52,6 +52,11 @@ MAX_SPOOLED = 7200
 UPLOAD_BYTES = 8 * 1024 * 1024
 """Segments that have waited are uploaded together, up to this size."""
 
+UPLOAD_SECONDS = 5.0
+UPLOAD_BYTES_PER_SECOND = 100_000
+"""An upload is begun again after the time of both; the seconds double for each further
+attempt. The client of S3 would wait a minute for a connection that has died."""
+
 RETRY_SECONDS = 2.0
 SNAPSHOT_RETRY_SECONDS = 30.0
 """The least time between two snapshots that the log asks for."""
@@ -102,6 +107,7 @@ class ChangeLogService(Service):
     _idle: Mark | None = field(default=None, init=False)
     _gap: Position | None = field(default=None, init=False)
     _tidyings_left: int = field(default=_TIDYINGS, init=False)
+    _upload_seconds: float = field(default=UPLOAD_SECONDS, init=False)
     _snapshot_due: float = field(default=0.0, init=False)
     _problems: dict[str, str] = field(factory=dict, init=False)
     _reported: bool = field(default=False, init=False)
@@ -262,13 +268,23 @@ class ChangeLogService(Service):
         except FileNotFoundError:  # deleted by hand: read them from etcd again
             await self._discard()
             return 0.0
-        await self._store.write(str(name_of(first, last)), content)
+        await self._write(str(name_of(first, last)), content)
         del waiting[: len(segments)]
         self._tidyings_left = _TIDYINGS
         if self._writing == last.folder:
             self._stored = last.folder, last.end.mark
         await self._run_in_pool(lambda: self._spool.remove(segments))
         return 0.0
+
+    async def _write(self, name: str, content: bytes) -> None:
+        seconds = self._upload_seconds + len(content) / UPLOAD_BYTES_PER_SECOND
+        writing = Deferred.fromCoroutine(self._store.write(name, content))
+        try:
+            await writing.addTimeout(seconds, self._clock)
+        except defer.TimeoutError:
+            self._upload_seconds *= 2
+            raise StoreError(f"{self._store.url} does not answer") from None
+        self._upload_seconds = UPLOAD_SECONDS
 
     async def _tidy(self) -> float:
         folder = self._folder()

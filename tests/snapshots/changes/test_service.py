@@ -4,6 +4,7 @@ from datetime import timedelta
 from random import Random
 
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.errors import ArchiveError
@@ -87,6 +88,23 @@ class RecordingTests(LogCase):
         self.saving.put()
         self.saving.pass_seconds(0.75)
         self.assertGreaterEqual(self.lag(), 0.75)
+
+    def test_upload_hangs(self) -> None:
+        """One request that gets no answer does not hold up the log for long."""
+        self.log.write(2)
+        self.store.delays["write"] = Deferred
+        self.log.write(2)
+        del self.store.delays["write"]
+        self.log.write(8)
+        self.assertEqual(self.log.restorable(), self.revision)
+
+    def test_slow_store(self) -> None:
+        """Its uploads get more time."""
+        self.log.write(2)
+        self.store.delays["write"] = lambda: deferLater(self.saving.clock, 12)
+        self.log.write(2)
+        self.saving.pass_seconds(90)
+        self.assertEqual(self.log.restorable(), self.revision)
 
     def test_store_away(self) -> None:
         """Segments wait on the disk, also across a restart and a compaction."""
