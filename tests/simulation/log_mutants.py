@@ -98,8 +98,8 @@ LOG_MUTANTS = (
         (_SERVICE, "        del waiting[: len(segments)]\n", ""),
         (
             _SERVICE,
-            "await self._store.write(",
-            "del waiting[: len(segments)]; await self._store.write(",
+            "await self._write(",
+            "del waiting[: len(segments)]; await self._write(",
         ),
     ),
     _mutant(
@@ -126,8 +126,8 @@ LOG_MUTANTS = (
         ("log_outage", 0, "lag"),
         (
             _SERVICE,
-            "self._lag(self._stored[1])",
-            "self._lag(self._position.mark if self._position else self._stored[1])",
+            "self._lag(stored)",
+            "self._lag(self._position.mark if self._position else stored)",
         ),
     ),
     _mutant(
