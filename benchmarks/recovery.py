@@ -3,15 +3,16 @@ How soon a cluster takes writes again after all three disks were lost.
 
 From the exec of three ``e2d run`` on empty directories at the old addresses, until the
 restorer has served a write; with ``recovery.serve: redundant`` and ``immediately``. The
-backup is in a directory, and all else is as by default.
+backup is in a directory: a snapshot, and a change log with 5,000 later revisions. All
+else is as by default.
 
 Beside it stands a script without any pause: ``etcdutl snapshot restore`` for three
-members at once, from a plain snapshot that is on the disk already, and then three bare
-etcds with the flags that e2d gave to its own, until one has served a write. It fetches
-and decompresses nothing, leaves out etcd's checks for corruption, and does not make
-sure that the old cluster is gone.
+members at once, from a plain snapshot of the same state that is on the disk already,
+and then three bare etcds with the flags that e2d gave to its own, until one has served
+a write. It fetches, decompresses and replays nothing, leaves out etcd's checks for
+corruption, and does not make sure that the old cluster is gone.
 
-Aim: 1.2 times as long as the script.
+Aim: 1.3 times as long as the script.
 
 ``python benchmarks/recovery.py [--megabytes 100 1000] [--rounds 3]``. The last line is
 JSON.
@@ -28,12 +29,15 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import datetime
 from functools import partial
 from http import HTTPStatus
+from itertools import islice
 from pathlib import Path
 from statistics import median
 
+import etcd3
 from attrs import frozen
 from cluster import (
     NODES,
@@ -47,12 +51,13 @@ from cluster import (
     served_by_e2d,
     served_by_etcd,
 )
-from snapshot import fill, resident, run
+from snapshot import fill, objects, resident, run
 from start import PUT, remains, scratch
 
 MEGABYTES = (100, 1000)
 ROUNDS = 3
-AIM = 1.2
+AIM = 1.3
+LOGGED_REVISIONS = 5000
 PATIENCE = 600.0
 MODES = ("redundant", "immediately")
 E2D = (sys.executable, "-m", "e2d")
@@ -72,7 +77,7 @@ RESTORE_FLAGS = (
 
 PART_ENDS = {
     "start and choose": "fetch snapshot",
-    "fetch": "Fetched snapshot",
+    "fetch and replay": r"Fetched snapshot \w+ with the changes",
     "restore": "propose to restore",
     "agree": "commit the restore",
     "boot and clear": "delete the volatile keys",
@@ -120,7 +125,10 @@ def daemons(machines: Path, mode: str) -> list[list[str]]:
     paths = configurations(machines)
     for path in paths:
         path.write_text(
-            f"{path.read_text()}snapshot: {{file: 'file://{machines}/store/'}}\n"
+            f"{path.read_text()}snapshot:\n"
+            f"  file: file://{machines}/store/\n"
+            "  interval: 1h\n"
+            "  continuous: {enabled: true}\n"
             f"recovery: {{serve: {mode}}}\n"
         )
     return [[*E2D, "run", "-c", str(path)] for path in paths]
@@ -157,6 +165,23 @@ def count_keys(node: Ports) -> int:
     return int(ask(node.client, "/v3/kv/range", COUNT)[1].get("count", 0))
 
 
+def write_singly(node: Ports) -> int:
+    """Write new keys, each in a revision of its own, and return the last revision."""
+    client = etcd3.client(port=node.client, timeout=60)
+
+    def put(pair: tuple[str, str]) -> int:
+        return int(client.put(f"{pair[0]}/later", pair[1]).header.revision)
+
+    with closing(client), ThreadPoolExecutor(16) as pool:
+        return max(pool.map(put, islice(objects(sys.maxsize), LOGGED_REVISIONS)))
+
+
+def logged_revision(node: Ports) -> int:
+    """The revision that a node knows the change log to have reached."""
+    snapshots = ask(node.api, "/status")[1].get("snapshots") or {}
+    return int((snapshots.get("changes") or {}).get("revision") or 0)
+
+
 def lose_cluster(directory: Path, megabytes: int) -> LostCluster:
     """Found a cluster, fill it, back it up in both ways, and kill it."""
     machines, first = directory / "machines", NODES[0]
@@ -166,6 +191,8 @@ def lose_cluster(directory: Path, megabytes: int) -> LostCluster:
         fill(megabytes * 1_000_000, first.client)
         until(lambda: any(machines.glob("store/**/head.json")), machines)
         run([*E2D, "snapshot", "save", "-c", str(machines / "n0.yaml")], directory)
+        last = write_singly(first)
+        until(lambda: max(map(logged_revision, NODES)) >= last, machines, 0.2)
         endpoint = f"--endpoints=127.0.0.1:{first.client}"
         run(["etcdctl", endpoint, "snapshot", "save", "plain.db"], directory)
         etcds = [etcd_of(machines / f"n{number}") for number in range(len(NODES))]
