@@ -108,10 +108,14 @@ class RestoreByHand:
             return
         path, manifest = self._work.given_snapshot, self._backup.manifest
         self._work.remove_given()
-        with progress_bar(
-            "fetching", manifest.snapshot_bytes if manifest else 0
-        ) as bar:
-            await self._fetcher.fetch(self._backup, path, bar)
+        total = None if manifest is None else manifest.snapshot_bytes
+        with progress_bar("fetching", total or 0) as bar:
+
+            def grown(done: int) -> None:
+                self._work.require_space_to_fetch(done, total)
+                bar(done)
+
+            await self._fetcher.fetch(self._backup, path, grown)
         self._work.give_to_owner(path)
         replaced = [ClusterID(int(each, 16)) for each in preview.get("replaces", ())]
         self._work.put_signatures(self._fetcher.sign_replacement(replaced))

@@ -355,6 +355,7 @@ class SnapshotFetcher:
 
         The file only appears once it is complete. It has the time of the snapshot.
 
+        :param progress: also counts the bytes that the change log adds.
         :raises StoreError: the backup could not be read, or the file not be written.
         """
         if os.path.lexists(output):
@@ -416,7 +417,7 @@ class SnapshotFetcher:
         if backup.up_to is None or backup.folder is None:
             return revision
         try:
-            begin = partial(replay_into, file, revision, backup.up_to)
+            begin = partial(replay_into, file, revision, backup.up_to, progress)
             replay = await self._run_in_pool(begin)
             await self.log.replay(replay, backup.folder)
             await self._run_in_pool(lambda: file.truncate(replay.finish()))

@@ -10,7 +10,7 @@ it does not have. So a scratch etcd disarms them first.
 
 Note [Replayed history]: the change log adds all history since the snapshot, which the
 cluster had compacted as it went. If that nearly fills the quota, the same scratch etcd
-compacts and defragments it.
+compacts and defragments it. A given file may have been replayed too, and does not tell.
 
 Note [Trial start]: etcd is started on a copy of the result, because it writes to its
 data and lets leases expire. Only a cluster that serves is worth a check of each page,
@@ -34,6 +34,7 @@ from zope.interface import implementer
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.files import remove_file
 from e2d.interfaces import (
+    EtcdRefused,
     FirstMember,
     IEtcdClient,
     IEtcdTools,
@@ -53,6 +54,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
+from e2d.rpc.errors import is_compacted
 from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
@@ -153,7 +155,8 @@ class Restorer:
         if request.old_serves:
             await self._check_pages(path, progress)
         size = await self._threads.run(partial(os.path.getsize, path))
-        shrinks = source.revision is not None and size > _ROOMY * self._quota_bytes
+        may_be_replayed = not fetched or source.revision is not None
+        shrinks = may_be_replayed and size > _ROOMY * self._quota_bytes
         if not shrinks and not await self._tools.has_alarms(path):
             return await self._restore(path, request, progress, verified=fetched)
         progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
@@ -161,9 +164,9 @@ class Restorer:
         old = await self._tools.restore(path, self._scratch, verified=fetched)
         await self._threads.run(partial(remove_file, self._snapshot))
         async with self._tools.boot(self._scratch) as client:
+            await self._disarm(client)
             if shrinks:
-                await client.compact((await client.status()).revision)
-                await client.defragment()
+                await _shrink(client)
             await self._save(client, progress)
         data = await self._restore_saved(request, progress)
         return evolve(data, old_members=old.old_members)
@@ -181,6 +184,7 @@ class Restorer:
                     f"{member}: etcd reports this member's data as corrupt: recover"
                     " the cluster without this node, or restore a snapshot"
                 )
+            await self._disarm(client)
             await self._save(client, progress)
         return evolve(await self._restore_saved(request, progress), old_members=())
 
@@ -231,12 +235,13 @@ class Restorer:
             fetcher = SnapshotFetcher(self._store, keys, run_in_pool=self._threads.run)
             backup = await fetcher.named(source.name)
             total = None if backup.manifest is None else backup.manifest.snapshot_bytes
-            await self._threads.run(partial(self._work.require_space, 2 * (total or 0)))
-            await fetcher.fetch_unsynced(
-                backup,
-                self._snapshot,
-                lambda done: progress(JobProgress(stage, done, total)),
-            )
+
+            def grown(done: int) -> None:
+                self._work.require_space_to_fetch(done, total)
+                progress(JobProgress(stage, done, total and max(done, total)))
+
+            await self._threads.run(partial(grown, 0))
+            await fetcher.fetch_unsynced(backup, self._snapshot, grown)
         except KeyMissing as error:
             point = source.revision and f"--revision {source.revision}"
             advice = error.advice_to_restore(point or source.version)
@@ -249,8 +254,8 @@ class Restorer:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)
 
-    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
-        """Save the snapshot of a scratch etcd; see Note [Old alarms]."""
+    async def _disarm(self, client: IEtcdClient) -> None:
+        """See Note [Old alarms]."""
         for member_id, alarms in (await client.alarms()).items():
             for alarm in alarms:
                 await client.disarm(member_id, alarm)
@@ -260,6 +265,9 @@ class Restorer:
                     alarm=alarm,
                     member=format_id(member_id),
                 )
+
+    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
+        """Save the snapshot of a scratch etcd."""
         # A snapshot is not linearizable by itself, but it is after this.
         await client.members()
         total, done = (await client.status()).db_size_bytes, 0
@@ -298,6 +306,16 @@ class Restorer:
 
     async def _require_space_for(self, path: str) -> None:
         await self._threads.run(lambda: self._work.require_space(os.path.getsize(path)))
+
+
+async def _shrink(client: IEtcdClient) -> None:
+    """See Note [Replayed history]."""
+    try:
+        await client.compact((await client.status()).revision)
+    except EtcdRefused as error:
+        if not is_compacted(error.message):
+            raise
+    await client.defragment()
 
 
 def _needed_for(member: str) -> int:

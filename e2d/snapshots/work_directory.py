@@ -138,12 +138,35 @@ class WorkDirectory:
 
     def require_space(self, size_bytes: int) -> None:
         """:raises JobFailed: the disk has no room for so much, and for etcd's log."""
-        needed, free = size_bytes + LOG_BYTES, shutil.disk_usage(self.path).free
+        needed = size_bytes + LOG_BYTES
+        free = shutil.disk_usage(os.path.dirname(self.path)).free
         if free < needed:
             raise JobFailed(
                 f"{self.data_directory}: restoring needs {needed // _MEBIBYTE} MiB,"
                 f" but only {free // _MEBIBYTE} MiB are free: make room on that disk"
             )
+
+    def require_space_to_fetch(self, done: int, snapshot_bytes: int | None) -> None:
+        """
+        Make sure of room for the rest of a snapshot, and for the data made from it.
+
+        Call it as the file grows: the store does not say how much the change log adds.
+
+        :param done: the bytes of the file so far.
+        :param snapshot_bytes: None if it is not known.
+        :raises JobFailed: as `require_space`.
+        """
+        try:
+            self.require_space(2 * max(done, snapshot_bytes or 0) - done)
+        except JobFailed:
+            if snapshot_bytes is None or done <= snapshot_bytes:
+                raise
+            raise JobFailed(
+                f"{self.data_directory}: the disk is too small for the snapshot with"
+                f" its change log, which have reached {done // _MEBIBYTE} MiB;"
+                f" restoring needs twice their size and {LOG_BYTES // _MEBIBYTE} MiB"
+                " more: make room on that disk"
+            ) from None
 
     def keep(self, restored: str) -> None:
         """Sync ``<restored>/member``, and then make it ``member`` of this directory."""

@@ -212,14 +212,19 @@ def _title(name: LogName) -> str:
     return str(name).removeprefix(f"{name.folder}/")
 
 
-def replay_into(file: BinaryIO, revision: int, target: int) -> Replay:
+def replay_into(
+    file: BinaryIO, revision: int, target: int, grows: Callable[[int], None]
+) -> Replay:
     """
     Begin to append changes to the file of a snapshot that has this revision. Blocks.
 
+    :param grows: called with the size that the file is about to have.
     :raises BboltError: the file is damaged.
     """
 
     def write(at: int, data: bytes) -> None:
+        if at + len(data) > file.seek(0, os.SEEK_END):
+            grows(at + len(data))
         file.seek(at)
         file.write(data)
 

@@ -20,6 +20,7 @@ from typing import Any
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.daemon import E2D, Daemon, DaemonTestCase
+from tests.harness.disks import small_disk
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import lines, on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError
@@ -353,7 +354,7 @@ class DataTests(BrokenTestCase):
     def test_full_disk_at_the_start(self, etcd: EtcdLine) -> None:
         """A start without room for the log says so; with more room it goes on."""
         node = self.daemon(etcd)
-        with _small_disk(node, megabytes=80) as filler:
+        with small_disk(node, megabytes=80) as filler:
             filler.write_bytes(bytes(60 * MEGABYTE))
             node.start()
             self.assert_told(node, "the disk is full")
@@ -370,7 +371,7 @@ class DataTests(BrokenTestCase):
         With room again all is well, and what was acknowledged is there.
         """
         node = self.daemon(etcd)
-        with _small_disk(node, megabytes=200) as filler:
+        with small_disk(node, megabytes=200) as filler:
             node.serve()
             Gateway(node.client).put("kept", "yes")
             with _no_room(node, filler):
@@ -415,30 +416,6 @@ def _fill(path: Path) -> None:
             with contextlib.suppress(OSError):
                 while file.write(bytes(size)):
                     pass
-
-
-@contextlib.contextmanager
-def _small_disk(node: Daemon, megabytes: int) -> Iterator[Path]:
-    """
-    Put the data directory on a disk of its own.
-
-    :return: a file on it, to be made as large as one likes.
-    """
-    _need_root()
-    disk = node.root / "disk"
-    disk.mkdir()
-    options = ["-t", "tmpfs", "-o", f"size={megabytes}m"]
-    if subprocess.run(["mount", *options, "tmpfs", disk], check=False).returncode:
-        raise SkipTest("no file system can be mounted here")
-    node.data = disk / "data"
-    node.configure(dataDir=str(node.data))
-    try:
-        yield disk / "filler"
-    finally:
-        if node.alive:
-            node.kill()
-        node.kill_etcd()
-        subprocess.run(["umount", disk], check=True)
 
 
 def _serves(node: Daemon) -> bool:

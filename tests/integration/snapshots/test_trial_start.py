@@ -120,6 +120,21 @@ class TrialTests(TrialTestCase):
             self.assertEqual((await client.status()).revision, data.first_revision)
             self.assertIsNotNone(await client.get(b"/_e2d/lock"))
 
+    async def test_history_over_the_quota(self, etcd: EtcdLine) -> None:
+        """A file is restored if its keys fit, also if it is compacted already."""
+        self.configure(etcd)
+        old = await self.found()
+        for _ in range(8):
+            await old.put(b"large", bytes(300_000), None)
+        self.settings["etcd"]["quotaBackendBytes"] = "2MiB"
+        for _ in range(2):
+            self.assertGreater(self.give().stat().st_size, 2 * 1024 * 1024)
+            self.assertIsNone((await self.restore()).too_large)
+            async with self.tools().boot(str(self.work)) as client:
+                self.assertIsNotNone(await client.get(b"large"))
+            shutil.rmtree(self.work.parent)
+            await old.compact(await old.put(b"colour", b"red", None))
+
     async def test_damaged_page(self, etcd: EtcdLine) -> None:
         """The member's disk has damaged a page, so the checksum matches."""
         self.configure(etcd)
