@@ -7,19 +7,23 @@ backup can be fetched on a machine on which nothing else is left.
 
 from __future__ import annotations
 
-import os
-import secrets
-import shlex
-import sys
-from collections.abc import Awaitable, Callable
-from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.cli.points import Wanted, point_lines, point_options
+from e2d.cli.points import Wanted, point_options
 from e2d.cli.recover import RecoveryOptions, recovery_options
+from e2d.cli.snapshot_access import (
+    SNAPSHOT_ALONE,
+    KeyOptions,
+    configuration_for,
+    key_options,
+    load_for,
+    make_fetcher,
+    with_backup,
+    with_store,
+)
 from e2d.cli.snapshot_output import (
     manifest_document,
     manifest_lines,
@@ -34,30 +38,20 @@ from e2d.cli.terminal import (
     print_json,
     print_lines,
     require_terminal,
-    run_with_reactor,
 )
 from e2d.cli.text import format_count, printable
 from e2d.config import needs
-from e2d.interfaces import SnapshotFailed, StoreError
 from e2d.snapshots.documents import revision_of
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
 
 if TYPE_CHECKING:
-    from e2d.config.configuration import Configuration
-    from e2d.config.loading import Loaded
-    from e2d.interfaces import IDaemonReactor, ISnapshotStore
+    from e2d.interfaces import ISnapshotStore
     from e2d.model import Revision
     from e2d.snapshots.maintenance import Pruning
     from e2d.snapshots.taking import TakenSnapshot
     from e2d.tap.threads import SnapshotThreads
 
-
-_T = TypeVar("_T")
-
-_SNAPSHOT_ALONE = 0
-"""In place of a point: the newest snapshot without the change log."""
 
 _MAX_PRUNED = 10_000
 """About how many snapshots of a cluster one ``prune`` removes."""
@@ -72,28 +66,6 @@ _config = click.option(
 )
 _json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
-
-
-def _key_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Options of the commands that open snapshots; they get a `_KeyOptions`."""
-
-    @wraps(command)
-    def called(key: tuple[str, ...], *, unsigned: bool, **others: object) -> object:
-        return command(opening=(key, unsigned), **others)
-
-    decorated = click.option(
-        "--unsigned",
-        is_flag=True,
-        help="Accept a manifest without a signature, or signed by an unknown key.",
-    )(called)
-    return click.option(
-        "--key",
-        "--open-with",
-        metavar="FILE",
-        type=click.Path(readable=False),
-        multiple=True,
-        help="A file with a key that decrypts the snapshot, such as an older caKey.",
-    )(decorated)
 
 
 @click.group()
@@ -112,7 +84,7 @@ def snapshot() -> None:
 @_json
 def save(config: str | None, *, as_json: bool) -> None:
     """Take a snapshot of this node's etcd now, even if nothing changed."""
-    configuration = _configuration(config, needs.SAVE)
+    configuration = configuration_for(config, needs.SAVE)
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.tap.backups import make_client, make_taker
@@ -126,7 +98,7 @@ def save(config: str | None, *, as_json: bool) -> None:
         finally:
             await client.close()
 
-    taken = _with_store(configuration, take)
+    taken = with_store(configuration, take)
     if as_json:
         print_json(snapshot_document(taken.name, taken.manifest.stored_bytes))
         return
@@ -146,20 +118,20 @@ def list_snapshots(config: str | None, *, as_json: bool) -> None:
             all_catalogues(store), partial(revision_of, store), original=original
         )
 
-    _with_store(_configuration(config, needs.LIST), look)
+    with_store(configuration_for(config, needs.LIST), look)
 
 
 @snapshot.command()
 @_version
 @_config
 @_json
-@_key_options
+@key_options
 def show(
-    version: str | None, config: str | None, *, as_json: bool, opening: _KeyOptions
+    version: str | None, config: str | None, *, as_json: bool, opening: KeyOptions
 ) -> None:
     """Show the manifest of a snapshot."""
-    configuration = _configuration(config, needs.OPEN)
-    backup, _ = _with_backup(version, configuration, opening, _no_work, _SNAPSHOT_ALONE)
+    configuration = configuration_for(config, needs.OPEN)
+    backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
             f"{backup.title} has no manifest to show; use e2d snapshot verify to "
@@ -180,7 +152,7 @@ def show(
     help="Also restore it into a scratch directory, and run etcd on it.",
 )
 @_json
-@_key_options
+@key_options
 @point_options
 def verify(
     version: str | None,
@@ -188,7 +160,7 @@ def verify(
     *,
     drill: bool,
     as_json: bool,
-    opening: _KeyOptions,
+    opening: KeyOptions,
     wanted: Wanted,
 ) -> None:
     """
@@ -203,17 +175,17 @@ def verify(
         with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
             return await fetcher.verify(backup, progress)
 
-    configuration = _configuration(config, needs.DRILL if drill else needs.OPEN)
+    configuration = configuration_for(config, needs.DRILL if drill else needs.OPEN)
     drilled: dict[str, object] = {}
     if drill:
         from e2d.cli.drilling import drill_by_hand
 
         work = partial(drill_by_hand, configuration, opening[0])
-        backup, result = _with_backup(version, configuration, opening, work, wanted)
+        backup, result = with_backup(version, configuration, opening, work, wanted)
         revision = result.revision
         drilled = {"drilled": True, "not_compared": result.not_compared}
     else:
-        backup, revision = _with_backup(version, configuration, opening, check, wanted)
+        backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
         print_json({"version": backup.title, **found, **drilled})
@@ -244,7 +216,7 @@ def verify(
 )
 @_config
 @_json
-@_key_options
+@key_options
 @point_options
 def fetch(
     version: str | None,
@@ -252,7 +224,7 @@ def fetch(
     config: str | None,
     *,
     as_json: bool,
-    opening: _KeyOptions,
+    opening: KeyOptions,
     wanted: Wanted,
 ) -> None:
     """
@@ -267,8 +239,8 @@ def fetch(
         with progress_bar("fetching", _snapshot_bytes(backup)) as progress:
             return await fetcher.fetch(backup, output, progress)
 
-    configuration = _configuration(config, needs.OPEN)
-    backup, revision = _with_backup(version, configuration, opening, get, wanted)
+    configuration = configuration_for(config, needs.OPEN)
+    backup, revision = with_backup(version, configuration, opening, get, wanted)
     if as_json:
         print_json({"version": backup.title, "revision": revision, "output": output})
         return
@@ -279,14 +251,14 @@ def fetch(
 @_version
 @_config
 @recovery_options
-@_key_options
+@key_options
 @point_options
 def restore(
     version: str | None,
     config: str | None,
     *,
     options: RecoveryOptions,
-    opening: _KeyOptions,
+    opening: KeyOptions,
     wanted: Wanted,
 ) -> None:
     """
@@ -300,7 +272,7 @@ def restore(
     from e2d.cli.restoring import RestoreByHand
     from e2d.cli.snapshot_origin import find_origin
 
-    loaded = _load(config, needs.EVERYTHING)
+    loaded = load_for(config, needs.EVERYTHING)
 
     async def make(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
@@ -324,7 +296,7 @@ def restore(
             options=options,
         ).run(config)
 
-    options.show(_with_backup(version, loaded.configuration, opening, make, wanted)[1])
+    options.show(with_backup(version, loaded.configuration, opening, make, wanted)[1])
 
 
 @snapshot.command()
@@ -338,7 +310,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     The rules apply to each cluster in the store separately. The daemon does the same
     for its own cluster after each snapshot.
     """
-    configuration = _configuration(config, needs.PRUNE)
+    configuration = configuration_for(config, needs.PRUNE)
 
     async def clear(_pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.tap.backups import make_pruner
@@ -359,7 +331,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
         pruning.is_finished = all(each.is_finished for each in found)
         return pruning
 
-    pruning = _with_store(configuration, clear)
+    pruning = with_store(configuration, clear)
     removed = f"removed {format_count(len(pruning.removed), 'snapshot')}"
     if pruning.problem is not None:
         raise click.ClickException(printable(f"{pruning.problem} ({removed})"))
@@ -377,15 +349,15 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 @snapshot.command()
 @_config
 @_json
-@_key_options
-def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
+@key_options
+def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     """
     Let the keys that are configured now decrypt all snapshots.
 
     Give the old keys with --key. The snapshots are not uploaded again: only their
     manifests change. The objects of the change log are.
     """
-    configuration = _configuration(config, needs.REKEY)
+    configuration = configuration_for(config, needs.REKEY)
     if not configuration.snapshot.encryption:
         raise WrongUsage(
             "snapshot.encryption is off, so there are no keys to change to; switch "
@@ -397,10 +369,10 @@ def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
     ) -> tuple[list[str], list[str]]:
         from e2d.snapshots.maintenance import Rekeyer
 
-        keys, fetcher = await _make_fetcher(configuration, opening, pool, store)
+        keys, fetcher = await make_fetcher(configuration, opening, pool, store)
         return await Rekeyer(store, fetcher, keys).rekey_all()
 
-    changed, problems = _with_store(configuration, change)
+    changed, problems = with_store(configuration, change)
     if as_json:
         print_json({"changed": changed, "problems": problems})
     else:
@@ -411,117 +383,11 @@ def rekey(config: str | None, *, as_json: bool, opening: _KeyOptions) -> None:
         raise click.ClickException(printable(message))
 
 
-_KeyOptions = tuple[tuple[str, ...], bool]
-"""The files of ``--key``, and whether ``--unsigned`` is set."""
-
-
-def _with_backup(
-    version: str | None,
-    configuration: Configuration,
-    opening: _KeyOptions,
-    work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
-    wanted: Wanted,
-) -> tuple[Backup, _T]:
-    """
-    Choose a backup, and run a coroutine with it.
-
-    :param wanted: the point, unless there is a version.
-    """
-    path = None if version is None or not os.path.isfile(version) else version
-
-    async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
-        keys, fetcher = await _make_fetcher(
-            configuration, opening, pool, store, only_to_open=True
-        )
-        for missing in keys.missing:
-            click.echo(f"warning: {printable(missing)}", err=True)
-        if version is None and wanted != _SNAPSHOT_ALONE:
-            backup, point = await fetcher.choose_point(wanted)
-            if point is not None and (wanted or backup.up_to):
-                click.echo("\n".join(point_lines(point, wanted)), err=True)
-        elif path is None:
-            backup = await fetcher.choose(version)
-        else:
-            backup = await fetcher.choose_file(os.path.basename(path))
-        return backup, await work(pool, fetcher, backup)
-
-    return _with_store(configuration, run, path)
-
-
-async def _make_fetcher(
-    configuration: Configuration,
-    opening: _KeyOptions,
-    pool: SnapshotThreads,
-    store: ISnapshotStore,
-    *,
-    only_to_open: bool = False,
-) -> tuple[SnapshotKeys, SnapshotFetcher]:
-    others, unsigned = opening
-    keys: SnapshotKeys = await pool.run(
-        lambda: load_keys(
-            configuration, secrets.token_bytes, others, only_to_open=only_to_open
-        )
-    )
-    return keys, SnapshotFetcher(store, keys, unsigned, run_in_pool=pool.run)
-
-
 async def _no_work(
     _pool: SnapshotThreads, _fetcher: SnapshotFetcher, _backup: Backup
 ) -> None:
-    """Do nothing: `_with_backup` has read the manifest already."""
+    """Do nothing: ``with_backup`` has read the manifest already."""
 
 
 def _snapshot_bytes(backup: Backup) -> int:
     return 0 if backup.manifest is None else backup.manifest.snapshot_bytes
-
-
-def _with_store(
-    configuration: Configuration,
-    work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[_T]],
-    path: str | None = None,
-) -> _T:
-    """
-    Run a coroutine with the configured store.
-
-    :param path: a file to use instead of the store.
-    """
-    url = configuration.snapshot.file
-    if url is None and path is None:
-        raise WrongUsage(
-            "snapshot.file is not set, so there is no snapshot store; give the "
-            "daemon's configuration with -c FILE"
-        )
-
-    async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.tap.stores import make_store, store_of_file
-        from e2d.tap.threads import SnapshotThreads
-
-        pool = SnapshotThreads(reactor)
-        pool.threads.start()
-        try:
-            if path is not None:
-                return await work(pool, store_of_file(path, pool.run))
-            return await work(pool, make_store(configuration, pool.run))
-        except KeyMissing as error:
-            advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
-            raise click.ClickException(printable(f"{error.reason}; {advice}")) from None
-        except (ArchiveError, StoreError, SnapshotFailed) as error:
-            raise click.ClickException(printable(str(error))) from None
-        finally:
-            pool.stop()
-
-    return run_with_reactor(run)
-
-
-def _configuration(path: str | None, needed: needs.Needs) -> Configuration:
-    return _load(path, needed).configuration
-
-
-def _load(path: str | None, needed: needs.Needs) -> Loaded:
-    from e2d.cli.config import load
-    from e2d.config import ConfigurationError
-
-    try:
-        return load(path, needed)
-    except ConfigurationError as error:
-        raise WrongUsage(str(error)) from None

@@ -1,0 +1,171 @@
+"""Gives the commands of ``e2d snapshot`` their configuration, store and backup."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shlex
+import sys
+from collections.abc import Awaitable, Callable
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.cli.points import Wanted, point_lines
+from e2d.cli.terminal import (
+    WrongUsage,
+    run_with_reactor,
+)
+from e2d.cli.text import printable
+from e2d.config import needs
+from e2d.interfaces import SnapshotFailed, StoreError
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.keys import SnapshotKeys, load_keys
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+    from e2d.config.loading import Loaded
+    from e2d.interfaces import IDaemonReactor, ISnapshotStore
+    from e2d.tap.threads import SnapshotThreads
+
+
+_T = TypeVar("_T")
+
+SNAPSHOT_ALONE = 0
+"""In place of a point: the newest snapshot without the change log."""
+
+KeyOptions = tuple[tuple[str, ...], bool]
+"""The files of ``--key``, and whether ``--unsigned`` is set."""
+
+
+def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Options of the commands that open snapshots; they get a `KeyOptions`."""
+
+    @wraps(command)
+    def called(key: tuple[str, ...], *, unsigned: bool, **others: object) -> object:
+        return command(opening=(key, unsigned), **others)
+
+    decorated = click.option(
+        "--unsigned",
+        is_flag=True,
+        help="Accept a manifest without a signature, or signed by an unknown key.",
+    )(called)
+    return click.option(
+        "--key",
+        "--open-with",
+        metavar="FILE",
+        type=click.Path(readable=False),
+        multiple=True,
+        help="A file with a key that decrypts the snapshot, such as an older caKey.",
+    )(decorated)
+
+
+def with_backup(
+    version: str | None,
+    configuration: Configuration,
+    opening: KeyOptions,
+    work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
+    wanted: Wanted,
+) -> tuple[Backup, _T]:
+    """
+    Choose a backup, and run a coroutine with it.
+
+    :param wanted: the point, unless there is a version.
+    """
+    path = None if version is None or not os.path.isfile(version) else version
+
+    async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
+        keys, fetcher = await make_fetcher(
+            configuration, opening, pool, store, only_to_open=True
+        )
+        for missing in keys.missing:
+            click.echo(f"warning: {printable(missing)}", err=True)
+        if version is None and wanted != SNAPSHOT_ALONE:
+            backup, point = await fetcher.choose_point(wanted)
+            if point is not None and (wanted or backup.up_to):
+                click.echo("\n".join(point_lines(point, wanted)), err=True)
+        elif path is None:
+            backup = await fetcher.choose(version)
+        else:
+            backup = await fetcher.choose_file(os.path.basename(path))
+        return backup, await work(pool, fetcher, backup)
+
+    return with_store(configuration, run, path)
+
+
+async def make_fetcher(
+    configuration: Configuration,
+    opening: KeyOptions,
+    pool: SnapshotThreads,
+    store: ISnapshotStore,
+    *,
+    only_to_open: bool = False,
+) -> tuple[SnapshotKeys, SnapshotFetcher]:
+    """Read the configured keys and those of ``--key``, and make a fetcher with them."""
+    others, unsigned = opening
+    keys: SnapshotKeys = await pool.run(
+        lambda: load_keys(
+            configuration, secrets.token_bytes, others, only_to_open=only_to_open
+        )
+    )
+    return keys, SnapshotFetcher(store, keys, unsigned, run_in_pool=pool.run)
+
+
+def with_store(
+    configuration: Configuration,
+    work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[_T]],
+    path: str | None = None,
+) -> _T:
+    """
+    Run a coroutine with the configured store.
+
+    :param path: a file to use instead of the store.
+    """
+    url = configuration.snapshot.file
+    if url is None and path is None:
+        raise WrongUsage(
+            "snapshot.file is not set, so there is no snapshot store; give the "
+            "daemon's configuration with -c FILE"
+        )
+
+    async def run(reactor: IDaemonReactor) -> _T:
+        from e2d.tap.stores import make_store, store_of_file
+        from e2d.tap.threads import SnapshotThreads
+
+        pool = SnapshotThreads(reactor)
+        pool.threads.start()
+        try:
+            if path is not None:
+                return await work(pool, store_of_file(path, pool.run))
+            return await work(pool, make_store(configuration, pool.run))
+        except KeyMissing as error:
+            advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
+            raise click.ClickException(printable(f"{error.reason}; {advice}")) from None
+        except (ArchiveError, StoreError, SnapshotFailed) as error:
+            raise click.ClickException(printable(str(error))) from None
+        finally:
+            pool.stop()
+
+    return run_with_reactor(run)
+
+
+def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:
+    """As `load_for`, without what is known of the file."""
+    return load_for(path, needed).configuration
+
+
+def load_for(path: str | None, needed: needs.Needs) -> Loaded:
+    """
+    Read the configuration, and check the parts that a command needs.
+
+    :raises WrongUsage: they are not valid.
+    """
+    from e2d.cli.config import load
+    from e2d.config import ConfigurationError
+
+    try:
+        return load(path, needed)
+    except ConfigurationError as error:
+        raise WrongUsage(str(error)) from None
