@@ -125,9 +125,10 @@ def recover(
     Bring a cluster back that has lost its quorum for good.
 
     If any node still has data, the new cluster is made from the newest Raft log, else
-    from the newest snapshot. Old data is set aside, not deleted. The command shows what
-    would be lost, asks for confirmation, and waits until the cluster serves. Ctrl-C
-    withdraws the order, unless the new cluster is committed already.
+    from the newest snapshot and the change log after it. Old data is set aside, not
+    deleted. The command shows what would be lost, asks for confirmation, and waits
+    until the cluster serves. Ctrl-C withdraws the order, unless the new cluster is
+    committed already.
     """
     if stop and (keep is not None or options.now or options.gone):
         raise WrongUsage("--stop cannot be combined with --keep, --now or --gone")

@@ -381,10 +381,7 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     if order.snapshot is not None:
         source = describe_source(situation, order.snapshot)
         yield f"With this command, {view.local.name} will restore {source}."
-        known = view.highest_revision
-        seen = f"; the highest revision known is {known}" if known else ""
-        what = "snapshot" if order.snapshot.revision is None else "revision"
-        yield f"Will be lost: every write after that {what}{seen}."
+        yield f"Will be lost: {_later_writes(situation, order.snapshot)}."
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
             yield (
@@ -405,6 +402,24 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     elif order.cluster_id is not None:
         yield f"Will be kept: {generation_of(situation, order.cluster_id)}."
     yield from _who_is_given_up(situation, order)
+
+
+def _later_writes(situation: Situation, source: SnapshotSource) -> str:
+    view = situation.recovery
+    known, newest = view.highest_revision, view.store.newest
+    is_newest = newest is not None and newest.source == source
+    if is_newest and not view.held and known == source.revision:
+        return (
+            "only writes that had not reached the change log; none after revision"
+            f" {known} is known"
+        )
+    after = "that snapshot"
+    if source.revision is not None:
+        after = f"revision {source.revision}"
+    elif source.name == GIVEN_FILE:  # the command may have replayed the log into it
+        after = "the restored revision"
+    seen = f"; the highest revision known is {known}" if known else ""
+    return f"every write after {after}{seen}"
 
 
 def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

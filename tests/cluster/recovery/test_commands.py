@@ -15,6 +15,7 @@ from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
     GossipState,
     OrderKind,
+    SnapshotSource,
 )
 from tests.cluster.builders import (
     LINEAGE,
@@ -57,6 +58,21 @@ class PreviewTests(SynchronousTestCase):
         self.assertRegex(source, r"n1 .*0badf00d \(revision 7, 5 m old\)")
         self.assertRegex(lost, rf"lost.* {max(9, STATUS.revision)}\b")
         self.assertRegex(stopped, "set aside.*writes.* c1 .*n1, n2, n3")
+
+    def test_change_log(self):
+        """With the log, it tells known losses from those that are only possible."""
+        source = SnapshotSource.up_to(SOURCE.name, 9)
+
+        def lines(heartbeat, **command):
+            answer = store(1, 2, 3, revision=heartbeat)
+            newest = evolve(answer.newest, source=source, revision=9)
+            return typed(lost(evolve(answer, newest=newest)), **command).lines
+
+        self.assertIn("up to revision 9 (the last is 5 m old)", lines(9)[0])
+        self.assertRegex(lines(9)[1], "only writes .* none after revision 9 is known")
+        self.assertRegex(lines(12)[1], "every write after revision 9; .* is 12")
+        earlier = SnapshotSource.up_to(SOURCE.name, 8)
+        self.assertRegex(lines(9, snapshot=earlier)[1], "after revision 8; .* is 9")
 
     def test_nothing_to_recover(self):
         """A cluster with a quorum is left alone."""
