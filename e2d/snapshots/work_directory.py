@@ -150,7 +150,7 @@ class WorkDirectory:
         """
         Make sure of room for the rest of a snapshot, and for the data made from it.
 
-        Call it as the file grows: the store does not say how much the change log adds.
+        Call it as the file grows: no listing says how much the change log adds.
 
         :param done: the bytes of the file so far.
         :param snapshot_bytes: None if it is not known.

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+import time
+from datetime import UTC, datetime, timedelta
 
 from tests.harness.clusters import long
 from tests.harness.lines import newest
@@ -13,7 +14,7 @@ from tests.harness.watching import until
 
 @long
 class PreviewTests(LogCase):
-    """One node, whose log loses an object."""
+    """One node with a change log."""
 
     def mark(self, node):
         """Write a key; its revision, and a time at which the store has it."""
@@ -48,3 +49,14 @@ class PreviewTests(LogCase):
         until("it sees the loss", lambda: node.view() and node.view()["plan"]["code"])
         said = command(node, "recover", "--dry-run", "--now").out
         self.assertIn(f"none after revision {last} is known", said)
+
+    def test_idle(self) -> None:
+        """A time without writes is not taken for a hole."""
+        _, node = self.one(newest())
+        revision, at = self.mark(node)
+        moment = datetime.fromisoformat(at) + timedelta(seconds=3)
+        time.sleep(8)  # longer than a hole has to be
+        self.mark(node)
+        said = self.preview(node, f"--time={moment.isoformat()}")
+        self.assertIn(f"state is that of revision {revision}", said)
+        self.assertNotIn("does not say", said)

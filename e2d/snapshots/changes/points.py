@@ -25,7 +25,8 @@ class Point:
     A state that can be restored: a snapshot, and the change log up to a revision.
 
     :param reached_at: when the cluster had this revision; None if that is not known.
-    :param following: for a time that was asked for, the next mark with later changes.
+    :param following: for a time that was asked for, the next mark with later changes;
+        None if the revision is known to have lasted until that time.
     :param newest: the last revision that the store has of this cluster.
     """
 
@@ -127,7 +128,10 @@ class PointFinder:
         if not before:
             raise _too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}", last)
         mark = max(before, key=lambda each: (each.revision, each.ended_at))
-        known += [Mark(s.taken_at, s.taken_at, s.revision) for s in snapshots]
+        if any(e.revision == mark.revision and e.began_at >= moment for e in known):
+            known = []  # the cluster was idle until then, so nothing is in doubt
+        else:
+            known += [Mark(s.taken_at, s.taken_at, s.revision) for s in snapshots]
         later = [each for each in known if each.revision > mark.revision]
         return evolve(
             await self._point(snapshots, mark.revision),
