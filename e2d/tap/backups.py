@@ -207,7 +207,8 @@ def backup_parts(
             logged=lambda folder: changes.stored_revision(folder) if changes else None,
         ),
         is_responsible=duties.takes_snapshots,
-        content=duties.heartbeat_content,
+        # A heartbeat that fails makes another node take over, so the log asks for one.
+        content=lambda: (duties.heartbeat_content(), changes and changes.upload_fails),
     )
 
     def logged_interval(last: LastSnapshot) -> float:

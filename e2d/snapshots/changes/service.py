@@ -138,6 +138,11 @@ class ChangeLogService(Service):
         """Whether it is this node's task now."""
         return self._writing is not None
 
+    @property
+    def upload_fails(self) -> bool:
+        """Whether the last attempt to store segments has failed."""
+        return "upload" in self._problems
+
     def report(self) -> ChangeLogReport:
         """This node's part of the status."""
         if self._writing is None:

@@ -98,6 +98,16 @@ class RecordingTests(LogCase):
         self.log.write(8)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    def test_upload_fails(self) -> None:
+        """That is known at once, and ends with the next upload."""
+        self.log.write(2)
+        self.store.refusal = AWAY
+        self.log.write(2)
+        self.assertTrue(self.log.nodes[0].upload_fails)
+        self.store.refusal = None
+        self.log.write(3)
+        self.assertFalse(self.log.nodes[0].upload_fails)
+
     def test_slow_store(self) -> None:
         """Its uploads get more time."""
         self.log.write(2)
