@@ -9,7 +9,7 @@ from typing import Any, ClassVar, TypeVar
 from attrs import define, field, frozen
 
 from twisted.application.service import IService, Service
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -357,3 +357,22 @@ async def finish_first(work: Coroutine[Any, Any, None]) -> None:
     except CancelledError:
         await working
         raise
+
+
+async def for_each(
+    items: Iterable[_T], work: Callable[[_T], Awaitable[object]], at_once: int
+) -> None:
+    """Work on some items at a time. A failure cancels the rest, and is raised."""
+    left = iter(items)
+
+    async def worker() -> None:
+        for each in left:
+            await work(each)
+
+    workers = [Deferred.fromCoroutine(worker()) for _ in range(at_once)]
+    try:
+        await gatherResults(workers, consumeErrors=True)
+    except FirstError as error:
+        for each in workers:
+            each.cancel()
+        error.subFailure.raiseException()

@@ -105,17 +105,20 @@ class Database:
             number = entries[-1][1]
         return levels
 
-    def pairs(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def pairs(
+        self, bucket: bytes, containing: bytes = b""
+    ) -> Iterator[tuple[bytes, bytes]]:
         """
         The keys and values of a top-level bucket, sorted by key, without its buckets.
 
+        :param containing: only the values that have these bytes somewhere.
         :return: nothing if there is no such bucket.
         :raises BboltError: a page that was read is damaged.
         """
         value = self._find_bucket(bucket)
         if value is not None:
-            for item in self._walk(self._bucket(value), 0, None):
-                if not item.is_bucket:
+            for item in self._walk(self._bucket(value), 0, None, containing):
+                if not item.is_bucket and containing in item.value:
                     yield item.key, item.value
 
     def last_key(self, bucket: bytes) -> bytes | None:
@@ -198,11 +201,14 @@ class Database:
             raise BboltError(f"database page {number} is beyond the end of the file")
         return page
 
-    def _walk(self, page: bytes, depth: int, wanted: bytes | None) -> Iterator[_Pair]:
+    def _walk(
+        self, page: bytes, depth: int, wanted: bytes | None, containing: bytes = b""
+    ) -> Iterator[_Pair]:
         """
         The pairs in the tree below a page.
 
         :param wanted: search only the subtree that has this key; None for all.
+        :param containing: leaves without these bytes are skipped.
         """
         if depth > _MAXIMUM_DEPTH:
             raise BboltError("the database's tree of pages is too deep")
@@ -210,10 +216,11 @@ class Database:
             raise BboltError("a database page has no header")
         _, flags, count, _ = PAGE.unpack_from(page)
         if flags & LEAF_PAGE:
-            yield from _leaf(page, count)
+            if containing in page:
+                yield from _leaf(page, count)
         elif flags & BRANCH_PAGE:
             for child in _children(page, count, wanted):
-                yield from self._walk(self._page(child), depth + 1, wanted)
+                yield from self._walk(self._page(child), depth + 1, wanted, containing)
         else:
             raise BboltError("a database page is neither a leaf nor a branch")
 

@@ -36,7 +36,6 @@ only the revisions, the version and the size.
 from __future__ import annotations
 
 import hashlib
-import re
 import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -51,6 +50,7 @@ from e2d import fields as check
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
 from e2d.archive.names import ClusterFolder
+from e2d.archive.rows import numbers_in
 from e2d.archive.sealing import ByteReader, WrappedKey
 from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model.changes import Change
@@ -66,8 +66,6 @@ _LENGTH = struct.Struct(">I")
 _RECORD = struct.Struct(">BqI")
 _TTL = struct.Struct(">q")
 _PUT, _DELETE, _LEASE, _FINGERPRINT = range(4)
-_NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")
-"""The fields 2 to 4 of a ``KeyValue``, which lie between its key and its value."""
 
 _ZSTD_LEVEL = 1
 
@@ -235,13 +233,8 @@ def fingerprint(changes: Sequence[Change], revision: int) -> bytes | None:
 
 def public_hash(changes: Sequence[Change], revision: int) -> str:
     """See Note [The chain]."""
-    row, at, key_bytes = _last_put(changes, revision) or b"", 1, 0
-    for shift, byte in enumerate(row[1:6]):  # the key's length, as a varint
-        at, key_bytes = at + 1, key_bytes | (byte & 0x7F) << 7 * shift
-        if byte < 0x80:  # noqa: PLR2004 - the last byte
-            break
-    numbers = _NUMBERS.match(row, at + key_bytes)
-    known = (b"" if numbers is None else numbers[0]) + _LENGTH.pack(len(row))
+    row = _last_put(changes, revision) or b""
+    known = numbers_in(row) + _LENGTH.pack(len(row))
     return hashlib.sha256(known).hexdigest()
 
 

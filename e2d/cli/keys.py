@@ -1,5 +1,5 @@
 """
-``e2d keys``: looks at the keys in etcd.
+``e2d keys``: looks at the keys in etcd, and puts them back.
 
 These commands do not need the daemon. They reach this node's etcd with the address,
 the certificates and the login of the configuration.
@@ -7,23 +7,22 @@ the certificates and the login of the configuration.
 
 from __future__ import annotations
 
-import os
-import shlex
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 from attrs import asdict
 
 from e2d.cli.config import file_option, file_or_packaged, json_option, load_or_refuse
-from e2d.cli.terminal import Failed, WrongUsage, print_json, run_with_reactor
+from e2d.cli.key_access import key_of, with_etcd, word
+from e2d.cli.terminal import print_json
 from e2d.cli.text import format_size
+from e2d.cli.undo import diff, history, restore
 from e2d.cluster.maintenance.prefixes import (
     PrefixCounter,
     Usage,
     escape_key,
-    unescape_key,
 )
 from e2d.config import needs
 
@@ -32,13 +31,10 @@ if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor, IEtcdClient
 
 
-_T = TypeVar("_T")
-
-
-@click.group()
+@click.group(commands=[history, diff, restore])
 def keys() -> None:
     r"""
-    Show which keys fill the database.
+    Undo a wrong delete, or see which keys fill the database.
 
     In keys and prefixes, \xNN stands for any byte. A prefix can be passed to --prefix
     as it is printed.
@@ -64,9 +60,10 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
     created in the last tenth of all revisions. This reads every key from this node's
     etcd in small requests. It works without quorum, and when the database is full.
     """
-    below = _key_of("--prefix", prefix)
-    counted = _with_etcd(
-        path, lambda reactor, client: _count(reactor, client, below, depth)
+    below = key_of("--prefix", prefix)
+    counted = with_etcd(
+        load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration,
+        lambda pool, client: _count(pool.reactor, client, below, depth),
     )
     if as_json:
         print_json(top_document(below, counted))
@@ -118,11 +115,11 @@ def top_lines(prefix: bytes, counted: Counted) -> Iterator[str]:
     """The result of ``e2d keys top`` as a table."""
     found = counted.top
     if not found.largest:
-        yield f"no key begins with {_word(prefix)}" if prefix else "etcd has no keys"
+        yield f"no key begins with {word(prefix)}" if prefix else "etcd has no keys"
         return
     yield f"{'SIZE':>9} {'KEYS':>10} {'NEW SIZE':>9} {'NEW KEYS':>10}  PREFIX"
     for name, usage in found.largest:
-        yield _row(usage, _word(name))
+        yield _row(usage, word(name))
     if found.prefixes > len(found.largest):
         yield _row(found.others, f"({found.prefixes - len(found.largest):,} more)")
     yield _row(found.total, "(total)")
@@ -137,48 +134,3 @@ def _row(usage: Usage, label: str) -> str:
         f"{format_size(usage.size_bytes):>9} {usage.keys:>10,}"
         f" {format_size(usage.new_bytes):>9} {usage.new_keys:>10,}  {label}"
     )
-
-
-def _word(key: bytes) -> str:
-    """A key as it can be pasted into a shell."""
-    return shlex.quote(escape_key(key))
-
-
-def _key_of(option: str, text: str) -> bytes:
-    try:
-        return unescape_key(os.fsencode(text))
-    except ValueError as error:
-        raise WrongUsage(f"{option}: {error}") from None
-
-
-def _with_etcd(
-    path: str | None, work: Callable[[IDaemonReactor, IEtcdClient], Awaitable[_T]]
-) -> _T:
-    """Run a coroutine with a client of the etcd that a configuration file describes."""
-    loaded = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD)
-
-    async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
-        from e2d.tap.backups import make_client
-        from e2d.tap.threads import SnapshotThreads
-
-        pool = SnapshotThreads(reactor)
-        pool.threads.start()
-        client = make_client(loaded.configuration, pool)
-        try:
-            return await work(reactor, client)
-        except EtcdUnavailable as error:
-            raise Failed(
-                f"{error}; run e2d status, or give the daemon's configuration with -c"
-            ) from None
-        except EtcdDenied as error:
-            raise Failed(
-                f"{error}; set etcd.auth to a user who may read these keys"
-            ) from None
-        except EtcdError as error:
-            raise Failed(str(error)) from None
-        finally:
-            await client.close()
-            pool.stop()
-
-    return run_with_reactor(run)

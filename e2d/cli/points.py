@@ -28,12 +28,13 @@ _HOLE = timedelta(seconds=5)
 
 
 def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add ``--revision`` and ``--time`` beside VERSION; the command gets ``wanted``."""
+    """Add ``--revision`` and ``--time``; the command gets ``wanted``."""
 
     @wraps(command)
     def called(revision: int | None, time: str | None, **others: object) -> object:
-        if [revision, time, others["version"]].count(None) < 2:  # noqa: PLR2004 - all but one
-            raise click.UsageError("give only one of VERSION, --revision and --time")
+        if [revision, time, others.get("version")].count(None) < 2:  # noqa: PLR2004 - all but one
+            first = "VERSION, " * ("version" in others)
+            raise click.UsageError(f"give only one of {first}--revision and --time")
         now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
         wanted = revision if time is None else parse_moment(time, now_at)
         return command(wanted=wanted, **others)
@@ -52,9 +53,9 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
     )(decorated)
 
 
-def parse_moment(text: str, now_at: datetime) -> datetime:
+def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetime:
     """
-    Read the value of ``--time``, as a time in the local zone.
+    Read the value of an option, as a time in the local zone.
 
     :raises click.BadParameter: it is no time, or is in the future.
     """
@@ -72,11 +73,11 @@ def parse_moment(text: str, now_at: datetime) -> datetime:
         raise click.BadParameter(
             f"{text[:40]!a} is not a time; write 2026-03-01T14:03:20Z,"
             " '2026-03-01 14:03:20' or '10m ago'",
-            param_hint="--time",
+            param_hint=option,
         ) from None
     if moment > now_at:
         raise click.BadParameter(
-            f"{local_time(moment)} is in the future", param_hint="--time"
+            f"{local_time(moment)} is in the future", param_hint=option
         )
     return moment
 

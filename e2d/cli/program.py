@@ -54,7 +54,11 @@ COMMANDS: Mapping[str, Command] = {
     "snapshot": Command(
         "e2d.cli.snapshots", "snapshot", "Take and restore snapshots of etcd."
     ),
-    "keys": Command("e2d.cli.keys", "keys", "Show which keys fill the database."),
+    "keys": Command(
+        "e2d.cli.keys",
+        "keys",
+        "Undo a wrong delete, or see which keys fill the database.",
+    ),
     "recover": Command(
         "e2d.cli.recover",
         "recover",

@@ -6,7 +6,8 @@ import os
 import secrets
 import shlex
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -14,10 +15,7 @@ import click
 
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.cli.points import Wanted, point_lines
-from e2d.cli.terminal import (
-    WrongUsage,
-    run_with_reactor,
-)
+from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.cli.text import printable
 from e2d.config import needs
 from e2d.interfaces import SnapshotFailed, StoreError
@@ -137,18 +135,26 @@ def with_store(
         pool = SnapshotThreads(reactor)
         pool.threads.start()
         try:
-            if path is not None:
-                return await work(pool, store_of_file(path, pool.run))
-            return await work(pool, make_store(configuration, pool.run))
-        except KeyMissing as error:
-            advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
-            raise click.ClickException(printable(f"{error.reason}; {advice}")) from None
-        except (ArchiveError, StoreError, SnapshotFailed) as error:
-            raise click.ClickException(printable(str(error))) from None
+            with store_errors():
+                if path is not None:
+                    return await work(pool, store_of_file(path, pool.run))
+                return await work(pool, make_store(configuration, pool.run))
         finally:
             pool.stop()
 
     return run_with_reactor(run)
+
+
+@contextmanager
+def store_errors() -> Iterator[None]:
+    """Turn the errors of stores and backups into lines."""
+    try:
+        yield
+    except KeyMissing as error:
+        advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
+        raise Failed(f"{error.reason}; {advice}") from None
+    except (ArchiveError, StoreError, SnapshotFailed) as error:
+        raise Failed(str(error)) from None
 
 
 def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:

@@ -86,6 +86,7 @@ OWN_ETCD = Needs(_OWN_ETCD)
 LIST = Needs(_STORE)
 OPEN = Needs((*_STORE, *_KEYS))
 DRILL = Needs((*_STORE, *_KEYS, *_TLS, "etcd", "snapshot.drill.timeout"))
+UNDO = Needs((*_OWN_ETCD, *_STORE, *_KEYS, "etcd.quotaBackendBytes"))
 PRUNE = Needs((*_STORE, "snapshot.retention", "snapshot.continuous"), strict=True)
 REKEY = Needs(_SEALING, strict=True)
 SAVE = Needs(

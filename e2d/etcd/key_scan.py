@@ -114,9 +114,20 @@ class KeyScan:
     Reads the keys of a prefix in ascending order, one request at a time.
 
     :param prefix: empty for all keys.
+    :param revision: to read; None: see Note [No fixed revision].
+    :param most_keys: of a page of small values. More than `PAGE_KEYS` are faster, but
+        cost etcd memory where large values begin.
     """
 
-    def __init__(self, clock: IReactorTime, client: IEtcdClient, prefix: bytes) -> None:
+    def __init__(
+        self,
+        clock: IReactorTime,
+        client: IEtcdClient,
+        prefix: bytes,
+        revision: Revision | None = None,
+        most_keys: int = PAGE_KEYS,
+    ) -> None:
+        self._revision, self._most_keys = revision, most_keys
         self._clock = clock
         self._client = client
         self._ranges = _Ranges(prefix)
@@ -137,7 +148,7 @@ class KeyScan:
         self._ranges.advance(page)
         if page.items:
             largest = max(len(each.key) + len(each.value) for each in page.items)
-            self._page_keys = max(2, min(PAGE_KEYS, PAGE_BYTES // largest))
+            self._page_keys = max(2, min(self._most_keys, PAGE_BYTES // largest))
         self._retries = RETRIES
         return page
 
@@ -150,14 +161,20 @@ class KeyScan:
         return await self._read(start)
 
     async def _read(self, start: bytes) -> Page:
-        read, end = self._client.page_serializable, self._ranges.end
+        client, end, revision = self._client, self._ranges.end, self._revision
+
+        async def read(limit: int) -> Page:
+            if revision is None:
+                return await client.page_serializable(start, end, limit)
+            return await client.page(start, end, limit, revision)
+
         try:
-            return await read(start, end, self._page_keys)
+            return await read(self._page_keys)
         except EtcdRefused as error:
             if error.code != "RESOURCE_EXHAUSTED":
                 raise
-        # etcd's limit for values was raised, and the page was too large for gRPC.
-        return await read(start, end, 1)
+        # Large values have begun, and the page was too large for gRPC.
+        return await read(1)
 
 
 @frozen(kw_only=True)

@@ -375,7 +375,7 @@ class SnapshotFetcher:
         temporary = os.path.join(directory, f".{base}.{secrets.token_hex(4)}.tmp")
         try:
             with create_private_file(temporary) as file:
-                revision = await self._write(backup, file, progress)
+                revision = await self.write(backup, file, progress)
                 if backup.up_to is not None:
                     await self._run_in_pool(partial(append_checksum, file))
                 file.flush()
@@ -406,13 +406,14 @@ class SnapshotFetcher:
         """
         try:
             with create_private_file(output) as file:
-                return await self._write(backup, file, progress)
+                return await self.write(backup, file, progress)
         except OSError as error:
             raise StoreError(explain_error(error, output, "write")) from None
 
-    async def _write(
+    async def write(
         self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
     ) -> Revision:
+        """As `fetch_unsynced`, to an open file. Raises `OSError` if that fails."""
         revision = await self._unpack(backup, file.write, progress)
         if backup.up_to is None or backup.folder is None:
             return revision

@@ -23,6 +23,7 @@ from itertools import islice
 from attrs import frozen
 
 from e2d.archive.bbolt import BboltError, Database, open_database
+from e2d.archive.rows import compacted_revision
 from e2d.etcd.data.membership import (
     attributes_of,
     has_v2_requests,
@@ -116,12 +117,9 @@ def summarize_database(path: str) -> DatabaseSummary:
     with open_unused_database(path) as database:
         if database is None:
             raise BboltError("the file is empty")
-        meta = dict(islice(database.pairs(b"meta"), _MAXIMUM_KEYS))
         last = _main_revision(database.last_key(b"key"))
-        scheduled = _main_revision(meta.get(b"scheduledCompactRev"))
-        finished = _main_revision(meta.get(b"finishedCompactRev"))
         return DatabaseSummary(
-            revision=max(1, last, scheduled, finished),
+            revision=max(1, last, compacted_revision(database)),
             members=members_in_database(database),
             has_alarms=database.last_key(b"alarm") is not None,
         )

@@ -20,12 +20,6 @@ from math import inf
 
 from attrs import define, field
 
-from twisted.internet.defer import (
-    Deferred,
-    DeferredSemaphore,
-    FirstError,
-    gatherResults,
-)
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
@@ -44,6 +38,7 @@ from e2d.files import RunInPool
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes
+from e2d.services import for_each
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.keys import SnapshotKeys
 
@@ -157,20 +152,13 @@ class Recorder:
         return found
 
     async def _ttls(self, leases: Sequence[int]) -> dict[int, int]:
-        turns = DeferredSemaphore(_LEASES_AT_ONCE)
+        ttls = {}
 
-        async def ask(lease: int) -> int:
-            async with turns:
-                return await self._source.granted_ttl(LeaseID(lease))
+        async def ask(lease: int) -> None:
+            ttls[lease] = await self._source.granted_ttl(LeaseID(lease))
 
-        asking = [Deferred.fromCoroutine(ask(each)) for each in leases]
-        try:
-            ttls = await gatherResults(asking, consumeErrors=True)
-        except FirstError as error:
-            for each in reversed(asking):
-                each.cancel()
-            error.subFailure.raiseException()
-        return dict(zip(leases, ttls, strict=True))
+        await for_each(leases, ask, _LEASES_AT_ONCE)
+        return ttls
 
     async def _current_keys(self) -> tuple[DataKey | None, bytes | None]:
         """The data key and the signing key."""

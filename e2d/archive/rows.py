@@ -1,0 +1,93 @@
+"""Reads the history of keys from etcd's database; see `e2d.archive.replay`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from itertools import islice
+
+from attrs import frozen
+
+from e2d.archive.bbolt import BboltError, Database
+from e2d.model.changes import Change
+
+_NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")
+"""The fields 2 to 4 of a ``KeyValue``, which lie between its key and its value."""
+
+_VALUE, _LEASE = b"\x2a", b"\x30"
+"""The tags of its fields 5 and 6."""
+
+_REVISION_BYTES = 8
+_TOMBSTONE_BYTES = 18
+_MAX_META_KEYS = 100
+_COMPACTIONS = (b"scheduledCompactRev", b"finishedCompactRev")
+
+
+@frozen
+class Selection:
+    """One key, or all keys that begin with it."""
+
+    key: bytes
+    is_prefix: bool
+
+    def has(self, key: bytes) -> bool:
+        """Whether a key is among them."""
+        return key.startswith(self.key) if self.is_prefix else key == self.key
+
+
+def numbers_in(row: bytes) -> bytes:
+    """The revisions and the version in an encoded ``KeyValue``, as they are encoded."""
+    size, at = _varint(row, 1) if row else (0, 0)
+    return _numbers(row, at + size)
+
+
+def _numbers(row: bytes, at: int) -> bytes:
+    found = _NUMBERS.match(row, at)
+    return b"" if found is None else found[0]
+
+
+def split_row(row: bytes) -> tuple[bytes, bytes, int]:
+    """
+    The key, the value and the lease of an encoded ``KeyValue``.
+
+    :raises BboltError: it is damaged.
+    """
+    size, at = _varint(row, 1)
+    key, value, lease = row[at : at + size], b"", 0
+    at += size + len(_numbers(row, at + size))
+    if row[at : at + 1] == _VALUE:
+        size, at = _varint(row, at + 1)
+        value, at = row[at : at + size], at + size
+    if row[at : at + 1] == _LEASE:
+        lease, at = _varint(row, at + 1)
+    if at != len(row) or lease >> 64:
+        raise BboltError("a row of the history is damaged")
+    return key, value, lease - (lease >> 63 << 64)
+
+
+def _varint(data: bytes, at: int) -> tuple[int, int]:
+    """A number and the offset behind it."""
+    number = 0
+    for count, byte in enumerate(data[at : at + 10]):
+        number |= (byte & 0x7F) << 7 * count
+        if byte < 0x80:  # noqa: PLR2004 - the last byte
+            return number, at + count + 1
+    raise BboltError("a row of the history is damaged")
+
+
+def changes_in(database: Database, containing: bytes) -> Iterator[Change]:
+    """
+    The rows that have these bytes anywhere, in the order of their revisions.
+
+    :raises BboltError: the database is damaged.
+    """
+    for key, row in database.pairs(b"key", containing):
+        revision = int.from_bytes(key[:_REVISION_BYTES], "big", signed=True)
+        yield Change(revision, len(key) == _TOMBSTONE_BYTES, row)
+
+
+def compacted_revision(database: Database) -> int:
+    """The oldest revision whose state is in a database; it has all changes after it."""
+    meta = dict(islice(database.pairs(b"meta"), _MAX_META_KEYS))
+    found = (meta.get(each, b"") for each in _COMPACTIONS)
+    return max(int.from_bytes(each[:_REVISION_BYTES], "big") for each in found)

@@ -1,0 +1,65 @@
+"""What the ``e2d keys`` commands share: keys as words, and a client of etcd."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypeVar
+
+from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.cluster.maintenance.prefixes import escape_key, unescape_key
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+    from e2d.etcd.client.etcd_client import EtcdClient
+    from e2d.interfaces import IDaemonReactor
+    from e2d.tap.threads import SnapshotThreads
+
+_T = TypeVar("_T")
+
+
+def word(key: bytes) -> str:
+    """A key as it can be pasted into a shell."""
+    return shlex.quote(escape_key(key))
+
+
+def key_of(option: str, text: str) -> bytes:
+    """The reverse of `word`, after the shell."""
+    try:
+        return unescape_key(os.fsencode(text))
+    except ValueError as error:
+        raise WrongUsage(f"{option}: {error}") from None
+
+
+def with_etcd(
+    configuration: Configuration,
+    work: Callable[[SnapshotThreads, EtcdClient], Awaitable[_T]],
+) -> _T:
+    """Run a coroutine with a client of the etcd that a configuration describes."""
+
+    async def run(reactor: IDaemonReactor) -> _T:
+        from e2d.interfaces import EtcdDenied, EtcdError, EtcdUnavailable
+        from e2d.tap.backups import make_client
+        from e2d.tap.threads import SnapshotThreads
+
+        pool = SnapshotThreads(reactor)
+        pool.threads.start()
+        client = make_client(configuration, pool)
+        try:
+            return await work(pool, client)
+        except EtcdUnavailable as error:
+            raise Failed(
+                f"{error}; run e2d status, or give the daemon's configuration with -c"
+            ) from None
+        except EtcdDenied as error:
+            raise Failed(
+                f"{error}; set etcd.auth to a user who may use these keys"
+            ) from None
+        except EtcdError as error:
+            raise Failed(str(error)) from None
+        finally:
+            await client.close()
+            pool.stop()
+
+    return run_with_reactor(run)

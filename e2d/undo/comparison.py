@@ -1,0 +1,102 @@
+"""Compares what keys were with what they are, in bounded memory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from enum import Enum
+from typing import NamedTuple
+
+from e2d.cluster.etcd_keys import PREFIX, VOLATILE
+from e2d.interfaces import KeyValue
+from e2d.undo.scratch import require_space, scratch_database
+
+_SCHEMA = """
+CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, value BLOB);
+CREATE TABLE present (key BLOB PRIMARY KEY, lease INT, revision INT, value BLOB);
+CREATE TABLE gone (lease INTEGER PRIMARY KEY);
+"""
+"""In the past, a value of NULL is a key that had been deleted."""
+
+
+class Kind(Enum):
+    """What has happened to a key since."""
+
+    DELETED = "deleted"
+    CHANGED = "changed"
+    """It has another value or another lease."""
+    ADDED = "added"
+
+
+_COLUMNS = (
+    "SELECT key, past.value, past.lease, present.value, ifnull(revision, 0),"
+    " ifnull(past.lease IN gone, 0)"
+)
+_ROWS = {
+    Kind.DELETED: "FROM past LEFT JOIN present USING (key)"
+    " WHERE past.value NOT NULL AND revision IS NULL",
+    Kind.CHANGED: "FROM past JOIN present USING (key) WHERE past.value NOT NULL"
+    " AND (past.lease != present.lease OR past.value != present.value)",
+    Kind.ADDED: "FROM present LEFT JOIN past USING (key) WHERE past.value IS NULL",
+}
+
+
+class Difference(NamedTuple):
+    """
+    A key that is not what it was. A tuple, since there may be millions.
+
+    :param was: its value then; None if it did not exist. Likewise ``now``.
+    :param lease: its lease then; 0 or None if it had none.
+    :param revision: of its last change; 0 if it does not exist now.
+    :param lease_gone: whether that lease has ended.
+    """
+
+    key: bytes
+    was: bytes | None
+    lease: int | None
+    now: bytes | None
+    revision: int
+    lease_gone: bool
+
+    @property
+    def is_own(self) -> bool:
+        """Whether it is one of e2d's keys, which describe the cluster as it is now."""
+        return self.key.startswith((PREFIX, VOLATILE))
+
+
+class Comparison:
+    """Its methods raise `sqlite3.Error` or `UndoError` if the disk is full."""
+
+    def __init__(self) -> None:
+        self._database = scratch_database(_SCHEMA)
+
+    def add_past(self, rows: Iterable[tuple[bytes, int, bytes | None]]) -> None:
+        """Take keys with their leases and values. The last row of a key counts."""
+        require_space(0)
+        self._database.executemany("INSERT OR REPLACE INTO past VALUES (?, ?, ?)", rows)
+
+    def forget_past(self) -> None:
+        """Begin again, from another source."""
+        self._database.execute("DELETE FROM past")
+
+    def add_present(self, items: Iterable[KeyValue]) -> None:
+        """Take keys as they are now."""
+        require_space(0)
+        rows = ((e.key, e.lease or 0, e.mod_revision, e.value) for e in items)
+        self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
+
+    def leases(self) -> list[int]:
+        """Those that the deleted and the changed keys had."""
+        queries = (
+            f"SELECT past.lease {_ROWS[kind]} AND past.lease != 0"
+            for kind in (Kind.DELETED, Kind.CHANGED)
+        )
+        return [lease for (lease,) in self._database.execute(" UNION ".join(queries))]
+
+    def note_gone(self, lease: int) -> None:
+        """A lease has ended."""
+        self._database.execute("INSERT INTO gone VALUES (?)", (lease,))
+
+    def differences(self, kind: Kind) -> Iterator[Difference]:
+        """All of one kind, in the order of their keys."""
+        rows = self._database.execute(f"{_COLUMNS} {_ROWS[kind]} ORDER BY key")
+        return map(Difference._make, rows)

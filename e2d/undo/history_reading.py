@@ -1,0 +1,233 @@
+"""
+Fills a `History` from the cluster, the change log and the snapshots.
+
+The cluster comes first, but a watch that is far behind holds up etcd's writes. So the
+log is preferred for all but the newest revisions. A snapshot has the history since its
+last compaction, and is fetched only for revisions that neither of the others has.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+
+from attrs import define, field
+
+from e2d.archive.change_log import LogObject, spans_of
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.segments import Mark, Segment
+from e2d.etcd.compaction import oldest_revision
+from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
+from e2d.model import Revision
+from e2d.snapshots.changes.reading import LogReader, list_log
+from e2d.snapshots.changes.recording import MAX_BACKLOG, SEGMENT_BYTES
+from e2d.undo.history import History, Span
+from e2d.undo.scratch import UndoError
+from e2d.undo.sources import Backups, ServingCluster
+
+CLUSTER, LOG, SNAPSHOTS = "cluster", "change log", "snapshots"
+
+_FIRST = 1
+"""The revision of an empty cluster, which is no change."""
+
+_ATTEMPTS = 3
+"""A merge may remove an object between a listing and its reading."""
+
+_SECOND = timedelta(seconds=1)
+
+
+@define(eq=False, kw_only=True)
+class HistoryReader:
+    """
+    A source that fails is left out, unless a key is missing or etcd fails.
+
+    :param cluster: None if it does not serve.
+    :param backups: None if no store is configured.
+    :ivar span: the revisions that were asked for.
+    :ivar sources: the revisions that each source has contributed, from first to last.
+    :ivar problems: why some were not read.
+    """
+
+    _history: History
+    _cluster: ServingCluster | None
+    _backups: Backups | None
+    _wall_clock: Callable[[], datetime]
+    span: Span = field(default=(_FIRST, _FIRST), init=False)
+    sources: dict[str, Span] = field(factory=dict, init=False)
+    problems: list[str] = field(factory=list, init=False)
+    _snapshots: list[SnapshotName] = field(factory=list, init=False)
+    _opens: Callable[[Span], bool] = field(default=lambda _span: True, init=False)
+
+    async def read(self, since: int | datetime) -> None:
+        """Read the changes from a revision on, or from a little before a time."""
+        cluster, now_at = self._cluster, self._wall_clock()
+        after = max(_FIRST, since - 1) if isinstance(since, int) else _FIRST
+        self.span = after, after if cluster is None else max(after, cluster.revision)
+        oldest = None
+        if cluster is not None:
+            oldest = await oldest_revision(cluster.client, Revision(cluster.revision))
+        if self._backups is not None:
+            try:
+                await self._begin_with_store(self._backups, since, oldest)
+            except (StoreError, UndoError) as error:
+                if cluster is None:
+                    raise
+                self._backups = None
+                self.problems.append(f"the backups were not read: {error}")
+        if cluster is not None and oldest is not None:
+            if self._snapshots:
+                self._history.add_mark(Mark(now_at, now_at, cluster.revision))
+            await self._from_cluster(cluster, oldest)
+        if self._backups is not None:
+            await self._fill(self._backups)
+
+    async def _begin_with_store(
+        self, backups: Backups, since: int | datetime, oldest: int | None
+    ) -> None:
+        """Find the first revision, all times, and the changes before the cluster's."""
+        self._snapshots = await backups.snapshots()
+        for each in self._snapshots:  # the time of a snapshot is rounded down
+            self._history.add_mark(
+                Mark(each.taken_at, each.taken_at + _SECOND, each.revision)
+            )
+        if isinstance(since, datetime):
+            try:
+                after = (await backups.point(since))[1].revision
+            except KeyMissing:
+                raise
+            except (
+                ArchiveError
+            ):  # it is before the oldest snapshot, or in a damaged part
+                taken = (e for e in self._snapshots if e.taken_at < since - _SECOND)
+                after = max((each.revision for each in taken), default=_FIRST)
+            self.span = after, max(after, self.span[1])
+        if oldest is None:
+            newest = max((each.revision for each in self._snapshots), default=_FIRST)
+            self.span = self.span[0], max(self.span[1], newest)
+        else:
+            limit = max(oldest, self.span[1] - MAX_BACKLOG)
+            self._opens = lambda span: span[0] < limit
+        await self._from_log(backups)
+
+    async def _fill(self, backups: Backups) -> None:
+        """Read what is still missing, also if etcd has compacted it meanwhile."""
+        self._opens = lambda _span: True
+        if self._history.missing(self.span):
+            await self._from_log(backups, only_missing=True)
+        for gap in self._history.missing(self.span):
+            await self._from_snapshots(backups, gap)
+
+    async def _from_cluster(self, cluster: ServingCluster, oldest: int) -> None:
+        for after, last in self._history.missing(
+            (max(oldest, self.span[0]), self.span[1])
+        ):
+            at = after
+            with cluster.progress(
+                "reading etcd's history", last - after, "revisions"
+            ) as show:
+                while at < last:
+                    try:
+                        found = await cluster.client.changes(
+                            at + 1, last, SEGMENT_BYTES
+                        )
+                    except EtcdRefused as error:
+                        if error.code not in {"OUT_OF_RANGE", "RESOURCE_EXHAUSTED"}:
+                            raise
+                        break
+                    self._history.next_source()
+                    self._history.add(found.changes)
+                    self._covered(CLUSTER, (at, found.changes[-1].revision))
+                    at = found.changes[-1].revision
+                    show(at - after)
+
+    async def _from_log(self, backups: Backups, *, only_missing: bool = False) -> None:
+        for folder in sorted({each.folder for each in self._snapshots}, reverse=True):
+            done: set[LogObject] = set()
+            for _ in range(_ATTEMPTS):
+                with suppress(ObjectMissing):
+                    await self._read_log(
+                        backups, folder, done, only_missing=only_missing
+                    )
+                    break
+
+    async def _read_log(
+        self,
+        backups: Backups,
+        folder: ClusterFolder,
+        done: set[LogObject],
+        *,
+        only_missing: bool,
+    ) -> None:
+        spans = spans_of(await list_log(backups.store, folder, self.span[0]))
+        wanted = [
+            each
+            for span in spans
+            for each in span
+            if each not in done
+            and (
+                not only_missing
+                or self._history.missing((each.name.first - 1, each.name.last))
+            )
+        ]
+        reader, size = backups.fetcher.log, 0
+        total = sum(each.stored_bytes for each in wanted)
+        with backups.progress("reading the change log", total, "") as show:
+            for each in wanted:
+                if self._cluster is None or not self._cluster.has_folder(folder):
+                    self.span = self.span[0], max(self.span[1], each.name.last)
+                try:
+                    await reader.read(each.name, partial(self._take, reader))
+                except KeyMissing:
+                    raise
+                except ArchiveError as error:
+                    if str(error) not in self.problems:
+                        self.problems.append(str(error))
+                done.add(each)
+                show(size := size + each.stored_bytes)
+
+    def _take(self, reader: LogReader, segment: Segment) -> None:
+        """Called in a thread, while nothing else uses the history."""
+        start, end = segment.header.start, segment.header.end
+        self._history.add_mark(start.mark)
+        self._history.add_mark(end.mark)
+        span = max(start.revision, self.span[0]), min(end.revision, self.span[1])
+        if self._opens(span) and self._history.missing(span):
+            changes = segment.open(reader.data_key(segment.header)).changes
+            self._history.next_source()
+            self._history.add(e for e in changes if e.revision <= span[1])
+            self._covered(LOG, span)
+
+    async def _from_snapshots(self, backups: Backups, gap: Span) -> None:
+        """From new to old, each time the oldest one that reaches far enough."""
+        after, top = gap
+        left = [each for each in self._snapshots if each.revision > after]
+        while left and top > after:
+            name = next((each for each in left if each.revision >= top), left[-1])
+            left = left[: left.index(name)]
+            self._history.next_source()
+            try:
+                backup = await backups.fetcher.named(str(name))
+                compacted = await backups.read(
+                    backup, self._history.selection, self._history.add
+                )
+            except KeyMissing:
+                raise
+            except (ArchiveError, ObjectMissing) as error:
+                self._history.discard((0, 1 << 62))
+                self.problems.append(str(error))
+                continue
+            assert backup.manifest is not None
+            self._history.discard((0, compacted))
+            self._covered(
+                SNAPSHOTS, (max(after, compacted), min(top, backup.manifest.revision))
+            )
+            top = min(top, compacted)
+
+    def _covered(self, source: str, span: Span) -> None:
+        if span[0] < span[1]:
+            self._history.cover(span)
+            known = self.sources.get(source, span)
+            self.sources[source] = min(known[0], span[0]), max(known[1], span[1])

@@ -1,0 +1,258 @@
+"""
+Makes keys what they were, without overwriting a write that the preview has not seen.
+
+Note [One condition for each key]
+---------------------------------
+A transaction writes its keys only if none has changed since the comparison. If it fails
+or etcd refuses it, its halves are tried, down to single keys. That finds a key that was
+written meanwhile, a lease that has ended, and limits lower than etcd's defaults. A
+transaction whose answer was lost can be sent again: its conditions no longer hold.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum
+
+from attrs import define, field, frozen
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.cluster.maintenance.defrag import in_use
+from e2d.cluster.wording import mebibytes
+from e2d.interfaces import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    Delete,
+    EtcdRefused,
+    EtcdUnavailable,
+    IEtcdClient,
+    Put,
+)
+from e2d.model import LeaseID
+from e2d.services import for_each
+from e2d.undo.comparison import Comparison, Difference, Kind
+from e2d.undo.scratch import UndoError
+
+MAX_OPERATIONS = 128
+MAX_BYTES = 1024 * 1024
+"""Of a transaction. etcd has ``--max-txn-ops`` 128, ``--max-request-bytes`` 1.5 MiB."""
+
+AT_ONCE = 4
+"""Transactions; etcd syncs them together."""
+
+RETRY_SECONDS = 1.0
+RETRIES = 30
+
+NAMED = 1000
+"""So many keys of each fate are remembered by name."""
+
+_ROW_BYTES = 64
+_PAGE_FACTOR = 1.3
+"""A key takes a revision and numbers beside it, in pages that are not full."""
+
+_TOO_MANY = "too many operations"
+_TOO_LARGE = ("request is too large", "message larger than max")
+_NO_LEASE = "requested lease not found"
+
+
+class Fate(Enum):
+    """What a restore does with a key that differs."""
+
+    PUT_BACK = "put_back"
+    OVERWRITTEN = "overwritten"
+    REMOVED = "removed"
+    CHANGED = "left_changed"
+    ADDED = "left_added"
+    LEASE_GONE = "lease_gone"
+    OWN = "own"
+    RACED = "written_meanwhile"
+    TOO_LARGE = "too_large"
+
+
+WRITES = {
+    Kind.DELETED: Fate.PUT_BACK,
+    Kind.CHANGED: Fate.OVERWRITTEN,
+    Kind.ADDED: Fate.REMOVED,
+}
+_LEFT = {**WRITES, Kind.CHANGED: Fate.CHANGED, Kind.ADDED: Fate.ADDED}
+
+
+@define(eq=False)
+class Tally:
+    """How many keys have each fate, and the first of them."""
+
+    counts: Counter[Fate] = field(factory=Counter)
+    keys: dict[Fate, list[bytes]] = field(factory=lambda: {each: [] for each in Fate})
+
+    def add(self, fate: Fate, key: bytes) -> None:
+        """Count a key."""
+        self.counts[fate] += 1
+        if self.counts[fate] <= NAMED:
+            self.keys[fate].append(key)
+
+    @property
+    def writes(self) -> int:
+        """How many are put or deleted."""
+        return sum(self.counts[each] for each in WRITES.values())
+
+
+_Write = tuple[Fate, Difference]
+
+
+@frozen
+class Plan:
+    """
+    What a restore would do.
+
+    :param overwrite: whether it also undoes changes and additions.
+    """
+
+    _comparison: Comparison
+    overwrite: bool
+
+    def preview(self) -> tuple[Tally, int]:
+        """The fates of all keys, and about how many bytes etcd's database grows."""
+        tally, size = Tally(), 0
+        for fate, each in self.fates():
+            tally.add(fate, each.key)
+            if fate in _WRITTEN:
+                size += _size(each) + _ROW_BYTES
+        return tally, int(_PAGE_FACTOR * size)
+
+    def fates(self) -> Iterator[_Write]:
+        """Each key that differs, the deleted ones first."""
+        for kind, usual in (WRITES if self.overwrite else _LEFT).items():
+            for each in self._comparison.differences(kind):
+                if each.is_own:
+                    yield Fate.OWN, each
+                elif each.lease_gone and usual in _WRITTEN:
+                    yield Fate.LEASE_GONE, each
+                else:
+                    yield usual, each
+
+
+_WRITTEN = tuple(WRITES.values())
+
+
+async def require_room(client: IEtcdClient, size_bytes: int, quota_bytes: int) -> None:
+    """
+    A full database would stop the writes of all clients.
+
+    :raises UndoError: so many more bytes do not fit.
+    """
+    if any((await client.alarms()).values()):
+        raise UndoError("etcd has an alarm, and takes no writes: see e2d status")
+    used = in_use(await client.status())
+    if 0 < quota_bytes < used + size_bytes:
+        raise UndoError(
+            f"the keys need about {mebibytes(size_bytes)}, but {mebibytes(used)} of"
+            f" etcd's quota of {mebibytes(quota_bytes)} are in use. Deleted keys take"
+            " room until etcd compacts them: wait for that, restore a longer prefix at"
+            " a time, or raise etcd.quotaBackendBytes"
+        )
+
+
+@define(eq=False)
+class Writer:
+    """
+    Carries out a plan; see Note [One condition for each key].
+
+    :ivar done: what has happened so far, also after an error or a cancellation.
+    """
+
+    _clock: IReactorTime
+    _client: IEtcdClient
+    done: Tally = field(factory=Tally, init=False)
+    _operations: int = field(default=MAX_OPERATIONS, init=False)
+
+    async def run(self, plan: Plan, progress: Callable[[int], None]) -> None:
+        """
+        :param progress: called with the number of keys that were tried.
+        :raises EtcdError: etcd is full, denies it, or does not answer for long.
+        """
+        tried = 0
+
+        async def write(batch: Sequence[_Write]) -> None:
+            nonlocal tried
+            await self._write(batch)
+            progress(tried := tried + len(batch))
+
+        await for_each(self._batches(plan), write, AT_ONCE)
+
+    def _batches(self, plan: Plan) -> Iterator[Sequence[_Write]]:
+        batch, size = list[_Write](), 0
+        for fate, each in plan.fates():
+            if fate not in _WRITTEN:
+                self.done.add(fate, each.key)
+                continue
+            more = _size(each) + len(each.key)  # its condition names it again
+            if batch and (len(batch) >= self._operations or size + more > MAX_BYTES):
+                yield batch
+                batch, size = [], 0
+            batch.append((fate, each))
+            size += more
+        if batch:
+            yield batch
+
+    async def _write(self, batch: Sequence[_Write]) -> None:
+        failure, half = await self._attempt(batch), len(batch) // 2
+        if failure is None:
+            for fate, each in batch:
+                self.done.add(fate, each.key)
+        elif half:
+            await self._write(batch[:half])
+            await self._write(batch[half:])
+        else:
+            fate, each = batch[0]
+            is_done = failure is Fate.RACED and await self._is_as_it_was(each)
+            self.done.add(fate if is_done else failure, each.key)
+
+    async def _attempt(self, batch: Sequence[_Write]) -> Fate | None:
+        """Returns what is wrong with one of the keys, or with their number."""
+        try:
+            return None if await self._transact(batch) else Fate.RACED
+        except EtcdRefused as error:
+            if _NO_LEASE in error.message:
+                return Fate.LEASE_GONE
+            if _TOO_MANY in error.message:
+                self._operations = max(1, min(self._operations, len(batch) // 2))
+            elif not any(each in error.message for each in _TOO_LARGE):
+                raise
+            return Fate.TOO_LARGE
+
+    async def _transact(self, batch: Sequence[_Write]) -> bool:
+        conditions = [
+            Compare(
+                each.key, CompareTarget.MOD_REVISION, CompareResult.EQUAL, each.revision
+            )
+            for _, each in batch
+        ]
+        operations = [_operation(each) for _, each in batch]
+        for _ in range(RETRIES):
+            try:
+                return (
+                    await self._client.transact(conditions, operations, [])
+                ).succeeded
+            except EtcdUnavailable:
+                await deferLater(self._clock, RETRY_SECONDS)
+        return (await self._client.transact(conditions, operations, [])).succeeded
+
+    async def _is_as_it_was(self, each: Difference) -> bool:
+        found = await self._client.get(each.key)
+        if found is None:
+            return each.was is None
+        return (found.value, found.lease or 0) == (each.was, each.lease)
+
+
+def _operation(each: Difference) -> Put | Delete:
+    if each.was is None:
+        return Delete(each.key)
+    return Put(each.key, each.was, LeaseID(each.lease) if each.lease else None)
+
+
+def _size(each: Difference) -> int:
+    return len(each.key) + len(each.was or b"")

@@ -1,0 +1,56 @@
+"""
+Files for more keys than fit into memory.
+
+They hold values unencrypted. So they have no name, and are gone when the process ends.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sqlite3
+import tempfile
+from typing import BinaryIO
+
+from e2d.cluster.wording import mebibytes
+
+RESERVED_BYTES = 256 * 1024 * 1024
+"""Are left free, since etcd's data may be on the same disk."""
+
+_CACHE_KIBIBYTES = 24 * 1024
+
+
+class UndoError(Exception):
+    """A command cannot be carried out. The message says why, and what to do."""
+
+
+def scratch_directory() -> str:
+    """Where SQLite has its files, too: https://sqlite.org/tempfiles.html, section 5."""
+    places = (os.environ.get("SQLITE_TMPDIR"), os.environ.get("TMPDIR"), "/var/tmp")  # noqa: S108 - only for files without a name
+    usable = (e for e in places if e and os.path.isdir(e) and os.access(e, os.W_OK))
+    return next(usable, None) or tempfile.gettempdir()
+
+
+def require_space(size_bytes: int) -> None:
+    """:raises UndoError: so many more bytes would nearly fill the disk."""
+    directory, needed = scratch_directory(), size_bytes + RESERVED_BYTES
+    if (free := shutil.disk_usage(directory).free) < needed:
+        raise UndoError(
+            f"{directory} has {mebibytes(free)} free, but this command needs"
+            f" {mebibytes(needed)}: set TMPDIR to a directory with more room"
+        )
+
+
+def scratch_file(size_bytes: int) -> BinaryIO:
+    """:raises UndoError: there is no room for about so many bytes."""
+    require_space(size_bytes)
+    return tempfile.TemporaryFile(dir=scratch_directory())
+
+
+def scratch_database(schema: str) -> sqlite3.Connection:
+    """A new database. Any thread may use it, but only one at a time."""
+    database = sqlite3.connect("", check_same_thread=False)
+    database.executescript(
+        f"PRAGMA journal_mode = OFF; PRAGMA cache_size = -{_CACHE_KIBIBYTES}; {schema}"
+    )
+    return database

@@ -1,0 +1,58 @@
+"""What tests of ``e2d keys history``, ``diff`` and ``restore`` share."""
+
+import json
+from base64 import b64decode, b64encode
+
+from tests.harness.logged import LogCase
+from tests.harness.restores import command
+
+
+def b64(data):
+    """As etcd's gateway takes bytes."""
+    return b64encode(data).decode()
+
+
+class UndoCase(LogCase):
+    """One node, which `begin` starts; ``self.gateway`` is its client."""
+
+    def begin(self, etcd, **options):
+        """The options are those of `LogCase.one`."""
+        self.cluster_, self.node = self.one(etcd, **options)
+
+    def keys(self, *words, code=0):
+        """Run one of the commands."""
+        return command(self.node, "keys", *words, code=code)
+
+    def told(self, *words):
+        """The JSON of one of the commands."""
+        return json.loads(self.keys(*words, "--json").out)
+
+    def write(self, pairs, lease=0):
+        """Put keys in transactions, and return the last revision."""
+        puts = [
+            {"request_put": {"key": b64(key), "value": b64(value), "lease": lease}}
+            for key, value in pairs.items()
+        ]
+        for at in range(0, len(puts), 100):
+            answer = self.gateway.call("/v3/kv/txn", success=puts[at : at + 100])
+        return int(answer["header"]["revision"])
+
+    def delete(self, prefix):
+        """Delete a prefix, and return the revision."""
+        answer = self.gateway.call("/v3/kv/deleterange", **_range(prefix))
+        return int(answer["header"]["revision"])
+
+    def content(self, prefix):
+        """The keys of a prefix with their values."""
+        found = self.gateway.call("/v3/kv/range", **_range(prefix)).get("kvs", [])
+        return {b64decode(e["key"]): b64decode(e.get("value", "")) for e in found}
+
+    def compact(self):
+        """Let the log have all, and then compact all history."""
+        revision = self.gateway.put("compacted", "x")
+        self.stored(revision, self.node)
+        self.node.ctl("compact", "--physical", str(revision))
+
+
+def _range(prefix):
+    return {"key": b64(prefix), "range_end": b64(prefix[:-1] + bytes([prefix[-1] + 1]))}
