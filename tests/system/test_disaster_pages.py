@@ -124,15 +124,19 @@ class ThreeNodesTests(RestoreTestCase):
         self.assert_restored(self.all, *new)
 
     def test_data_deleted(self) -> None:
-        """One key comes back, and then all."""
+        """The keys come back beside a later one, and then all is rolled back."""
         reader, shell = Reader(self, "disasters/data-deleted"), shell_of(self.n1)
-        self.n1.ctl("put", "orders/17", "tea")
+        orders = {f"/orders/{number:02}": "tea" for number in range(1, 41)}
+        for key, value in orders.items():
+            answer = json.loads(self.n1.ctl("put", key, value, "-w", "json"))
+        good = answer["header"]["revision"]
+        self.n1.ctl("del", "--prefix", "/orders/")
+        self.n1.ctl("put", "/orders/41", "milk")
         save(self.all, self.n1)
-        reader.blanks["VERSION"] = newest_version(self.n1)
-        self.n1.ctl("del", "a", "z")
+        reader.blanks["REVISION"] = str(good)
         for _ in range(3):
             reader.type_next(shell)
-        self.assertEqual(self.n2.all("orders/"), {"orders/17": "tea"})
+        self.assertEqual(self.n2.all("/orders/"), orders | {"/orders/41": "milk"})
         reader.type_next(shell)
         self.assert_restored(self.all, *self.nodes)
 
