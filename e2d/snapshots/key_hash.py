@@ -7,6 +7,7 @@ from e2d.archive.manifest import KeyHash, Manifest
 from e2d.interfaces import EtcdRefused, IEtcdClient
 from e2d.model import Revision
 from e2d.rpc.errors import is_compacted
+from e2d.snapshots.compacting import compact_up_to
 
 
 async def hash_keys(client: IEtcdClient, revision: Revision) -> KeyHash | None:
@@ -46,16 +47,6 @@ async def compare_replayed(restored: IEtcdClient, expected: KeyHash) -> str | No
     # The change log has the history that the cluster has compacted since the snapshot.
     await compact_up_to(restored, expected.compact_revision)
     return await _compare(restored, expected, status.version)
-
-
-async def compact_up_to(client: IEtcdClient, revision: Revision) -> None:
-    """Compact the history, unless that has been done."""
-    try:
-        if revision:
-            await client.compact(revision)
-    except EtcdRefused as error:
-        if not is_compacted(error.message):
-            raise
 
 
 async def _compare(

@@ -34,7 +34,6 @@ from zope.interface import implementer
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.files import remove_file
 from e2d.interfaces import (
-    EtcdRefused,
     FirstMember,
     IEtcdClient,
     IEtcdTools,
@@ -54,7 +53,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
-from e2d.rpc.errors import is_compacted
+from e2d.snapshots.compacting import shrink
 from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
@@ -166,7 +165,7 @@ class Restorer:
         async with self._tools.boot(self._scratch) as client:
             await self._disarm(client)
             if shrinks:
-                await _shrink(client)
+                await shrink(client)
             await self._save(client, progress)
         data = await self._restore_saved(request, progress)
         return evolve(data, old_members=old.old_members)
@@ -306,16 +305,6 @@ class Restorer:
 
     async def _require_space_for(self, path: str) -> None:
         await self._threads.run(lambda: self._work.require_space(os.path.getsize(path)))
-
-
-async def _shrink(client: IEtcdClient) -> None:
-    """See Note [Replayed history]."""
-    try:
-        await client.compact((await client.status()).revision)
-    except EtcdRefused as error:
-        if not is_compacted(error.message):
-            raise
-    await client.defragment()
 
 
 def _needed_for(member: str) -> int:

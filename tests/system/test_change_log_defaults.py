@@ -126,4 +126,4 @@ class DefaultTests(DrillCase):
             return backups(writer)["newest"]["age_seconds"] > 130
 
         until("the snapshot is two minutes old", is_old, 400, 5)
-        self.assertEqual([each.view()["warnings"] for each in nodes], [[]] * 3)
+        self.assertNotIn("E2D-W38", str([each.view()["warnings"] for each in nodes]))

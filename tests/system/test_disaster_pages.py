@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from tests.harness.cluster_node import Node, Places
 from tests.harness.clusters import long
 from tests.harness.load import Gateway, GatewayError
@@ -12,7 +14,6 @@ from tests.harness.restores import (
     await_no_quorum,
     elsewhere,
     lose,
-    newest_version,
     save,
     start,
 )
@@ -126,13 +127,13 @@ class ThreeNodesTests(RestoreTestCase):
     def test_data_deleted(self) -> None:
         """The keys come back beside a later one, and then all is rolled back."""
         reader, shell = Reader(self, "disasters/data-deleted"), shell_of(self.n1)
+        save(self.all, self.n1)
         orders = {f"/orders/{number:02}": "tea" for number in range(1, 41)}
         for key, value in orders.items():
             answer = json.loads(self.n1.ctl("put", key, value, "-w", "json"))
         good = answer["header"]["revision"]
         self.n1.ctl("del", "--prefix", "/orders/")
         self.n1.ctl("put", "/orders/41", "milk")
-        save(self.all, self.n1)
         reader.blanks["REVISION"] = str(good)
         for _ in range(3):
             reader.type_next(shell)

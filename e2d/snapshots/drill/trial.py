@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import KeyHash, decode_manifest, mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
+from e2d.cluster.etcd_keys import DRILL
 from e2d.cluster.wording import duration_text
 from e2d.files import RunInPool, explain_error
 from e2d.interfaces import (
@@ -27,6 +28,7 @@ from e2d.interfaces import (
 )
 from e2d.model import JobProgress, Revision, SnapshotSource
 from e2d.services import Repeater
+from e2d.snapshots.compacting import shrink
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
     RESERVE,
@@ -37,7 +39,7 @@ from e2d.snapshots.drill.room import (
 )
 from e2d.snapshots.drill.workspace import Workspace
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.key_hash import compact_up_to, compare_keys, compare_replayed
+from e2d.snapshots.key_hash import compare_keys, compare_replayed
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
 
@@ -268,6 +270,7 @@ class Drill:
         too_large = await self._tools.try_out(client)
         if too_large is None or backup.up_to is None:
             return too_large
-        await compact_up_to(client, (await client.status()).revision)
-        await client.defragment()
+        await shrink(client)
+        # The second trial compacts again, which needs a new revision.
+        await client.put(DRILL, b"", None)
         return await self._tools.try_out(client)
