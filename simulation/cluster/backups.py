@@ -12,6 +12,7 @@ from twisted.application.service import IService
 from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import IChangeSource, ISnapshotStore
@@ -109,6 +110,11 @@ def make_backups(
         content=duties.heartbeat_content,
         log=log,
     )
+
+    def logged_interval(last: LastSnapshot) -> float:
+        is_logged = changes is not None and changes.replaces_snapshots(last)
+        return duties.snapshot_interval() if is_logged else 0.0
+
     snapshots = SnapshotService(
         clock=clock,
         wall_clock=daemon.wall_clock,
@@ -121,6 +127,7 @@ def make_backups(
         on_taken=heartbeats.beat,
         url=store.url,
         interval=policy.snapshot_interval,
+        logged_interval=logged_interval,
         log=log,
     )
     changes = _change_log(daemon, store, taker, snapshots, log) if logs else None

@@ -419,7 +419,7 @@ class SimulatedDaemon:
         directory = parts.directory(self.host.machine.mount)
         client = self.client(world.client(name))
         peers = cast("IEtcdPeers", _Peers(self, world.peers(name)))
-        backups = self._backups
+        backups, changes = self._backups, self.change_log
         self.defragmenter = FakeDefragmenter(self, client)
         observer = parts.observer(
             clock=self.clock,
@@ -433,7 +433,8 @@ class SimulatedDaemon:
             nonce=random.randbytes,
             ring=self.membership,
             store=backups.check.current_answer if backups else lambda _age: None,
-            store_fails=backups.store_fails if backups and backups.changes else bool,
+            store_fails=backups.store_fails if backups and changes else bool,
+            change_log=changes.state if changes else lambda: None,
             instances=self._discovery.current if self._discovery else None,
             watch=self._discovery.watch if self._discovery else lambda _ids: None,
             jobs=self._jobs.jobs,

@@ -14,7 +14,6 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
 from e2d.interfaces import ClusterChangeRefused
 from e2d.model import Missing, RecoveryOrder, SnapshotSource, format_id
-from e2d.snapshots.heartbeats import heartbeat_interval
 from simulation.cluster.daemon import SimulatedDaemon
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import ClusterSimulation, Host
@@ -171,7 +170,7 @@ class RecoveryRun:
         self.switch_on(self.hosts)
         self.until(self.is_whole)
         self.simulation.run(STEP)
-        self.wait(heartbeat_interval(self.simulation.policy.snapshot_interval) * 1.5)
+        self.wait(self.simulation.policy.snapshot_interval * 1.5)
         return self.hosts
 
     def write_at_random(self, mean_seconds: float) -> None:

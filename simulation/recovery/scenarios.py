@@ -37,7 +37,7 @@ __all__ = ["SCENARIOS", "RecoveryScenario"]
 STORED = evolve(PATIENCE, store="memory://", snapshot_interval=15.0)
 AFTER = evolve(STORED, recovery_after=60.0)
 SURVIVOR = evolve(STORED, restores_from_survivors=True)
-HOURLY = evolve(STORED, snapshot_interval=3600.0)
+HOURLY = evolve(STORED, snapshot_interval=60.0, rare_snapshots=True)
 HOURLY_SURVIVOR = evolve(HOURLY, restores_from_survivors=True)
 
 WHILE_SERVING = 70.0

@@ -32,6 +32,11 @@ LOG_MUTANTS = (
         "the restore ends at a hole, and says nothing",
         ("log_damaged", 0, "short restore"),
         (_POINTS, "if beyond:", "if False:"),
+        (
+            _POINTS,
+            "revision < (logged or 0)",
+            "revision < (logged or 0) and not beyond",
+        ),
     ),
     _mutant(
         "the heartbeat's logged is ignored",
@@ -49,7 +54,7 @@ LOG_MUTANTS = (
     ),
     _mutant(
         "the chain jumps a hole",
-        ("log_mended", 0, "hole"),
+        ("log_mended", 1, "hole"),
         (_CHAIN, " or each.name.first > end + 1", ""),
     ),
     # -- survivors
@@ -122,6 +127,11 @@ LOG_MUTANTS = (
     ),
     # -- the lag
     _mutant(
+        "an idle log has no lag while etcd does not answer",
+        ("log_survivor_mode", 8, "lag"),
+        (_SERVICE, "max(0.0, age - self._interval)", "0.0"),
+    ),
+    _mutant(
         "the lag counts from the recording",
         ("log_outage", 0, "lag"),
         (
@@ -129,10 +139,5 @@ LOG_MUTANTS = (
             "self._lag(stored)",
             "self._lag(self._position.mark if self._position else stored)",
         ),
-    ),
-    _mutant(
-        "an idle log has no lag while etcd does not answer",
-        ("log_survivor_mode", 1, "lag"),
-        (_SERVICE, "max(0.0, age - self._interval)", "0.0"),
     ),
 )

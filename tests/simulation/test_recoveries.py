@@ -39,7 +39,6 @@ SHORT = (
     "all_moved",
     "two_orders",
     "set_back_interrupted",
-    "log_total_loss",
     "log_handovers",
     "log_troubled",
     "log_gap",
