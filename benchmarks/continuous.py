@@ -7,8 +7,8 @@ All parts use real daemons with one member each, a directory as the store, and p
 replay
     The time to make a database from a small snapshot and 100,000 revisions, as a daemon
     does it. Beside it, each revision is one transaction by gRPC into an etcd that runs
-    already and does not sync. Aims: 20 times as fast; ten times as long as for a tenth
-    of the revisions; 32 MB more memory than the process had before.
+    already and does not sync. Aims: 20 times as fast; ten times the processor time of a
+    tenth of the revisions; 32 MB more memory than the process had before.
 processor
     The processor time of a daemon with the log, less that of one without, at 700 writes
     a second. Beside it, a standing watch stores JSON each second. Aim: a quarter.
@@ -210,11 +210,13 @@ def replay(config: str) -> None:
             fetcher = SnapshotFetcher(store, keys, run_in_pool=pool.run)
             forget_the_most()
             before, began = resident("VmRSS"), time.perf_counter()
+            used = time.process_time()
             backup, _ = await fetcher.choose_point(None)
             revision = await fetcher.fetch_unsynced(backup, "db", lambda _done: None)
             assert backup.manifest is not None
             return {
                 "seconds": time.perf_counter() - began,
+                "processor": time.process_time() - used,
                 "megabytes": resident("VmHWM") - before,
                 "revisions": revision - backup.manifest.revision,
             }
@@ -225,13 +227,13 @@ def replay(config: str) -> None:
     os.unlink("db")
 
 
-def replay_by_e2d(node: Node, count: int) -> tuple[float, float]:
-    """Seconds and megabytes, in a process of its own."""
+def replay_by_e2d(node: Node, count: int) -> dict[str, float]:
+    """What `replay` prints, in a process of its own."""
     words = [sys.executable, os.path.abspath(__file__), "--replay", str(node.config)]
-    taken = json.loads(output_of(words, node.directory))
+    taken: dict[str, float] = json.loads(output_of(words, node.directory))
     if taken["revisions"] < count:
         raise SystemExit(f"e2d replayed only {taken['revisions']} of {count} revisions")
-    return taken["seconds"], taken["megabytes"]
+    return taken
 
 
 def replay_by_transactions(node: Node, count: int) -> float:
@@ -263,14 +265,15 @@ def measure_replay(count: int) -> Figures:
         write_revisions(few, count // 10)
         os.sync()
         rounds = [
-            (*replay_by_e2d(many, count), replay_by_e2d(few, count // 10)[0])
+            (replay_by_e2d(many, count), replay_by_e2d(few, count // 10))
             for _ in range(REPLAYS)
         ]
         peer = replay_by_transactions(many, count)
-    seconds, megabytes, tenths = zip(*rounds, strict=True)
-    ours, tenth, grown = median(seconds), median(tenths), max(megabytes)
+    ours = median(whole["seconds"] for whole, _ in rounds)
+    grown = max(whole["megabytes"] for whole, _ in rounds)
+    tenfold = median(whole["processor"] / tenth["processor"] for whole, tenth in rounds)
     print(f"replay of {count} revisions: e2d {ours:.2f} s, transactions {peer:.1f} s")
-    ratio, tenfold = peer / ours, ours / tenth
+    ratio = peer / ours
     return {
         "replay_seconds": ours,
         "replay_peer_seconds": peer,
@@ -280,7 +283,7 @@ def measure_replay(count: int) -> Figures:
         ),
         "tenfold_ratio": tenfold,
         "tenfold_aim_met": judge(
-            f"  {tenfold:.1f} times as long as a tenth of them",
+            f"  {tenfold:.1f} times the processor time of a tenth of them",
             AIM_TENFOLD,
             tenfold <= AIM_TENFOLD,
         ),
