@@ -420,8 +420,8 @@ def objects_in(store: Path) -> dict[tuple[Path, int], int]:
     return found
 
 
-def bytes_written(nodes: list[Node], seconds: float) -> list[int]:
-    """To each store, from now on. What is merged or removed again counts too."""
+def written(nodes: list[Node], seconds: float) -> list[tuple[float, int]]:
+    """Megabytes and snapshots for each store, with those that are removed again."""
     old = {each for node in nodes for each in objects_in(node.store)}
     seen: list[dict[tuple[Path, int], int]] = [{} for _ in nodes]
     began = time.perf_counter()
@@ -429,7 +429,11 @@ def bytes_written(nodes: list[Node], seconds: float) -> list[int]:
         time.sleep(5 * POLL)
         for node, objects in zip(nodes, seen, strict=True):
             objects.update(objects_in(node.store))
-    return [sum(objects[each] for each in objects.keys() - old) for objects in seen]
+    new = [[(k[0].suffix, v) for k, v in each.items() if k not in old] for each in seen]
+    return [
+        (sum(size for _, size in each) / 1e6, sum(end == ".snap" for end, _ in each))
+        for each in new
+    ]
 
 
 def measure_bytes(megabytes: int, minutes: float) -> Figures:
@@ -448,20 +452,20 @@ def measure_bytes(megabytes: int, minutes: float) -> Figures:
             with on.client(*STEADY), off.client(*STEADY):
                 first = on.revision()
                 time.sleep(30)  # so that the time neither begins nor ends in a snapshot
-                ours, theirs = (
-                    each / 1e6 for each in bytes_written([on, off], 60 * minutes)
-                )
+                (ours, _), (theirs, taken) = written([on, off], 60 * minutes)
                 rate = (on.revision() - first) / (30 + 60 * minutes)
     share = snapshot * minutes / 60
     print(
         f"stored in {minutes:g} minutes, of {megabytes} MB and {rate:.0f} writes a"
-        f" second: the log {ours:.0f} MB, a snapshot a minute {theirs:.0f} MB\n"
+        f" second: the log {ours:.0f} MB, a snapshot a minute {theirs:.0f} MB"
+        f" ({taken} were taken)\n"
         f"  {ours / theirs:.3f} times as much; {(ours + share) / theirs:.3f} with"
         f" {share:.0f} MB as the share of the hourly snapshot"
     )
     return {
         "stored_megabytes": ours,
         "stored_peer_megabytes": theirs,
+        "stored_peer_snapshots": taken,
         "stored_ratio": ours / theirs,
         "stored_with_snapshot_ratio": (ours + share) / theirs,
     }
