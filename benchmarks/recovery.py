@@ -197,6 +197,9 @@ def lose_cluster(directory: Path, megabytes: int) -> LostCluster:
         run(["etcdctl", endpoint, "snapshot", "save", "plain.db"], directory)
         etcds = [etcd_of(machines / f"n{number}") for number in range(len(NODES))]
         keys = count_keys(first)
+    saved = max(int(each.name[:20]) for each in machines.glob("store/*/*/*.snap"))
+    if last - saved < LOGGED_REVISIONS:
+        raise SystemExit(f"a later snapshot leaves {last - saved} revisions to replay")
     shutil.move(machines / "store", directory / "backups")
     return LostCluster(directory=directory, etcds=etcds, keys=keys)
 
