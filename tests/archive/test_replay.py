@@ -138,7 +138,7 @@ class ReplayTests(SynchronousTestCase):
             result(store.write(str(name), content))
         with TemporaryFile() as file:
             file.write(database)
-            replay = replay_into(file, revision, target)
+            replay = replay_into(file, revision, target, lambda _size: None)
             result(LogReader(store, SnapshotKeys()).replay(replay, FOLDER))
             file.truncate(replay.finish())
             file.seek(0)
