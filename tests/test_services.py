@@ -9,7 +9,14 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.services import Backoff, DelayedStart, OrderedServices, Repeater, finish_first
+from e2d.services import (
+    Backoff,
+    DelayedStart,
+    OrderedServices,
+    Repeater,
+    finish_first,
+    for_each,
+)
 from simulation.etcd.server import FakeEtcdServer
 
 
@@ -328,3 +335,43 @@ class FinishFirstTests(SynchronousTestCase):
         """A failure is passed on once, and not logged as unhandled."""
         self.write.errback(OSError())
         self.failureResultOf(self.running, OSError)
+
+
+class ForEachTests(SynchronousTestCase):
+    """`for_each`."""
+
+    def begin(self) -> Deferred[None]:
+        """Work on five numbers, two at a time."""
+        self.begun: list[Deferred[None]] = []
+        self.cancelled: list[int] = []
+
+        def work(number: int) -> Deferred[None]:
+            self.begun.append(Deferred(lambda _work: self.cancelled.append(number)))
+            return self.begun[-1]
+
+        return Deferred.fromCoroutine(for_each(range(5), work, 2))
+
+    def test_at_once(self) -> None:
+        """An item begins when another has ended, and the last one ends all."""
+        working = self.begin()
+        self.begun[1].callback(None)
+        self.assertEqual(len(self.begun), 3)
+        for number in (2, 3, 4):
+            self.begun[number].callback(None)
+        self.assertNoResult(working)
+        self.begun[0].callback(None)
+        self.successResultOf(working)
+
+    def test_failure(self) -> None:
+        """It is raised as it is. The other work is cancelled, and no more begins."""
+        working = self.begin()
+        self.begun[1].errback(ZeroDivisionError())
+        self.failureResultOf(working, ZeroDivisionError)
+        self.assertEqual((len(self.begun), self.cancelled), (2, [0]))
+
+    def test_cancel(self) -> None:
+        """All work is cancelled."""
+        working = self.begin()
+        working.cancel()
+        self.failureResultOf(working, CancelledError)
+        self.assertEqual((len(self.begun), sorted(self.cancelled)), (2, [0, 1]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -41,21 +42,23 @@ def _selection(key: str | None, prefix: str | None) -> Selection:
     return Selection(key_of("KEY", key), is_prefix=False)
 
 
-def _command(selection: Selection, path: str | None, name: str, *more: str) -> str:
-    """Another of these commands for the same keys, as it can be pasted."""
-    key, config = word(selection.key), [] if path is None else ["-c", shlex.quote(path)]
+def _command(
+    selection: Selection, path: str | None, opening: KeyOptions, name: str, *more: str
+) -> str:
+    """Another of these commands for the same keys and backups, as it can be pasted."""
+    key, (key_files, unsigned) = word(selection.key), opening
+    options = [
+        *more,
+        *([] if path is None else ["-c", shlex.quote(path)]),
+        *(f"--key {shlex.quote(each)}" for each in key_files),
+        *["--unsigned"] * unsigned,
+    ]
     if selection.is_prefix:
-        words = [
-            f"--prefix={key}" if key.startswith("-") else f"--prefix {key}",
-            *more,
-            *config,
-        ]
+        words = ["--prefix", key, *options]
+    elif selection.key.startswith(b"-"):
+        words = [*options, "--", key]
     else:
-        words = (
-            [*more, *config, "--", key]
-            if key.startswith("-")
-            else [key, *more, *config]
-        )
+        words = [key, *options]
     return " ".join(["e2d keys", name, *words])
 
 
@@ -137,7 +140,9 @@ def history(
             reader,
             since=given if isinstance(given, datetime) else None,
             limit=limit,
-            diff=lambda at: _command(selection, path, "diff", f"--revision {at}"),
+            diff=lambda at: _command(
+                selection, path, opening, "diff", f"--revision {at}"
+            ),
             as_json=as_json,
         )
 
@@ -145,7 +150,7 @@ def history(
 
 
 def _since(text: str) -> int | datetime:
-    if text.isascii() and text.isdigit() and int(text[:20]) < 1 << 62:
+    if re.fullmatch("[0-9]{1,18}", text):
         return int(text)
     return parse_moment(text, _now(), "--since")
 
@@ -238,7 +243,7 @@ def restore(
         tally, size = plan.preview()
         at = f"--revision {past.revision}"
         output = RestoreOutput(
-            past, _command(selection, path, "diff", at), as_json=as_json
+            past, _command(selection, path, opening, "diff", at), as_json=as_json
         )
         print_source(past, wanted)
         output.preview(tally)
@@ -251,7 +256,7 @@ def restore(
             confirm_with_reactor("Go on?")
         before = await client.revision()
         undo = _command(
-            selection, path, "restore", f"--revision {before}", "--overwrite"
+            selection, path, opening, "restore", f"--revision {before}", "--overwrite"
         )
         output.begin(before, undo)
         writer = Writer(session.clock, client)

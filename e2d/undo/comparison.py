@@ -11,7 +11,7 @@ from e2d.interfaces import KeyValue
 from e2d.undo.scratch import require_space, scratch_database
 
 _SCHEMA = """
-CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, value BLOB);
+CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, written INT, value BLOB);
 CREATE TABLE present (key BLOB PRIMARY KEY, lease INT, revision INT, value BLOB);
 CREATE TABLE gone (lease INTEGER PRIMARY KEY);
 """
@@ -27,15 +27,19 @@ class Kind(Enum):
     ADDED = "added"
 
 
+PastRow = tuple[bytes, int, int, bytes | None]
+"""A key, its lease, the revision of its last change, and its value."""
+
 _COLUMNS = (
-    "SELECT key, past.value, past.lease, present.value, ifnull(revision, 0),"
-    " ifnull(past.lease IN gone, 0)"
+    "SELECT key, past.value, past.lease, ifnull(written, 0), present.value,"
+    " ifnull(revision, 0), ifnull(past.lease IN gone, 0)"
 )
+_DIFFERS = "past.lease != present.lease OR past.value != present.value"
 _ROWS = {
     Kind.DELETED: "FROM past LEFT JOIN present USING (key)"
     " WHERE past.value NOT NULL AND revision IS NULL",
     Kind.CHANGED: "FROM past JOIN present USING (key) WHERE past.value NOT NULL"
-    " AND (past.lease != present.lease OR past.value != present.value)",
+    f" AND ({_DIFFERS})",
     Kind.ADDED: "FROM present LEFT JOIN past USING (key) WHERE past.value IS NULL",
 }
 
@@ -46,6 +50,7 @@ class Difference(NamedTuple):
 
     :param was: its value then; None if it did not exist. Likewise ``now``.
     :param lease: its lease then; 0 or None if it had none.
+    :param written: the revision of its last change then.
     :param revision: of its last change; 0 if it does not exist now.
     :param lease_gone: whether that lease has ended.
     """
@@ -53,9 +58,17 @@ class Difference(NamedTuple):
     key: bytes
     was: bytes | None
     lease: int | None
+    written: int
     now: bytes | None
     revision: int
     lease_gone: bool
+
+    @property
+    def kind(self) -> Kind:
+        """What has happened to it."""
+        if self.was is None:
+            return Kind.ADDED
+        return Kind.DELETED if self.now is None else Kind.CHANGED
 
     @property
     def is_own(self) -> bool:
@@ -69,10 +82,12 @@ class Comparison:
     def __init__(self) -> None:
         self._database = scratch_database(_SCHEMA)
 
-    def add_past(self, rows: Iterable[tuple[bytes, int, bytes | None]]) -> None:
-        """Take keys with their leases and values. The last row of a key counts."""
+    def add_past(self, rows: Iterable[PastRow]) -> None:
+        """Take keys as they were. The last row of a key counts."""
         require_space(0)
-        self._database.executemany("INSERT OR REPLACE INTO past VALUES (?, ?, ?)", rows)
+        self._database.executemany(
+            "INSERT OR REPLACE INTO past VALUES (?, ?, ?, ?)", rows
+        )
 
     def forget_past(self) -> None:
         """Begin again, from another source."""
@@ -99,4 +114,14 @@ class Comparison:
     def differences(self, kind: Kind) -> Iterator[Difference]:
         """All of one kind, in the order of their keys."""
         rows = self._database.execute(f"{_COLUMNS} {_ROWS[kind]} ORDER BY key")
+        return map(Difference._make, rows)
+
+    def as_written(self) -> Iterator[Difference]:
+        """The deleted and the changed keys, in the order of their old revisions."""
+        # With the index, SQLite need not copy the values to sort them.
+        self._database.execute("CREATE INDEX IF NOT EXISTS age ON past (written)")
+        rows = self._database.execute(
+            f"{_COLUMNS} FROM past LEFT JOIN present USING (key) WHERE past.value"
+            f" NOT NULL AND (revision IS NULL OR {_DIFFERS}) ORDER BY written"
+        )
         return map(Difference._make, rows)

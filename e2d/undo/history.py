@@ -27,14 +27,14 @@ CREATE TABLE marks (revision INTEGER PRIMARY KEY, began REAL, ended REAL);
 """
 
 _ADD = """
-INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
+INSERT INTO changes VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (revision) DO UPDATE
 SET puts = puts + excluded.puts, deletes = deletes + excluded.deletes
 WHERE source = excluded.source
 """
 """A source may bring a revision in parts. Another one brings it a second time."""
 
 _MARK = """
-INSERT INTO marks VALUES (?, ?, ?) ON CONFLICT DO UPDATE
+INSERT INTO marks VALUES (?, ?, ?) ON CONFLICT (revision) DO UPDATE
 SET began = max(began, excluded.began), ended = min(ended, excluded.ended)
 """
 

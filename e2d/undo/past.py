@@ -17,7 +17,7 @@ from e2d.services import for_each
 from e2d.snapshots.changes.points import Point
 from e2d.snapshots.changes.reading import LogBroken
 from e2d.snapshots.fetching import Backup
-from e2d.undo.comparison import Comparison
+from e2d.undo.comparison import Comparison, PastRow
 from e2d.undo.scratch import UndoError
 from e2d.undo.sources import Backups, ServingCluster
 
@@ -105,7 +105,9 @@ class Comparer:
         """False if it is compacted, which may happen between two pages."""
         try:
             async for items in self._cluster.keys(self._selection, revision):
-                self._comparison.add_past((e.key, e.lease or 0, e.value) for e in items)
+                self._comparison.add_past(
+                    (e.key, e.lease or 0, e.mod_revision, e.value) for e in items
+                )
         except EtcdRefused as error:
             if not is_compacted(error.message):
                 raise
@@ -131,13 +133,11 @@ class Comparer:
     async def _read(self, backups: Backups, backup: Backup, revision: int) -> int:
         """Returns as `Backups.read` does."""
 
-        def rows(
-            changes: Sequence[Change],
-        ) -> Iterator[tuple[bytes, int, bytes | None]]:
+        def rows(changes: Sequence[Change]) -> Iterator[PastRow]:
             for at, is_delete, row in changes:
                 key, value, lease = split_row(row)
                 if at <= revision and self._selection.has(key):
-                    yield key, lease, None if is_delete else value
+                    yield key, lease, at, None if is_delete else value
 
         self._comparison.forget_past()
         try:

@@ -7,13 +7,21 @@ A transaction writes its keys only if none has changed since the comparison. If 
 or etcd refuses it, its halves are tried, down to single keys. That finds a key that was
 written meanwhile, a lease that has ended, and limits lower than etcd's defaults. A
 transaction whose answer was lost can be sent again: its conditions no longer hold.
+No condition tells a key that was deleted again from one that was missing all along.
+
+Note [Whole revisions]
+----------------------
+Keys that were last written in one transaction are written in one again, and the oldest
+come first. So clients never see a row without its index entries, and those have the
+row's revision, which e2db relies on. A revision is only divided if it fails alone.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
+from itertools import chain
 
 from attrs import define, field, frozen
 
@@ -117,22 +125,23 @@ class Plan:
     def preview(self) -> tuple[Tally, int]:
         """The fates of all keys, and about how many bytes etcd's database grows."""
         tally, size = Tally(), 0
-        for fate, each in self.fates():
-            tally.add(fate, each.key)
+        for each in chain.from_iterable(map(self._comparison.differences, Kind)):
+            tally.add(fate := self._fate(each), each.key)
             if fate in _WRITTEN:
                 size += _size(each) + _ROW_BYTES
         return tally, int(_PAGE_FACTOR * size)
 
     def fates(self) -> Iterator[_Write]:
-        """Each key that differs, the deleted ones first."""
-        for kind, usual in (WRITES if self.overwrite else _LEFT).items():
-            for each in self._comparison.differences(kind):
-                if each.is_own:
-                    yield Fate.OWN, each
-                elif each.lease_gone and usual in _WRITTEN:
-                    yield Fate.LEASE_GONE, each
-                else:
-                    yield usual, each
+        """Each key that differs, in the order for writing: the added ones last."""
+        added = self._comparison.differences(Kind.ADDED)
+        for each in chain(self._comparison.as_written(), added):
+            yield self._fate(each), each
+
+    def _fate(self, each: Difference) -> Fate:
+        if each.is_own:
+            return Fate.OWN
+        usual = (WRITES if self.overwrite else _LEFT)[each.kind]
+        return Fate.LEASE_GONE if each.lease_gone and usual in _WRITTEN else usual
 
 
 _WRITTEN = tuple(WRITES.values())
@@ -183,27 +192,31 @@ class Writer:
 
         await for_each(self._batches(plan), write, AT_ONCE)
 
+    def _writes(self, plan: Plan) -> Iterator[_Write]:
+        for fate, each in plan.fates():
+            if fate in _WRITTEN:
+                yield fate, each
+            else:
+                self.done.add(fate, each.key)
+
     def _batches(self, plan: Plan) -> Iterator[Sequence[_Write]]:
         batch, size = list[_Write](), 0
-        for fate, each in plan.fates():
-            if fate not in _WRITTEN:
-                self.done.add(fate, each.key)
-                continue
-            more = _size(each) + len(each.key)  # its condition names it again
-            if batch and (len(batch) >= self._operations or size + more > MAX_BYTES):
+        for keys, more in _revisions(self._writes(plan)):
+            is_full = len(batch) + len(keys) > self._operations
+            if batch and (is_full or size + more > MAX_BYTES):
                 yield batch
                 batch, size = [], 0
-            batch.append((fate, each))
+            batch += keys
             size += more
         if batch:
             yield batch
 
     async def _write(self, batch: Sequence[_Write]) -> None:
-        failure, half = await self._attempt(batch), len(batch) // 2
+        failure = await self._attempt(batch)
         if failure is None:
             for fate, each in batch:
                 self.done.add(fate, each.key)
-        elif half:
+        elif half := _middle(batch):
             await self._write(batch[:half])
             await self._write(batch[half:])
         else:
@@ -246,6 +259,32 @@ class Writer:
         if found is None:
             return each.was is None
         return (found.value, found.lease or 0) == (each.was, each.lease)
+
+
+def _revisions(writes: Iterable[_Write]) -> Iterator[tuple[list[_Write], int]]:
+    """The keys that belong together, and their bytes; see Note [Whole revisions]."""
+    keys, size = list[_Write](), 0
+    for write in writes:
+        _, each = write
+        more = _size(each) + len(each.key)  # its condition names it again
+        if keys and (size + more > MAX_BYTES or not _belong_together(keys[-1], write)):
+            yield keys, size
+            keys, size = [], 0
+        keys.append(write)
+        size += more
+    if keys:
+        yield keys, size
+
+
+def _belong_together(first: _Write, second: _Write) -> bool:
+    return second[1].was is not None and first[1].written == second[1].written
+
+
+def _middle(batch: Sequence[_Write]) -> int:
+    """Where to divide it: between two revisions, if possible. 0 for one key."""
+    half, places = len(batch) // 2, range(1, len(batch))
+    borders = (at for at in places if not _belong_together(batch[at - 1], batch[at]))
+    return min(borders, key=lambda at: abs(at - half), default=half)
 
 
 def _operation(each: Difference) -> Put | Delete:

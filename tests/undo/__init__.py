@@ -1,0 +1,3 @@
+"""Tests of e2d.undo."""
+
+import tests.properties  # noqa: F401 - sets up Hypothesis

@@ -1,0 +1,73 @@
+"""Builds comparisons and histories from literals."""
+
+from datetime import UTC, datetime, timedelta
+
+from etcd3.etcdrpc import kv_pb2
+
+from e2d.archive.rows import Selection
+from e2d.archive.segments import Mark
+from e2d.interfaces import KeyValue
+from e2d.model.changes import Change
+from e2d.undo.comparison import Comparison
+from e2d.undo.history import History
+
+NOON = datetime(2026, 3, 3, 12, tzinfo=UTC)
+REVISION = 7
+"""Of all present keys."""
+
+
+def _with_lease(value):
+    return value if isinstance(value, tuple) else (value, 0)
+
+
+def compared(past, present, gone=(), together=1):
+    """
+    Each of the two maps keys to values, or to pairs of a value and a lease.
+
+    :param together: so many keys of the past were written in each revision.
+    """
+    comparison = Comparison()
+    comparison.add_past(
+        (key, _with_lease(each)[1], place // together, _with_lease(each)[0])
+        for place, (key, each) in enumerate(past.items())
+    )
+    comparison.add_present(
+        KeyValue(
+            key=key,
+            value=_with_lease(each)[0],
+            lease=_with_lease(each)[1] or None,
+            create_revision=2,
+            mod_revision=REVISION,
+            version=1,
+        )
+        for key, each in present.items()
+    )
+    for lease in gone:
+        comparison.note_gone(lease)
+    return comparison
+
+
+def put(revision, key, value=b"secret"):
+    """As etcd stores it."""
+    row = kv_pb2.KeyValue(key=key, value=value, mod_revision=revision, version=1)
+    return Change(revision, is_delete=False, row=row.SerializeToString())
+
+
+def delete(revision, key):
+    """Likewise."""
+    row = kv_pb2.KeyValue(key=key)
+    return Change(revision, is_delete=True, row=row.SerializeToString())
+
+
+def at(seconds):
+    """A time after noon."""
+    return NOON + timedelta(seconds=seconds)
+
+
+def history_of(*changes, marks=None, values=False):
+    """Of the prefix ``/a``. The marks map revisions to seconds after noon."""
+    history = History(Selection(b"/a", is_prefix=True), values=values)
+    history.add(changes)
+    for revision, seconds in (marks or {}).items():
+        history.add_mark(Mark(at(seconds), at(seconds), revision))
+    return history

@@ -1,0 +1,76 @@
+"""Tests of `e2d.undo.comparison`."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.undo.comparison import Kind
+from tests.undo.samples import REVISION, compared
+
+KEYS = st.dictionaries(
+    st.sampled_from(
+        [b"\0", b"\0\0", b"a", b"a\0", b"a\0b", b"A", b"1", b"01", b"\xff"]
+    ),
+    st.sampled_from([b"", b"\0", b"\0a", b"\0b", b"1", b"1.0", b"\xff"]),
+)
+
+
+def found(comparison):
+    """The keys that were deleted, changed and added."""
+    return [[each.key for each in comparison.differences(kind)] for kind in Kind]
+
+
+class ComparisonTests(SynchronousTestCase):
+    """`Comparison`."""
+
+    @given(KEYS, KEYS)
+    def test_as_sets(self, past, present) -> None:
+        """Keys and values are bytes, and the keys come in etcd's order."""
+        changed = (key for key in past.keys() & present if past[key] != present[key])
+        wanted = (past.keys() - present, changed, present.keys() - past)
+        comparison = compared(past, present)
+        self.assertEqual(found(comparison), list(map(sorted, wanted)))
+        self.assertEqual(
+            [each.key for each in comparison.as_written()],
+            [key for key in past if past[key] != present.get(key)],
+        )
+
+    def test_empty_values(self) -> None:
+        """An empty value is not a missing key. Only a present key has a revision."""
+        comparison = compared({b"d": b"", b"c": b""}, {b"c": b"x", b"a": b""})
+        self.assertEqual(
+            [
+                (e.was, e.now, e.revision)
+                for k in Kind
+                for e in comparison.differences(k)
+            ],
+            [(b"", None, 0), (b"", b"x", REVISION), (None, b"", REVISION)],
+        )
+
+    def test_last_row_counts(self) -> None:
+        """A backup has the history of a key, with its deletes."""
+        comparison = compared({}, {b"back": b"3"})
+        comparison.add_past(
+            [(b"again", 0, 2, b"1"), (b"again", 0, 3, None), (b"gone", 0, 2, b"")]
+        )
+        comparison.add_past([(b"again", 0, 2, b"2"), (b"gone", 0, 3, None)])
+        comparison.add_past([(b"back", 0, 2, b"3"), (b"back", 0, 3, None)])
+        self.assertEqual(found(comparison), [[b"again"], [], [b"back"]])
+        self.assertEqual(next(comparison.differences(Kind.DELETED)).was, b"2")
+
+    def test_forget(self) -> None:
+        """Nothing stays of a source that has failed midway."""
+        comparison = compared({b"a": b"1", b"b": b"1"}, {b"b": b"1"})
+        comparison.forget_past()
+        self.assertEqual(found(comparison), [[], [], [b"b"]])
+
+    def test_leases(self) -> None:
+        """Another lease is a change. Only the leases of keys that differ matter."""
+        past = {b"a": (b"", -5), b"b": (b"", -5), b"c": (b"", 6), b"d": (b"", 7)}
+        comparison = compared(past, {b"c": (b"", 8), b"d": (b"", 7)}, gone=[-5])
+        self.assertEqual(sorted(comparison.leases()), [-5, 6])
+        self.assertEqual(
+            [(e.key, e.lease_gone) for k in Kind for e in comparison.differences(k)],
+            [(b"a", True), (b"b", True), (b"c", False)],
+        )

@@ -1,0 +1,201 @@
+"""Tests of `e2d.undo.putting_back`."""
+
+import os
+from collections import Counter
+from random import Random
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.interfaces import EtcdDenied, EtcdUnavailable
+from e2d.undo import putting_back
+from e2d.undo.putting_back import NAMED, RETRIES, Fate, Plan, Writer, require_room
+from e2d.undo.scratch import UndoError
+from tests.simulation.changed import load_changed
+from tests.undo.samples import compared
+from tests.undo.simulated import Story, now, one_etcd
+
+SEEDS = range(5000 if "E2D_LONG" in os.environ else 100)
+
+PAST = {
+    b"deleted": b"1",
+    b"changed": b"1",
+    b"same": b"1",
+    b"lease/deleted": (b"1", 5),
+    b"lease/changed": (b"1", 5),
+    b"/.e2d/deleted": b"1",
+}
+PRESENT = {
+    b"changed": b"2",
+    b"same": b"1",
+    b"added": b"2",
+    b"lease/changed": b"2",
+    b"/_e2d/added": b"2",
+}
+
+
+class PlanTests(SynchronousTestCase):
+    """`Plan`."""
+
+    def fates(self, *, overwrite):
+        """The keys of each fate."""
+        tally, _ = Plan(compared(PAST, PRESENT, gone=[5]), overwrite).preview()
+        return {fate: keys for fate, keys in tally.keys.items() if keys}
+
+    def test_default(self) -> None:
+        """Only deleted keys are written."""
+        self.assertEqual(
+            self.fates(overwrite=False),
+            {
+                Fate.PUT_BACK: [b"deleted"],
+                Fate.CHANGED: [b"changed", b"lease/changed"],
+                Fate.ADDED: [b"added"],
+                Fate.LEASE_GONE: [b"lease/deleted"],
+                Fate.OWN: [b"/.e2d/deleted", b"/_e2d/added"],
+            },
+        )
+
+    def test_overwrite(self) -> None:
+        """It still leaves e2d's own keys, and those whose lease has ended."""
+        self.assertEqual(
+            self.fates(overwrite=True),
+            {
+                Fate.PUT_BACK: [b"deleted"],
+                Fate.OVERWRITTEN: [b"changed"],
+                Fate.REMOVED: [b"added"],
+                Fate.LEASE_GONE: [b"lease/deleted", b"lease/changed"],
+                Fate.OWN: [b"/.e2d/deleted", b"/_e2d/added"],
+            },
+        )
+
+    def test_many(self) -> None:
+        """All are counted and measured, but not all are named."""
+        past = {b"%d" % number: bytes(1000) for number in range(2 * NAMED)}
+        plan = Plan(compared(past, {b"added": bytes(10**7)}), overwrite=False)
+        tally, size = plan.preview()
+        self.assertEqual((tally.writes, len(tally.keys[Fate.PUT_BACK])), (2000, NAMED))
+        self.assertTrue(2_000_000 < size < 3_000_000, size)
+
+
+class WriterTests(SynchronousTestCase):
+    """`Writer` and `require_room`."""
+
+    def setUp(self) -> None:
+        """An empty etcd."""
+        self.clock = Clock()
+        self.client, self.machine = one_etcd(self.clock, Random(0))
+        self.writer = Writer(self.clock, self.client)
+
+    def write(self, past, together=1):
+        """Put these keys back."""
+        plan = Plan(compared(past, {}, together=together), overwrite=False)
+        return Deferred.fromCoroutine(self.writer.run(plan, lambda _tried: None))
+
+    def test_transactions(self) -> None:
+        """Each has up to 128 keys, or a mebibyte."""
+        self.successResultOf(self.write({b"a%d" % n: b"" for n in range(257)}))
+        self.assertEqual(now(self.client.revision()), 1 + 3)
+        self.successResultOf(self.write({b"b%d" % n: bytes(400_000) for n in range(3)}))
+        self.assertEqual(now(self.client.revision()), 1 + 3 + 2)
+
+    def test_whole_revisions(self) -> None:
+        """Keys of one revision stay together, also if a key beside them has raced."""
+        keys = [b"%03d" % number for number in range(300)]
+        now(self.client.put(keys[0], b"raced", None))
+        self.successResultOf(self.write(dict.fromkeys(keys[::-1], b""), together=3))
+        revisions = [now(self.client.get(key)).mod_revision for key in keys[3:]]
+        self.assertEqual(revisions[::3], revisions[2::3])
+        self.assertEqual(revisions, sorted(revisions, reverse=True))
+
+    def test_surprises(self) -> None:
+        """Keys that cannot be written are named. One that is there already is done."""
+        now(self.client.put(b"raced", b"2", None))
+        now(self.client.put(b"there", b"1", None))
+        past = {b"lease": (b"1", 5), b"plain": b"1", b"raced": b"1", b"there": b"1"}
+        self.successResultOf(self.write(past))
+        self.assertEqual(
+            {fate: keys for fate, keys in self.writer.done.keys.items() if keys},
+            {
+                Fate.PUT_BACK: [b"plain", b"there"],
+                Fate.LEASE_GONE: [b"lease"],
+                Fate.RACED: [b"raced"],
+            },
+        )
+
+    def test_denied(self) -> None:
+        """Another refusal ends the restore."""
+        self.client.denial = EtcdDenied("PERMISSION_DENIED", "permission denied")
+        self.failureResultOf(self.write({b"a": b"", b"b": b""}), EtcdDenied)
+
+    def test_down(self) -> None:
+        """It waits for etcd, but not for ever."""
+        self.machine.process.kill()
+        writing = self.write({b"a": b""})
+        self.clock.pump([1] * (RETRIES - 1))
+        self.assertNoResult(writing)
+        self.clock.advance(1)
+        self.failureResultOf(writing, EtcdUnavailable)
+
+    def test_room(self) -> None:
+        """The keys must fit into the quota, and etcd must have no alarm."""
+        now(require_room(self.client, 1000, 10_000))
+        full = self.failureResultOf(require_room(self.client, 9999, 10_000), UndoError)
+        self.assertIn("quota", full.getErrorMessage())
+        now(self.client.raise_alarm(now(self.client.status()).member_id, "NOSPACE"))
+        alarm = self.failureResultOf(require_room(self.client, 1, 10_000), UndoError)
+        self.assertIn("alarm", alarm.getErrorMessage())
+
+
+class SimulationTests(SynchronousTestCase):
+    """Restores among racing writers, lost answers, low limits and interrupts."""
+
+    def test_seeds(self) -> None:
+        """No write of another client is lost, and all other keys come back."""
+        fates, reruns = Counter(), 0
+        for seed in SEEDS:
+            story = Story(putting_back, seed)
+            try:
+                story.run()
+            except AssertionError as error:
+                self.fail(f"seed {seed}: {error}")
+            fates += story.done.counts
+            reruns += story.runs - 1
+        self.assertEqual({*fates}, {*Fate} - {Fate.OWN})
+        self.assertGreater(reruns, len(SEEDS) // 10)
+
+    def caught(self, finding, old, new) -> None:
+        """Some seed has this finding if a piece of the code is replaced."""
+        name = "undo.putting_back"
+        code = load_changed(self.id(), [name], [(name, old, new)], [name])[name]
+        for seed in SEEDS:
+            try:
+                Story(code, seed).run()
+            except AssertionError as error:
+                if str(error).startswith(finding):
+                    return
+        self.fail("the mutant has survived")
+
+    def test_mutant_without_condition(self) -> None:
+        """It writes whatever has happened."""
+        old = "for _, each in batch\n        ]"
+        self.caught("lost a write", old, "for _, each in ()]")
+
+    def test_mutant_overwrites_blindly(self) -> None:
+        """It has conditions only for the keys that it would write by default."""
+        old = "for _, each in batch\n        ]"
+        self.caught("lost a write", old, "for _, each in batch if not each.revision]")
+
+    def test_mutant_without_halves(self) -> None:
+        """It gives up all keys of a transaction for one."""
+        old = "elif half :="
+        new = "elif batch[1:]: [self.done.add(failure, e.key) for _, e in batch]"
+        self.caught("not restored", old, f"{new}\n        {old}")
+
+    def test_mutant_drops_leases(self) -> None:
+        """Its keys stay for ever."""
+        self.caught("not restored", "if each.lease else", "if False else")
+
+    def test_mutant_without_retries(self) -> None:
+        """A lost answer ends it."""
+        self.caught("failed", "RETRIES = 30", "RETRIES = 0")
