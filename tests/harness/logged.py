@@ -4,18 +4,29 @@ import json
 import os
 from pathlib import Path
 
+from e2d.archive.bbolt import open_database
 from tests.harness.clusters import FORMING
 from tests.harness.load import Gateway
-from tests.harness.restores import RestoreTestCase, command, lose
+from tests.harness.restores import RestoreTestCase, command, lose, start
 from tests.harness.s3_server import CREDENTIALS
+from tests.harness.steady import WatchedStore
 from tests.harness.watching import until
 
 LOGGED = {"interval": "1h", "continuous": {"enabled": True}}
 PASSWORD = "not a secret"
 
 
+def rows(path, bucket):
+    """The rows of a bucket in a snapshot."""
+    content = Path(path).read_bytes()
+    database = open_database(lambda at, size: content[at : at + size], whole=True)
+    return list(database.pairs(bucket))
+
+
 class LogCase(RestoreTestCase):
     """Clusters whose snapshots are an hour apart."""
+
+    gateway = None
 
     def one(self, etcd, *, snapshot=None, **keys):
         """A cluster of one node, which has its first snapshot."""
@@ -51,30 +62,39 @@ class LogCase(RestoreTestCase):
         done = command(node, "snapshot", "fetch", "--output", path, "--json", *words)
         return path, json.loads(done.out)["revision"]
 
+    def listing(self, node):
+        """What ``snapshot list`` says."""
+        return json.loads(command(node, "snapshot", "list", "--json").out)
+
     def objects(self):
         """The files of the log, the oldest first."""
         return sorted(self.store.glob("*/*/changes/*.log"))
 
+    def sealed(self):
+        """The keys of the section ``snapshot`` that encrypt, with a new key file."""
+        key = Path(self.mktemp()).absolute()
+        key.write_text("ab" * 32)
+        return {"encryption": True, "keyFiles": str(key)}
+
+    def found(self, cluster, nodes) -> None:
+        """Start nodes on S3, whose requests `watched` sees, and wait for a cluster."""
+        self.watched = WatchedStore(nodes)
+        self.addCleanup(self.watched.close)
+        start(*nodes)
+        cluster.await_voters(*cluster.nodes)
+
     def secured(self, etcd):
         """A cluster and its three nodes, on S3 with TLS, users and encryption."""
-        auth, key = (
-            {"user": "root", "password": PASSWORD},
-            Path(self.mktemp()).absolute(),
-        )
-        key.write_text("ab" * 32)
+        auth = {"user": "root", "password": PASSWORD}
         cluster = self.backed_up(
             etcd,
             self.tls(),
             etcd={"binary": etcd.binary("etcd"), "auth": auth},
-            snapshot={
-                **self.bucket(),
-                **LOGGED,
-                "encryption": True,
-                "keyFiles": str(key),
-            },
+            snapshot={**self.bucket(), **LOGGED, **self.sealed()},
         )
         cluster.variables = CREDENTIALS
-        nodes = cluster.found()
+        nodes = cluster.prepare(3)
+        self.found(cluster, nodes)
         nodes[0].ctl("user", "add", f"root:{PASSWORD}")
         nodes[0].ctl("user", "grant-role", "root", "root")
         nodes[0].ctl("auth", "enable")
@@ -86,7 +106,8 @@ class LogCase(RestoreTestCase):
     def recover(self, node) -> None:
         """Kill the only node, delete its disk, and restore the newest state."""
         lose(node)
-        self.gateway.close()
+        if self.gateway is not None:
+            self.gateway.close()
         node.start()
         until("it sees the loss", lambda: node.view() and node.view()["plan"]["code"])
         command(node, "recover", "--yes", "--now")

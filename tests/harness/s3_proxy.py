@@ -7,6 +7,7 @@ from __future__ import annotations
 import http.client
 import re
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 from typing import TypeAlias
@@ -56,6 +57,11 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     server: _Server
 
+    def handle(self) -> None:
+        """A client may be killed at any time."""
+        with suppress(ConnectionError):
+            super().handle()
+
     def handle_any(self) -> None:
         """Read a whole request, and do with it what is planned."""
         self.content = self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -63,7 +69,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.kind = kind = next(kind for kind, form in _KINDS if re.match(form, asked))
         proxy = self.server.proxy
         proxy.seen.append(kind)
-        next(proxy.faults.get(kind, iter(())), forward)(self)
+        next(proxy.faults.get(kind, iter(())), proxy.otherwise)(self)
 
     do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = handle_any
 
@@ -278,12 +284,14 @@ class FaultyProxy:
     It runs until `stop`.
 
     :param behind: the store's host and port.
-    :ivar faults: what becomes of the next requests of each kind; of others nothing.
+    :ivar faults: what becomes of the next requests of each kind.
+    :ivar otherwise: what becomes of the others.
     :ivar seen: the kinds of all requests.
     """
 
     behind: str
     faults: dict[str, Iterator[Fault]] = field(factory=dict, init=False)
+    otherwise: Fault = field(default=forward, init=False)
     seen: list[str] = field(factory=list, init=False)
     over: Event = field(factory=Event, init=False)
     _server: _Server = field(init=False)
