@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 
 from attrs import frozen
 
@@ -18,6 +19,9 @@ from e2d.archive.names import (
     SnapshotName,
 )
 from e2d.model import Revision
+
+_CLOCK_SKEW = timedelta(minutes=1)
+"""The last write of a lost cluster may be only seconds before its restore."""
 
 
 @frozen(kw_only=True, order=True)
@@ -83,10 +87,14 @@ class Catalogue:
             )
         names = [each.name for each in self.snapshots]
         times = [each.taken_at for each in names if each.folder == newest[0]]
+        logged = [(each.name.folder, each.name.ended_at) for each in self.log]
+        times += [at for folder, at in logged if folder == newest[0]]
         began = max(times) if generation in self.claimed else min(times)
+        others = [each.taken_at for each in names if each.folder != newest[0]]
+        others += [at - _CLOCK_SKEW for folder, at in logged if folder < newest[0]]
         # Clocks never decide which backup is the newest. Here they only show that a
         # person has to decide.
-        if any(each.taken_at > began for each in names if each.folder != newest[0]):
+        if any(each > began for each in others):
             raise ArchiveError(
                 "a cluster was restored, but the old cluster kept taking snapshots"
                 " afterwards: name one snapshot from e2d snapshot list"

@@ -32,9 +32,9 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(command)
     def called(revision: int | None, time: str | None, **others: object) -> object:
-        if [revision, time, others.get("version")].count(None) < 2:  # noqa: PLR2004 - all but one
-            first = "VERSION, " * ("version" in others)
-            raise click.UsageError(f"give only one of {first}--revision and --time")
+        if time is not None and (revision or others.get("version")):
+            other = "--revision" if revision else "VERSION"
+            raise click.UsageError(f"give only one of {other} and --time")
         now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
         wanted = revision if time is None else parse_moment(time, now_at)
         return command(wanted=wanted, **others)

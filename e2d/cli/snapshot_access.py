@@ -13,12 +13,15 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from e2d.archive.change_log import chain_from
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.cli.points import Wanted, point_lines
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.cli.text import printable
 from e2d.config import needs
 from e2d.interfaces import SnapshotFailed, StoreError
+from e2d.model import SnapshotSource
+from e2d.snapshots.changes.reading import list_log
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 
@@ -70,9 +73,14 @@ def with_backup(
     """
     Choose a backup, and run a coroutine with it.
 
-    :param wanted: the point, unless there is a version.
+    :param wanted: the point. With a version, a revision that its log reaches.
     """
     path = None if version is None or not os.path.isfile(version) else version
+
+    if path is not None and wanted:
+        raise WrongUsage(
+            f"{printable(path)} is a file, and has no change log: leave out --revision"
+        )
 
     async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
         keys, fetcher = await make_fetcher(
@@ -86,11 +94,44 @@ def with_backup(
                 click.echo("\n".join(point_lines(point, wanted)), err=True)
         elif path is None:
             backup = await fetcher.choose(version)
+            if wanted != SNAPSHOT_ALONE:
+                backup = await _with_its_log(store, fetcher, backup, wanted)
         else:
             backup = await fetcher.choose_file(os.path.basename(path))
         return backup, await work(pool, fetcher, backup)
 
     return with_store(configuration, run, path)
+
+
+async def _with_its_log(
+    store: ISnapshotStore, fetcher: SnapshotFetcher, backup: Backup, wanted: Wanted
+) -> Backup:
+    """Continue a named snapshot to a revision, or say that this is possible."""
+    folder, manifest = backup.folder, backup.manifest
+    if folder is None or manifest is None:
+        if wanted:
+            raise WrongUsage(f"{backup.title} has no change log: leave out --revision")
+        return backup
+    try:
+        chain = chain_from(
+            await list_log(store, folder, manifest.revision), manifest.revision
+        )
+    except StoreError:
+        if wanted:
+            raise
+        return backup
+    end = chain[-1].name.last if chain else manifest.revision
+    if isinstance(wanted, int):
+        if wanted > end:
+            raise Failed(f"the change log after {backup.title} ends at revision {end}")
+        return await fetcher.named(SnapshotSource.up_to(manifest.name, wanted).name)
+    if end > manifest.revision + 1:  # the record of the snapshot is a revision
+        click.echo(
+            f"{backup.title} has revision {manifest.revision}. The change log continues"
+            f" it: for the later changes too, add --revision {end}.",
+            err=True,
+        )
+    return backup
 
 
 async def make_fetcher(

@@ -20,6 +20,9 @@ from e2d.model import Serving
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log works."""
 
+STUCK_SECONDS = 600.0
+"""If the log is so far behind, other nodes expect a snapshot each minute again."""
+
 ELECTION_SECONDS = 15.0
 """For how long a writer goes on without quorum."""
 
@@ -37,8 +40,10 @@ def snapshot_interval(situation: Situation) -> float:
     """
     states = (each.state for each in situation.peers if each.state is not None)
     logs = (situation.observation.change_log, *(each.change_log for each in states))
+    lags = [_own_lag(situation.observation), *other_writers(situation).values()]
+    is_stuck = min(filter(None, lags), default=0) > STUCK_SECONDS
     policy = situation.policy
-    is_rare = policy.rare_snapshots and None not in logs
+    is_rare = policy.rare_snapshots and None not in logs and not is_stuck
     return RARE_INTERVAL if is_rare else policy.snapshot_interval
 
 

@@ -283,6 +283,9 @@ class IEtcdClient(Interface):
         :return: None if it is not known.
         """
 
+    async def auth_enabled() -> bool:
+        """Whether clients must log in. If so, etcd logs the call as a failed login."""
+
     async def hash_kv(revision: Revision | None) -> tuple[int, Revision]:
         """
         The hash of this member's keys, and its compact revision, where the hash begins.

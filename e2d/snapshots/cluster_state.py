@@ -5,11 +5,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 
-from attrs import frozen
+from attrs import define, field, frozen
 
 from e2d.archive.manifest import KeyHash
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import ClusterKeys, LastSnapshot
+from e2d.interfaces import IEtcdClient
 from e2d.model import EtcdMember, EtcdStatus, Revision
 
 
@@ -59,11 +60,24 @@ class ClusterState:
         return last.revision < self.revision - own_writes
 
 
-def digest_of_members(members: Sequence[EtcdMember], users: int | None) -> str:
-    """
-    Hash what can change without a new revision of etcd.
+@define(eq=False)
+class UsersWatch:
+    """Notices what can change without a new revision of etcd."""
 
-    :param users: the revision of users and roles; None if etcd does not say.
-    """
-    known = sorted((each.member_id, each.name, *each.peer_urls) for each in members)
-    return hashlib.sha256(repr((known, users)).encode()).hexdigest()[:16]
+    _client: IEtcdClient
+    _enabled_at: int | None = field(default=None, init=False)
+
+    async def digest(self, members: Sequence[EtcdMember]) -> str:
+        """
+        Hash the members, the revision of users and roles, and whether they count.
+
+        :raises EtcdError: etcd failed.
+        """
+        users = await self._client.auth_revision()
+        # To enable authentication needs a user, and does not raise that revision.
+        asks = users is not None and 1 < users != self._enabled_at
+        if asks and await self._client.auth_enabled():
+            self._enabled_at = users
+        known = sorted((each.member_id, each.name, *each.peer_urls) for each in members)
+        enabled = ("enabled",) if users and users == self._enabled_at else ()
+        return hashlib.sha256(repr((known, users, *enabled)).encode()).hexdigest()[:16]

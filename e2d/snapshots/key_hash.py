@@ -41,12 +41,13 @@ async def compare_keys(restored: IEtcdClient, manifest: Manifest | None) -> str 
     return await _compare(restored, manifest.key_hash, manifest.etcd_version)
 
 
-async def compare_replayed(restored: IEtcdClient, expected: KeyHash) -> str | None:
-    """Like `compare_keys`, for a hash that this node's member has just reported."""
-    status = await restored.status()
+async def compare_replayed(
+    restored: IEtcdClient, expected: KeyHash, version: str
+) -> str | None:
+    """Like `compare_keys`, for a hash that a member of this version has reported."""
     # The change log has the history that the cluster has compacted since the snapshot.
     await compact_up_to(restored, expected.compact_revision)
-    return await _compare(restored, expected, status.version)
+    return await _compare(restored, expected, version)
 
 
 async def _compare(

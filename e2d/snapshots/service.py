@@ -305,10 +305,9 @@ class SnapshotService(Service):
             return 0.0
         if age < self._interval:
             return min(self._interval, MAX_AGE_SECONDS) - age
-        # The log has neither users nor members.
-        is_logged = last.state == state.members_digest and (
-            age < self._logged_interval(last)
-        )
+        # The log has neither users nor members. Alerts wait for a success to follow.
+        is_due = last.state != state.members_digest or self._problem is not None
+        is_logged = not is_due and age < self._logged_interval(last)
         if (state.changed and not is_logged) or not await self._is_stored(last, state):
             return 0.0
         return min(self._interval, MAX_AGE_SECONDS - age)

@@ -77,7 +77,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import EtcdStatus, Revision, format_id
-from e2d.snapshots.cluster_state import ClusterState, digest_of_members
+from e2d.snapshots.cluster_state import ClusterState, UsersWatch
 from e2d.snapshots.copying import StreamCopy
 from e2d.snapshots.key_hash import hash_keys
 from e2d.snapshots.keys import SnapshotKeys
@@ -181,11 +181,13 @@ class SnapshotTaker:
     _nonce: Callable[[int], bytes]
     cannot_open: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
+    _users: UsersWatch = field(init=False)
     _unrecorded: _Unrecorded | None = field(default=None, init=False)
     _checked_folder: ClusterFolder | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.stalls = StallWatch(self._clock, self._store.url, STALL_SECONDS)
+        self._users = UsersWatch(self._client)
 
     async def read_state(self) -> ClusterState:
         """
@@ -242,7 +244,6 @@ class SnapshotTaker:
         page = await self._client.page(PREFIX, RANGE_END, _MAX_KEYS, None)
         # Read these after the linearizable read, when this member is up to date.
         members = await self._client.members_serializable()
-        users = await self._client.auth_revision()
         recorded = [each for each in page.items if each.key == SNAPSHOT]
         keys = read_keys((item.key, item.value) for item in page.items)
         recorded_at, unfound = recorded[0].mod_revision if recorded else 0, None
@@ -256,7 +257,7 @@ class SnapshotTaker:
             revision=page.revision,
             recorded_at=recorded_at,
             unfound=unfound,
-            members_digest=digest_of_members(members, users),
+            members_digest=await self._users.digest(members),
         )
 
     async def with_hash(self, state: ClusterState) -> ClusterState:

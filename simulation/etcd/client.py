@@ -195,6 +195,10 @@ class FakeEtcdClient:
         """This etcd has no users."""
         return 1
 
+    async def auth_enabled(self) -> bool:
+        """It has no authentication either."""
+        return False
+
     async def hash_kv(self, revision: Revision | None) -> tuple[int, Revision]:
         """As this member sees it."""
         await self._as_voter()

@@ -47,6 +47,11 @@ class IntervalTests(SynchronousTestCase):
         self.assertEqual(snapshot_interval(seeing(down, READY, third=None)), 60)
         self.assertEqual(snapshot_interval(seeing(WELL, None)), 60)
 
+    def test_stuck(self) -> None:
+        """A minute if the log is far behind, so that another node soon takes over."""
+        stuck = seeing(WELL, READY, second=ChangeLogState(1024))
+        self.assertEqual(snapshot_interval(stuck), 60)
+
     def test_set(self) -> None:
         """The configured one holds."""
         self.assertEqual(snapshot_interval(seeing(WELL, READY, policy=THREE)), 60)

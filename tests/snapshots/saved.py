@@ -141,6 +141,7 @@ class Saving:
     appointed: bool = True
     may_prune: bool = True
     off: float = 0.0
+    keys: SnapshotKeys = SnapshotKeys()
     is_logged: Callable[[object], bool] = lambda _last: False
 
     def __attrs_post_init__(self) -> None:
@@ -159,7 +160,7 @@ class Saving:
                 compression=Compression.NONE,
                 limit_rate=self.limit_rate,
             ),
-            keys=SnapshotKeys,
+            keys=lambda: self.keys,
             run_in_pool=at_once,
             wall_clock=self.wall_clock,
             nonce=random.randbytes,

@@ -7,7 +7,7 @@ from random import Random
 from tests.harness.clusters import FORMING, POLL, long
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import GatewayError
-from tests.harness.logged import LogCase
+from tests.harness.logged import PASSWORD, LogCase
 from tests.harness.restores import command
 from tests.harness.watching import until
 from tests.system.test_change_log import write_history
@@ -82,6 +82,29 @@ class DefaultTests(DrillCase):
     def await_drills_again(self, node):
         """Wait until one has passed since a failure."""
         until("it passes", lambda: not backups(node)["drill"]["problem"], FORMING, POLL)
+
+    def test_authentication_enabled(self, etcd) -> None:
+        """That changes no revision, but a restore must not be open to all."""
+        auth = {"user": "root", "password": PASSWORD}
+        _, node = self.one(etcd, snapshot=UNSET, auth=auth)
+        node.ctl("user", "add", f"root:{PASSWORD}")
+        node.ctl("user", "grant-role", "root", "root")
+        command(node, "snapshot", "save")
+        node.ctl("auth", "enable")
+        until("a snapshot follows", lambda: backups(node)["taken"] > 1, FORMING, POLL)
+        self.recover(node)
+        self.assertNotEqual(node.etcdctl("get", "first").code, 0)
+
+    def test_named_snapshot(self, etcd) -> None:
+        """It is fetched alone, or with its log up to a revision."""
+        _, node = self.one(etcd, snapshot=UNSET)
+        last = self.gateway.put("last", "x")
+        self.stored(last, node)
+        version = backups(node)["newest"]["version"]
+        said = command(node, "snapshot", "verify", version).err
+        self.assertIn(f"add --revision {last}", said)
+        self.assertEqual(self.fetch(node, version, f"--revision={last}")[1], last)
+        command(node, "snapshot", "verify", version, f"--revision={last + 1}", code=1)
 
     def test_early_compaction(self, etcd) -> None:
         """A flood that fills the quota several times over leaves no hole."""

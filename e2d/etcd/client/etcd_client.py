@@ -68,10 +68,11 @@ from e2d.model import (
 )
 from e2d.model.changes import Changes
 from e2d.rpc import methods
-from e2d.rpc.errors import is_compacted
+from e2d.rpc.errors import is_auth_disabled, is_compacted
 from e2d.rpc.methods import Fields, Method, Reply
 
 _MAX_PAGE = 10_000
+_NOBODY = "e2d asks whether authentication is enabled"
 _PROBE_KEY = b"/.e2d/"
 """The key that is read to prove quorum, whether it exists or not."""
 
@@ -197,6 +198,14 @@ class EtcdClient:
         except EtcdUnavailable:
             return None
         return metrics.revision
+
+    async def auth_enabled(self) -> bool:
+        """``Auth.Authenticate``, since ``AuthStatus`` would crash a member of 3.4."""
+        try:
+            await self._call(methods.AUTHENTICATE, {"name": _NOBODY, "password": "-"})
+        except EtcdRefused as refusal:
+            return not is_auth_disabled(refusal.message)
+        return True
 
     async def hash_kv(self, revision: Revision | None) -> tuple[int, Revision]:
         """``Maintenance.HashKV``; the compact revision is 0 before any compaction."""

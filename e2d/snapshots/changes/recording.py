@@ -160,6 +160,10 @@ class Recorder:
         await for_each(leases, ask, _LEASES_AT_ONCE)
         return ttls
 
+    def forget_keys(self) -> None:
+        """Read the key files again before the next segment."""
+        self._read_at = -inf
+
     async def _current_keys(self) -> tuple[DataKey | None, bytes | None]:
         """The data key and the signing key."""
         now = self._clock.seconds()

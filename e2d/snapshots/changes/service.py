@@ -41,6 +41,7 @@ from e2d.snapshots.changes.reading import name_of
 from e2d.snapshots.changes.recording import MAX_BACKLOG, Diverged, Gap, Recorder
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import NotReady, SnapshotTaker
 from e2d.status.report import ChangeLogReport
@@ -104,6 +105,7 @@ class ChangeLogService(Service):
     _writing_since: float = field(default=0.0, init=False)
     _position: Position | None = field(default=None, init=False)
     _stored: tuple[ClusterFolder, Mark] | None = field(default=None, init=False)
+    _stored_at: float = field(default=0.0, init=False)
     _idle: Mark | None = field(default=None, init=False)
     _gap: Position | None = field(default=None, init=False)
     _tidyings_left: int = field(default=_TIDYINGS, init=False)
@@ -162,7 +164,7 @@ class ChangeLogService(Service):
     def state(self) -> ChangeLogState:
         """What the other nodes hear. It stays the same while the log keeps up."""
         lag, bound = self.report().lag_seconds, ceil(self._interval) + 1
-        if lag is None:
+        if lag is None or self._position is None:
             return ChangeLogState()
         while bound < lag:
             bound *= 2
@@ -179,9 +181,13 @@ class ChangeLogService(Service):
         stored = self._stored
         return stored[1].revision if stored and stored[0] == folder else None
 
+    def _note_stored(self, folder: ClusterFolder, mark: Mark) -> None:
+        self._stored, self._stored_at = (folder, mark), self._clock.seconds()
+
     def _lag(self, stored: Mark) -> float:
         """A cluster that had no changes at the last tick is idle until the next one."""
-        age = max(0.0, (self._wall_clock() - stored.began_at).total_seconds())
+        age = (self._wall_clock() - stored.began_at).total_seconds()
+        age = max(age, self._clock.seconds() - self._stored_at)  # if that was set back
         return max(0.0, age - self._interval) if stored is self._idle else age
 
     # -- the three turns --------------------------------------------------------------
@@ -209,12 +215,12 @@ class ChangeLogService(Service):
 
     async def _tick(self) -> float:
         began, folder = self._clock.seconds(), self._folder()
-        if self._waiting is None:
-            self._waiting = await self._run_in_pool(self._spool.load)
-            self._repeaters["upload"].wake()
         if folder != self._writing:
             self._writing, self._writing_since = folder, began
             self._position = self._stored = self._gap = None
+        if self._waiting is None:
+            self._waiting = await self._run_in_pool(self._spool.load)
+            self._repeaters["upload"].wake()
         if folder is not None and not await self._record(folder):
             return 0.0
         return (
@@ -235,7 +241,8 @@ class ChangeLogService(Service):
         if mark.revision == start.revision:
             self._position = evolve(start, mark=mark)
             if not waiting and self._gap is None:
-                self._stored, self._idle = (folder, mark), mark
+                self._note_stored(folder, mark)
+                self._idle = mark
             return True
         try:
             spooled = await self._recorder.record(folder, start, mark)
@@ -277,7 +284,7 @@ class ChangeLogService(Service):
         del waiting[: len(segments)]
         self._tidyings_left = _TIDYINGS
         if self._writing == last.folder:
-            self._stored = last.folder, last.end.mark
+            self._note_stored(last.folder, last.end.mark)
         await self._run_in_pool(lambda: self._spool.remove(segments))
         return 0.0
 
@@ -300,15 +307,29 @@ class ChangeLogService(Service):
         if last.state != state.members_digest:
             await self._snapshots.save()
         elif self._tidyings_left:
-            if broken := await self._upkeep.tidy(state.folder, last.revision):
-                self._log.warn(
-                    "The change log in the snapshot store is broken, so a snapshot is"
-                    " taken: {reason}",
-                    reason=broken,
-                )
+            failure = None
+            try:
+                await self._upkeep.tidy(state.folder, last.revision)
+            except StoreError as error:  # the log must be examined all the same
+                failure = error
+            if why := await self._why_not_restorable(state, last):
+                self._log.warn("A snapshot is taken, because {why}", why=why)
                 await self._snapshots.save()
+            if failure is not None:
+                raise failure
             self._tidyings_left -= 1
         return UPKEEP_SECONDS
+
+    async def _why_not_restorable(
+        self, state: ClusterState, last: LastSnapshot
+    ) -> str | None:
+        if state.unfound is None and not await self._taker.is_stored(last, state):
+            return "the store does not have the one that the change log continues"
+        if state.unfound is None and await self._upkeep.keys_differ(last.name):
+            self._recorder.forget_keys()
+            return "the keys that encrypt or sign backups have changed"
+        broken = await self._upkeep.examine(state.folder, last.revision)
+        return broken and f"the change log in the store is broken: {broken}"
 
     # -- where the log goes on ---------------------------------------------------------
 
@@ -319,14 +340,15 @@ class ChangeLogService(Service):
         ]
         try:
             snapshot = _position_of(await self._last_snapshot(folder))
-            self._stored = self._stored or (folder, snapshot.mark)
+            if self._stored is None:
+                self._note_stored(folder, snapshot.mark)
             end = await self._upkeep.end_of(folder, snapshot.revision - MAX_BACKLOG)
         except (StoreError, SnapshotFailed):
             if spooled:
                 return spooled[-1]
             raise
         if end is not None and end.revision >= snapshot.revision:
-            self._stored = folder, end.mark
+            self._note_stored(folder, end.mark)
         ends = [each for each in (end, *spooled) if each is not None]
         return max(ends, key=lambda each: each.revision, default=snapshot)
 
@@ -400,15 +422,20 @@ class ChangeLogService(Service):
                 self._work["merge"].cancel()
             for each in idle:
                 await each
+            await self._upload_all()  # etcd may not answer any more
             with suppress(*_FAILURES):
                 while self._position and self._writing:
                     if await self._record(self._writing):
                         break
-                while self._waiting and not await self._upload():
-                    continue
+            await self._upload_all()
         finally:
             for work in self._work.values():
                 work.cancel()
+
+    async def _upload_all(self) -> None:
+        with suppress(*_FAILURES):
+            while self._waiting and not await self._upload():
+                continue
 
     def _explain(self, error: Exception) -> str:
         if isinstance(error, OSError):

@@ -51,9 +51,14 @@ class Spool:
         """Keep a segment."""
         with suppress(FileExistsError):
             os.mkdir(self.directory, 0o700)
-        with open(self._path(header), "wb", opener=_private) as file:
-            file.write(content)
-        return Spooled(header, len(content))
+        spooled = Spooled(header, len(content))
+        try:
+            with open(self._path(header), "wb", opener=_private) as file:
+                file.write(content)
+        except OSError:  # the next start would delete all that is behind it
+            self.remove([spooled])
+            raise
+        return spooled
 
     def read(self, segments: Sequence[Spooled]) -> bytes:
         """The content of an object that holds these."""

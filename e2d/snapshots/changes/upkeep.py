@@ -25,11 +25,13 @@ from e2d.archive.change_log import (
     spans_of,
 )
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.manifest import decode_manifest
+from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
 from e2d.archive.segments import Position, Segment
 from e2d.files import RunInPool
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, RemovalDenied
 from e2d.snapshots.changes.reading import LogReader, list_log, reaching
+from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import backups_after
 
@@ -47,7 +49,7 @@ class LogUpkeep:
     :param may_prune: whether old changes may be removed, which a pause forbids.
     :param keep: seconds for which each revision can be restored.
     :ivar weight: the revision of a snapshot, and the stored bytes of the log after it,
-        as of the last `tidy`.
+        as of the last `examine`.
     """
 
     _store: ISnapshotStore
@@ -57,7 +59,9 @@ class LogUpkeep:
     _may_prune: Callable[[], bool]
     _keep: float
     weight: tuple[int, int] = field(default=(0, 0), init=False)
-    _denied: bool = field(default=False, init=False)
+    _denied_at: int | None = field(default=None, init=False)
+    _known_keys: object = field(default=None, init=False, repr=False)
+    _compared: str | None = field(default=None, init=False)
     _damaged: dict[LogName, str] = field(factory=dict, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
@@ -73,19 +77,40 @@ class LogUpkeep:
             return None
         return last[0].header.end
 
-    async def tidy(self, folder: ClusterFolder, snapshot: int) -> str | None:
+    async def keys_differ(self, snapshot: str) -> bool:
+        """Whether the configured keys are others than before, or than a snapshot's."""
+        keys = await self._run_in_pool(self._keys)
+        names = [each.name for each in keys.recipients]
+        before, self._known_keys = self._known_keys, (names, keys.signing_key)
+        if before not in (None, self._known_keys):
+            self._compared = None
+            return True
+        if self._compared != snapshot:
+            content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
+            try:
+                manifest = decode_manifest(content, keys.signing_keys[:1])
+            except ArchiveError:
+                return True
+            if names != [each.get("for") for each in manifest.keys]:
+                return True
+            self._compared = snapshot
+        return False
+
+    async def tidy(self, folder: ClusterFolder, snapshot: int) -> None:
         """
         Merge and remove what is due.
 
         :param snapshot: the revision of the newest one.
-        :return: why the log behind that snapshot cannot be restored; None if it can.
         """
         # Where nothing may be deleted, a merge would only add objects.
-        if not self._denied:
+        if self._denied_at != snapshot:
             try:
                 await self._reduce(folder, await _oldest(self._store, folder))
-            except RemovalDenied:
-                self._denied = True
+            except RemovalDenied:  # until the next snapshot
+                self._denied_at = snapshot
+
+    async def examine(self, folder: ClusterFolder, snapshot: int) -> str | None:
+        """Why the log after a snapshot's revision cannot be restored, or None."""
         listed = await list_log(self._store, folder, snapshot)
         chain = chain_from(listed, snapshot)
         self.weight = snapshot, sum(each.bytes_after(snapshot) for each in chain)

@@ -247,7 +247,9 @@ class DrillService(Service):
         report(JobProgress("hashing the keys"))
         state = await self._snapshots.hashed_state()
         last, expected = state.last_snapshot, state.key_hash
-        name = None if last is None else SnapshotName.parse(last.name)
+        # With other users than the cluster, it might refuse this node's login.
+        fits = last is not None and last.state == state.members_digest
+        name = SnapshotName.parse(last.name) if last and fits else None
         if name is None or expected is None:
             return None
         # After a gap, the log goes on only behind a new snapshot.
@@ -256,7 +258,7 @@ class DrillService(Service):
             return None
         self._newest = last
         try:
-            result = await drill.run_logged(name, expected, report)
+            result = await drill.run_logged(name, state, report)
         except JobFailed:
             if await self._snapshots.still_has_last(state):
                 raise

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
+from functools import partial
 from typing import Any, TypeVar
 
 from attrs import frozen
@@ -13,7 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import KeyHash, decode_manifest, mark_drilled
+from e2d.archive.manifest import decode_manifest, mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.cluster.etcd_keys import DRILL
 from e2d.cluster.wording import duration_text
@@ -28,6 +29,7 @@ from e2d.interfaces import (
 )
 from e2d.model import JobProgress, Revision, SnapshotSource
 from e2d.services import Repeater
+from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.compacting import shrink
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
@@ -110,15 +112,20 @@ class Drill:
         return await self._within_limits(name.version, find_and_try())
 
     async def run_logged(
-        self, name: SnapshotName, expected: KeyHash, report: ReportProgress
+        self, name: SnapshotName, state: ClusterState, report: ReportProgress
     ) -> DrillResult:
-        """`run` a drill on a snapshot and the change log, up to a hash's revision."""
+        """`run` a drill on a snapshot and the change log, up to a state's hash."""
+        expected = state.key_hash
+        assert expected is not None
+        compare = partial(
+            compare_replayed, expected=expected, version=state.status.version
+        )
 
         async def find_and_try() -> DrillResult:
             fetcher = await self._fetcher()
             source = SnapshotSource.up_to(str(name), expected.revision)
             backup = await fetcher.named(source.name)
-            return await self._try(fetcher, backup, report, expected)
+            return await self._try(fetcher, backup, report, compare)
 
         return await self._within_limits(name.version, find_and_try())
 
@@ -222,7 +229,7 @@ class Drill:
         fetcher: SnapshotFetcher,
         backup: Backup,
         report: ReportProgress,
-        expected: KeyHash | None = None,
+        compare: Callable[[IEtcdClient], Awaitable[str | None]] | None = None,
     ) -> DrillResult:
         total = None if backup.manifest is None else backup.manifest.snapshot_bytes
 
@@ -255,8 +262,8 @@ class Drill:
                 report(JobProgress(f"verifying the restored keys of {backup.title}"))
                 not_compared = await (
                     compare_keys(client, backup.manifest)
-                    if expected is None
-                    else compare_replayed(client, expected)
+                    if compare is None
+                    else compare(client)
                 )
                 too_large = await self._try_out(client, backup)
             if too_large is not None:
