@@ -8,7 +8,7 @@ from tests.harness.clusters import FORMING, POLL, long
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import GatewayError
 from tests.harness.logged import PASSWORD, LogCase
-from tests.harness.restores import command
+from tests.harness.restores import command, newest_version
 from tests.harness.watching import until
 from tests.system.test_change_log import write_history
 
@@ -100,7 +100,7 @@ class DefaultTests(DrillCase):
         _, node = self.one(etcd, snapshot=UNSET)
         last = self.gateway.put("last", "x")
         self.stored(last, node)
-        version = backups(node)["newest"]["version"]
+        version = newest_version(node)
         said = command(node, "snapshot", "verify", version).err
         self.assertIn(f"add --revision {last}", said)
         self.assertEqual(self.fetch(node, version, f"--revision={last}")[1], last)

@@ -179,8 +179,9 @@ class LogUpkeep:
         upload, end = await self._store.upload(str(name), size), 0
         try:
             for each in parts:
-                content, end = await self._content(reader, each, end)
-                await upload.write(content)
+                segments, end = await self._content(reader, each, end)
+                while segments:
+                    await upload.write(segments.popleft())
             await upload.complete()
         except BaseException as error:
             await upload.abort()
@@ -191,13 +192,13 @@ class LogUpkeep:
 
     async def _content(
         self, reader: LogReader, part: LogObject, after: int
-    ) -> tuple[bytes, int]:
+    ) -> tuple[deque[bytes], int]:
         """A part's segments that reach beyond a revision, and the last revision."""
 
-        def consume(source: BlockingReader) -> bytes:
+        def consume(source: BlockingReader) -> deque[bytes]:
             pieces = iter(lambda: source.read(_PIECE_BYTES), b"")
             segments = reader.segments(part.name, pieces)
-            return b"".join(
+            return deque(
                 e.head + e.payload for e in segments if e.header.end.revision > after
             )
 
