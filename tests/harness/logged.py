@@ -4,7 +4,6 @@ import json
 import os
 from pathlib import Path
 
-from e2d.archive.bbolt import open_database
 from tests.harness.clusters import FORMING
 from tests.harness.load import Gateway
 from tests.harness.restores import RestoreTestCase, command, lose, start
@@ -14,13 +13,6 @@ from tests.harness.watching import until
 
 LOGGED = {"interval": "1h", "continuous": {"enabled": True}}
 PASSWORD = "not a secret"
-
-
-def rows(path, bucket):
-    """The rows of a bucket in a snapshot."""
-    content = Path(path).read_bytes()
-    database = open_database(lambda at, size: content[at : at + size], whole=True)
-    return list(database.pairs(bucket))
 
 
 class LogCase(RestoreTestCase):

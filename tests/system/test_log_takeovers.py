@@ -13,7 +13,8 @@ from random import Random
 
 from tests.harness.children import freeze, thaw
 from tests.harness.clusters import FORMING, KEY, long
-from tests.harness.logged import LOGGED, LogCase, rows
+from tests.harness.histories import rows
+from tests.harness.logged import LOGGED, LogCase
 from tests.harness.s3_proxy import hang, refuse
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.steady import SteadyWriter
