@@ -118,7 +118,7 @@ class Database:
         value = self._find_bucket(bucket)
         if value is not None:
             for item in self._walk(self._bucket(value), 0, None, containing):
-                if not item.is_bucket and containing in item.value:
+                if not item.is_bucket:
                     yield item.key, item.value
 
     def last_key(self, bucket: bytes) -> bytes | None:
@@ -208,7 +208,7 @@ class Database:
         The pairs in the tree below a page.
 
         :param wanted: search only the subtree that has this key; None for all.
-        :param containing: leaves without these bytes are skipped.
+        :param containing: values without these bytes are skipped.
         """
         if depth > _MAXIMUM_DEPTH:
             raise BboltError("the database's tree of pages is too deep")
@@ -217,7 +217,7 @@ class Database:
         _, flags, count, _ = PAGE.unpack_from(page)
         if flags & LEAF_PAGE:
             if containing in page:
-                yield from _leaf(page, count)
+                yield from _leaf(page, count, containing)
         elif flags & BRANCH_PAGE:
             for child in _children(page, count, wanted):
                 yield from self._walk(self._page(child), depth + 1, wanted, containing)
@@ -256,14 +256,19 @@ def _slice(page: bytes, start: int, size: int) -> bytes:
     return page[start : start + size]
 
 
-def _leaf(page: bytes, count: int) -> Iterator[_Pair]:
-    for index in range(count):
-        at = PAGE.size + index * LEAF_ELEMENT.size
-        element = _slice(page, at, LEAF_ELEMENT.size)
-        flags, position, key_size, value_size = LEAF_ELEMENT.unpack(element)
-        key = _slice(page, at + position, key_size)
-        value = _slice(page, at + position + key_size, value_size)
-        yield _Pair(key, value, bool(flags & BUCKET_VALUE))
+def _leaf(page: bytes, count: int, containing: bytes) -> Iterator[_Pair]:
+    """The pairs whose values have these bytes. The others are not copied."""
+    step, size = LEAF_ELEMENT.size, len(page)
+    elements = LEAF_ELEMENT.iter_unpack(_slice(page, PAGE.size, count * step))
+    at = PAGE.size
+    for flags, position, key_size, value_size in elements:
+        start = at + position + key_size
+        if (end := start + value_size) > size:
+            raise BboltError("an element extends beyond its database page")
+        if page.find(containing, start, end) >= 0:
+            key = page[start - key_size : start]
+            yield _Pair(key, page[start:end], bool(flags & BUCKET_VALUE))
+        at += step
 
 
 def _children(page: bytes, count: int, wanted: bytes | None) -> list[int]:

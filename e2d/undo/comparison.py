@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from enum import Enum
+from enum import StrEnum
 from typing import NamedTuple
 
 from e2d.cluster.etcd_keys import PREFIX, VOLATILE
@@ -18,7 +18,7 @@ CREATE TABLE gone (lease INTEGER PRIMARY KEY);
 """In the past, a value of NULL is a key that had been deleted."""
 
 
-class Kind(Enum):
+class Kind(StrEnum):
     """What has happened to a key since."""
 
     DELETED = "deleted"

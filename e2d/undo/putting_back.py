@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from enum import Enum
+from enum import StrEnum
 from itertools import chain
 
 from attrs import define, field, frozen
@@ -67,7 +67,7 @@ _TOO_LARGE = ("request is too large", "message larger than max")
 _NO_LEASE = "requested lease not found"
 
 
-class Fate(Enum):
+class Fate(StrEnum):
     """What a restore does with a key that differs."""
 
     PUT_BACK = "put_back"
