@@ -1,15 +1,24 @@
 """What tests of ``e2d keys history``, ``diff`` and ``restore`` share."""
 
 import json
+import re
+import shlex
 from base64 import b64decode, b64encode
 
+from tests.harness.load import Gateway
 from tests.harness.logged import LogCase
 from tests.harness.restores import command
+from tests.harness.watching import until
 
 
 def b64(data):
     """As etcd's gateway takes bytes."""
     return b64encode(data).decode()
+
+
+def numbered(count, value=b""):
+    """So many keys of ``/k/``, each with a value of its own."""
+    return {b"/k/%05d" % number: b"%d" % number + value for number in range(count)}
 
 
 class UndoCase(LogCase):
@@ -18,6 +27,35 @@ class UndoCase(LogCase):
     def begin(self, etcd, **options):
         """The options are those of `LogCase.one`."""
         self.cluster_, self.node = self.one(etcd, **options)
+
+    def begin_without_log(self, etcd):
+        """It has its first snapshot."""
+        off = {"interval": "1h", "continuous": {"enabled": False}}
+        self._serve(etcd, {}, snapshot=self.directory() | off)
+        until("it has a snapshot", lambda: any(self.store.glob("*/*/head.json")))
+
+    def begin_without_store(self, etcd, **keys):
+        """The keys are of the section ``etcd``."""
+        self._serve(etcd, keys)
+
+    def _serve(self, etcd, keys, **others):
+        cluster = self.cluster(etcd, requiredClusterSize=1, discovery=None, **others)
+        self.node = cluster.add("n1")
+        self.gateway = Gateway(self.node.client)
+        self.addCleanup(self.gateway.close)
+        self.restart_with(**keys)
+
+    def restart_with(self, **keys):
+        """Change keys of the section ``etcd``."""
+        if self.node.alive:
+            self.node.stop()
+        self.gateway.close()
+        self.node.configure(etcd=self.node.keys["etcd"] | keys)
+        self.node.serve()
+
+    def advised(self, text, name):
+        """The words of a command in some output."""
+        return shlex.split(re.search(f"e2d keys ({name} .*)", text)[1])
 
     def keys(self, *words, code=0):
         """Run one of the commands."""

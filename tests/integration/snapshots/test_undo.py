@@ -1,8 +1,5 @@
 """A wrong delete is found and undone, while the cluster serves."""
 
-import re
-import shlex
-
 from tests.harness.lines import on_newest_line
 from tests.harness.undoing import UndoCase
 
@@ -14,23 +11,13 @@ ORDERS[b"/orders/\x1b[2J\xff"] = b"\x00\x1b"
 class UndoTests(UndoCase):
     """The commands as the manual gives them."""
 
-    def advised(self, text, name):
-        """The words of a command in some output."""
-        return shlex.split(re.search(f"e2d keys ({name} .*)", text)[1])
-
     def test_wrong_delete(self, etcd) -> None:
-        """From the cluster and from the store; and then the undo is undone."""
+        """From the store; and then the undo is undone from the cluster."""
         self.begin(etcd)
         self.write(ORDERS)
         deleted = self.delete(b"/orders/")
         since = {b"/orders/001": b"again", b"/orders/new": b"new"}
         self.write(since)
-        planned = self.told(
-            "restore", "--prefix=/orders/", f"--revision={deleted - 1}", "--dry-run"
-        )
-        self.assertEqual(
-            (planned["source"], planned["counts"]["put_back"]), ("cluster", 300)
-        )
         self.compact()
 
         history = self.keys("history", "--prefix", "/orders/").out
@@ -45,5 +32,6 @@ class UndoTests(UndoCase):
             "restore", "--prefix=/orders/", f"--revision={deleted - 1}", "--yes"
         )
         self.assertEqual(self.content(b"/orders/"), ORDERS | since)
-        self.keys(*self.advised(done.out, "restore"), "--yes")
+        undone = self.keys(*self.advised(done.out, "restore"), "--yes")
+        self.assertIn("from the cluster", undone.err)
         self.assertEqual(self.content(b"/orders/"), since)
