@@ -108,13 +108,20 @@ def print_history(
         left_out = f"{count - len(shown):,} earlier changes are not shown: see --limit."
         lines.append(Line(left_out))
     if deletes:
-        top = deletes[0]
-        said = f"The largest delete ({_keys(top.deletes)}) begins at revision"
-        lines += [
-            Line(f"{said} {top.revision}. To see what is gone, run"),
-            Line(f"  {diff(top.revision - 1)}"),
-        ]
+        lines += _advice(deletes[0], diff)
     print_lines(lines)
+
+
+def _advice(top: Entry, diff: Callable[[int], str]) -> Iterator[Line]:
+    said = f"The largest delete ({_keys(top.deletes)}) begins at revision"
+    yield Line(f"{said} {top.revision}. To see what is gone, run")
+    yield Line(f"  {diff(top.revision - 1)}")
+    if top.key.startswith(b"/registry/"):
+        # A namespace that comes back with its deletionTimestamp is deleted again.
+        yield Line(
+            "For Kubernetes that may be too late: see the manual's page kubernetes.",
+            Tone.CAUTION,
+        )
 
 
 def _source_lines(reader: HistoryReader, missing: Iterable[Span]) -> Iterator[Line]:

@@ -1,0 +1,180 @@
+"""Runs the control plane of Kubernetes on loopback, on any etcd. It has no kubelets."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from base64 import b64encode
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from tests.harness.children import dying_with_parent
+from tests.harness.cluster_node import Tls
+from tests.harness.ports import free_ports
+from tests.harness.watching import until
+from tests.packaging.tree import ROOT
+
+__all__ = ["SETTLING", "Kubernetes", "kubernetes_missing"]
+
+SETTLING = 240.0
+"""Seconds: the longest that a start may take, or the controllers to do something."""
+
+_PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kubectl")
+_PATH = f"{ROOT / 'build/kubernetes/bin'}:{os.environ['PATH']}"
+
+
+def kubernetes_missing() -> str | None:
+    """Why tests of Kubernetes are skipped."""
+    found = all(shutil.which(each, path=_PATH) for each in _PROGRAMS)
+    return None if found else "no Kubernetes: run scripts/fetch-kubernetes"
+
+
+class Kubernetes:
+    """
+    An API server and its clients. Their logs are in the directory.
+
+    :param directory: is made.
+    :ivar variables: the environment in which kubectl knows this server and no other.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        directory.mkdir()
+        self._directory = directory
+        self._tls = Tls.make(directory)
+        [self._port] = free_ports(1)
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        token = os.urandom(16).hex()
+        (directory / "tokens").write_text(f"{token},admin,admin,system:masters\n")
+        server = {
+            "server": f"https://127.0.0.1:{self._port}",
+            "certificate-authority": str(directory / "ca.crt"),
+        }
+        self._config = self._write(
+            "kubeconfig",
+            clusters=[{"name": "test", "cluster": server}],
+            users=[{"name": "admin", "user": {"token": token}}],
+            contexts=[{"name": "it", "context": {"cluster": "test", "user": "admin"}}],
+            **{"current-context": "it"},
+        )
+        self.variables = {
+            "KUBECONFIG": self._config,
+            "HOME": str(directory),
+            "PATH": _PATH,
+        }
+        self.replace_encryption_key()
+
+    def replace_encryption_key(self) -> None:
+        """From its next start on, the API server has only a new key for Secrets."""
+        key = {
+            "name": os.urandom(4).hex(),
+            "secret": b64encode(os.urandom(32)).decode(),
+        }
+        providers = [{"secretbox": {"keys": [key]}}]
+        self._encryption = self._write(
+            "encryption",
+            apiVersion="apiserver.config.k8s.io/v1",
+            kind="EncryptionConfiguration",
+            resources=[{"resources": ["secrets"], "providers": providers}],
+        )
+
+    def serve(self, endpoints: Sequence[str], tls: Tls | None, *flags: str) -> None:
+        """
+        Start the API server, which encrypts Secrets, and wait until it is ready.
+
+        :param endpoints: of etcd, as ``host:port``.
+        :param tls: of etcd.
+        """
+        own, scheme = self._directory, "http" if tls is None else "https"
+        if tls is not None:
+            flags += (
+                f"--etcd-cafile={tls.directory / 'ca.crt'}",
+                f"--etcd-certfile={tls.directory / 'leaf.crt'}",
+                f"--etcd-keyfile={tls.directory / 'leaf.key'}",
+            )
+        process = self.start(
+            "kube-apiserver",
+            f"--etcd-servers={','.join(f'{scheme}://{each}' for each in endpoints)}",
+            "--bind-address=127.0.0.1",
+            "--advertise-address=127.0.0.1",
+            "--endpoint-reconciler-type=none",  # the others refuse loopback
+            f"--secure-port={self._port}",
+            f"--tls-cert-file={own / 'leaf.crt'}",
+            f"--tls-private-key-file={own / 'leaf.key'}",
+            f"--token-auth-file={own / 'tokens'}",
+            "--authorization-mode=RBAC",
+            f"--service-account-issuer=https://127.0.0.1:{self._port}",
+            f"--service-account-key-file={own / 'leaf.crt'}",
+            f"--service-account-signing-key-file={own / 'leaf.key'}",
+            "--service-cluster-ip-range=10.96.0.0/16",
+            f"--encryption-provider-config={self._encryption}",
+            *flags,
+        )
+
+        def ready() -> bool:
+            assert process.poll() is None, self.output("kube-apiserver")[-4000:]
+            return self.attempt("get", "--raw=/readyz").returncode == 0
+
+        until("the API server is ready", ready, SETTLING, 1.0)
+
+    def control(self) -> None:
+        """Start the default controllers."""
+        self.start(
+            "kube-controller-manager",
+            f"--kubeconfig={self._config}",
+            "--secure-port=0",
+            "--leader-elect=false",
+            f"--root-ca-file={self._directory / 'ca.crt'}",
+            f"--flex-volume-plugin-dir={self._directory / 'plugins'}",
+        )
+
+    def start(self, program: str, *words: str) -> subprocess.Popen[bytes]:
+        """Start one of the programs. Only one of each runs in this way."""
+        assert program not in self._processes
+        with (self._directory / f"{program}.log").open("ab") as log:
+            self._processes[program] = subprocess.Popen(
+                dying_with_parent([program, *words]),
+                env=self.variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+        return self._processes[program]
+
+    def output(self, program: str) -> str:
+        """What it has printed."""
+        return (self._directory / f"{program}.log").read_text()
+
+    def stop(self, program: str) -> None:
+        """Kill it."""
+        with self._processes.pop(program) as process:
+            process.kill()
+
+    def close(self) -> None:
+        """Kill all."""
+        for each in list(self._processes):
+            self.stop(each)
+
+    def attempt(self, *words: str, given: str = "") -> subprocess.CompletedProcess[str]:
+        """Run kubectl, which reads what is given."""
+        return subprocess.run(
+            ["kubectl", *words],
+            env=self.variables,
+            input=given,
+            capture_output=True,
+            text=True,
+            timeout=SETTLING,
+            check=False,
+        )
+
+    def kubectl(self, *words: str, given: str = "") -> str:
+        """The same, but it has to succeed; what it printed."""
+        done = self.attempt(*words, given=given)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def _write(self, name: str, **document: Any) -> str:  # noqa: ANN401 - JSON
+        (path := self._directory / name).write_text(json.dumps(document))
+        return str(path)

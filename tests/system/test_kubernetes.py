@@ -1,0 +1,250 @@
+"""A real Kubernetes loses objects, and the commands of its page bring them back."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from tests.harness.clusters import long
+from tests.harness.kubernetes import SETTLING, Kubernetes, kubernetes_missing
+from tests.harness.logged import LOGGED, LogCase
+from tests.harness.manual import Reader, shell_of
+from tests.harness.restores import command
+from tests.harness.watching import until
+
+SHOP = """
+apiVersion: v1
+kind: Secret
+metadata: {name: password}
+stringData: {word: swordfish}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: NodePort, selector: {app: web}, ports: [{port: 80}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: web}]}
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: disk}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  persistentVolumeReclaimPolicy: Retain
+  csi: {driver: none.example.com, volumeHandle: disk}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: widgets, kind: Widget}
+  versions:
+  - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+"""
+WIDGET = "apiVersion: example.com/v1\nkind: Widget\nmetadata: {name: one}\n"
+PRICE = """---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{name: price-{0:02}, labels: {{kind: price}}}}
+data: {{cents: "{0}"}}
+"""
+KINDS = "configmaps,secrets,services,deployments,replicasets,pods,pvc,widgets"
+CONTROLLERS = "kube-controller-manager"
+
+
+@long
+class KubernetesTests(LogCase):
+    """Three nodes with TLS serve an API server, which has a namespace ``shop``."""
+
+    if kubernetes_missing():
+        skip = kubernetes_missing()
+
+    def setUp(self) -> None:
+        """As with kubeadm, e2d does not compact."""
+        self.certificates = self.tls()
+        self.nodes = self.backed_up(
+            tls=self.certificates,
+            snapshot={**self.directory(), **LOGGED},
+            compactionInterval="0s",
+        ).found()
+        self.node = self.nodes[0]
+        self.stored(self.revision(), *self.nodes)
+        self.kube = Kubernetes(Path(self.mktemp()).absolute())
+        self.addCleanup(self.kube.close)
+        self.serve()
+        self.shop("create", "namespace", "shop")
+
+    def serve(self) -> None:
+        """Start the API server."""
+        self.kube.serve([each.endpoint for each in self.nodes], self.certificates)
+
+    def shop(self, *words: str, given: str = "") -> str:
+        """Run kubectl in the namespace."""
+        return self.kube.kubectl("--namespace=shop", *words, given=given)
+
+    def await_field(self, name: str, path: str, value: str) -> None:
+        """Wait until an object has a value."""
+        wanted = f"--for=jsonpath={{{path}}}={value}"
+        self.shop("wait", name, wanted, f"--timeout={SETTLING}s")
+
+    def objects(self, kinds: str) -> dict[str, Any]:
+        """What the objects of the namespace are, by kind and name."""
+        items = json.loads(self.shop("get", kinds, "--output=json"))["items"]
+        for each in items:
+            del each["metadata"]["resourceVersion"]
+            each.pop("status", None)
+        return {f"{e['kind']}/{e['metadata']['name']}": e for e in items}
+
+    def revision(self) -> int:
+        """Write a key, and return its revision."""
+        answer = json.loads(self.node.ctl("put", "mark", "x", "-w", "json"))
+        return int(answer["header"]["revision"])
+
+    def compact(self) -> None:
+        """Leave the past to the backups."""
+        self.stored(revision := self.revision(), *self.nodes)
+        self.node.ctl("compact", "--physical", str(revision))
+
+    def typed(self, line: str) -> subprocess.CompletedProcess[str]:
+        """A shell on the node, which keeps what was last printed."""
+        done = shell_of(self.node)(line)
+        self.printed = done.stdout
+        return done
+
+    def test_objects(self) -> None:
+        """A running watch sees them return. What was made meanwhile is untouched."""
+        reader = Reader(self, "kubernetes", slice(1))
+        self.shop("create", "-f-", given="".join(map(PRICE.format, range(1, 13))))
+        before = self.objects("configmaps")
+        watch = self.kube.start(
+            "kubectl", "get", "configmaps", "-n=shop", "-w", "--output-watch-events"
+        )
+
+        def seen(event: str) -> list[str]:
+            return re.findall(rf"{event} +(\S+)", self.kube.output("kubectl"))
+
+        until("kubectl watches", lambda: len(seen("ADDED")) == len(before), SETTLING)
+        self.shop("delete", "configmaps", "--selector=kind=price")
+        self.shop("create", "-f-", given=PRICE.format(13))
+        made = self.objects("configmaps")
+        raw = ("get", "/registry/configmaps/shop/price-13", "-w", "json")
+        untouched = json.loads(self.node.ctl(*raw))["kvs"]
+        self.compact()
+
+        self.typed("e2d keys history --prefix /registry/configmaps/shop/")
+        [reader.blanks["REVISION"]] = re.findall(r"--revision (\d+)", self.printed)
+        reader.type_next(self.typed)
+        self.assertIn("from the backups", self.printed)
+
+        names = [f"price-{number:02}" for number in range(1, 13)]
+        until("it sees them", lambda: seen("ADDED") == [*names, "price-13", *names])
+        self.assertEqual((seen("DELETED"), seen("MODIFIED")), (names, []))
+        self.assertIsNone(watch.poll())
+        self.assertEqual(self.objects("configmaps"), {**before, **made})
+        self.assertEqual(json.loads(self.node.ctl(*raw))["kvs"], untouched)
+
+    def fill(self) -> dict[str, Any]:
+        """Start the controllers, and make objects of many kinds."""
+        self.kube.control()
+        self.shop("create", "-f-", given=SHOP)
+        self.shop("wait", "crd/widgets.example.com", "--for=condition=Established")
+        self.shop("create", "-f-", given=WIDGET)
+        self.await_field("deployment/web", ".status.replicas", "2")
+        self.await_field("pvc/data", ".status.phase", "Bound")
+        return self.objects(KINDS)
+
+    def test_namespace(self) -> None:
+        """All its objects return as they were, and no others."""
+        before = self.fill()
+        self.kube.kubectl("create", "configmap", "elsewhere")
+        self.shop("delete", "namespace", "shop")
+        self.await_field("pv/disk", ".status.phase", "Released")
+        self.assertEqual(self.objects(KINDS), {})
+        self.kube.kubectl("delete", "configmap", "elsewhere")
+        self.restore_namespace(before)
+        self.assertNotIn("elsewhere", self.kube.kubectl("get", "configmaps"))
+
+    def test_terminating_namespace(self) -> None:
+        """A delete that waits for a finalizer is called off."""
+        held = {"name": "held", "finalizers": ["example.com/hold"]}
+        made = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": held}
+        self.shop("create", "-f-", given=json.dumps(made))
+        before = self.fill()
+        self.shop("delete", "namespace", "shop", "--wait=false")
+        waits = "--for=condition=NamespaceFinalizersRemaining"
+        self.shop("wait", "namespace/shop", waits, f"--timeout={SETTLING}s")
+        marked = self.objects(KINDS)["ConfigMap/held"]
+        self.assertIn("deletionTimestamp", marked["metadata"])
+        self.restore_namespace(before, "--overwrite")
+
+    def restore_namespace(self, before: dict[str, Any], *options: str) -> None:
+        """Follow the page. The controllers have to keep the objects, and use them."""
+        reader = Reader(self, "kubernetes", slice(1, None))
+        self.kube.stop(CONTROLLERS)
+        self.compact()
+        reader.type_next(self.typed)
+        revision = str(int(re.findall(r"revision (\d+)", self.printed)[0]) - 1)
+        reader.blanks["REVISION"] = revision
+        reader.type_next(self.typed)
+        reader.blanks["REVISION"] = " ".join([revision, *options])
+        reader.type_next(self.typed)
+        self.assertEqual(self.objects(KINDS), before)
+
+        # The garbage collector is at work when it has deleted an orphan.
+        self.shop("create", "-f-", given=PRICE.format(1))
+        owner = {"apiVersion": "v1", "kind": "Secret", "name": "none", "uid": "none"}
+        orphan = json.dumps({"metadata": {"ownerReferences": [owner]}})
+        self.shop("patch", "configmap/price-01", f"--patch={orphan}")
+        self.kube.control()
+        self.shop(
+            "wait", "configmap/price-01", "--for=delete", f"--timeout={SETTLING}s"
+        )
+        self.await_field("pv/disk", ".status.phase", "Bound")
+        address = before["Service/web"]["spec"]["clusterIP"]
+        until(
+            "the address is allocated",
+            lambda: f"/{address}\n" in self.shop("get", "ipaddresses", "-o=name"),
+            SETTLING,
+            1.0,
+        )
+        self.assertEqual(self.objects(KINDS), before)
+        self.shop("scale", "deployment/web", "--replicas=3")
+        self.await_field("deployment/web", ".status.replicas", "3")
+
+    def test_secret_without_its_key(self) -> None:
+        """Lists of Secrets fail until the restore is undone."""
+        self.shop("create", "secret", "generic", "password", "--from-literal=a=b")
+        revision = self.revision()
+        self.shop("delete", "secret", "password")
+        self.kube.stop("kube-apiserver")
+        self.kube.replace_encryption_key()
+        self.serve()
+
+        words = ("/registry/secrets/shop/password", f"--revision={revision}")
+        done = command(self.node, "keys", "restore", *words, "--yes", "--json")
+
+        def lists() -> bool:
+            return self.kube.attempt("get", "secrets", "-A").returncode == 0
+
+        until("lists fail", lambda: not lists(), SETTLING, 1.0)
+        self.assertEqual(self.typed(json.loads(done.out)["undo"]).returncode, 0)
+        until("lists work", lists, SETTLING, 1.0)
