@@ -123,3 +123,15 @@ class TableTests(UndoCase):
         self.assertEqual((users.all(), first.id), ([first], 1))
         self.restore("--overwrite")
         self.assert_whole(users, self.rows)
+
+    @long
+    def test_only_indexes(self, etcd) -> None:
+        """Entries that come back without their rows lack the rows' revisions."""
+        self.begin_without_store(etcd)
+        self.fill()
+        self.delete(b"/e2db/app/tables/User/index/")
+        self.restore()
+        with self.assertRaises(e2db.Conflict), self.db.transaction() as transaction:
+            users = transaction.table(self.users)
+            users.update(users.where(self.users.email == "u0").one(), age=9)
+        self.assert_whole(self.db.table(User, version=2), self.rows)
