@@ -1,6 +1,9 @@
 """
 What a total loss costs under steady writes, and whether the metric says so.
 
+A restored cluster has no backup of its own before its first snapshot, and a loss then
+costs more. Each round prints how long that lasted, and begins after it.
+
 ``E2D_LOSSES`` is the number of rounds, and ``E2D_SEED`` chooses their moments.
 """
 
@@ -8,14 +11,14 @@ import os
 import re
 import signal
 import time
-from math import isinf
 from random import Random
 
-from tests.harness.clusters import long
+from tests.harness.clusters import FORMING, long
 from tests.harness.lines import newest
 from tests.harness.logged import LogCase
 from tests.harness.restores import lose, start
 from tests.harness.steady import SteadyWriter, meanwhile
+from tests.harness.watching import until
 
 ROUNDS = int(os.environ.get("E2D_LOSSES", "20"))
 
@@ -23,7 +26,7 @@ MOST_LOST = 1.5
 TICK = 1.0
 
 LIFE = 10.0
-"""A cluster is lost within so many seconds of the first write that it has taken."""
+"""A cluster is lost within so many seconds after its first write was stored."""
 
 _LAG = re.compile(r"^e2d_backup_lag_seconds (\S+)$", re.MULTILINE)
 
@@ -68,13 +71,14 @@ class LossWindowTests(LogCase):
 
     def round(self, nodes, writer, first, life):
         """
-        Lose the cluster, so many seconds after its first write, and await the next.
+        Lose the cluster, so many seconds after its log began, and await the next.
 
         :return: the loss, the errors of the metric, and the next cluster's first write.
         """
         samples, before = [], writer.keys()
         with meanwhile(lambda: self.sample(nodes, samples), 0.2):
-            time.sleep(max(0.0, first.answered + life - time.perf_counter()))
+            until("the log begins", lambda: self.watched.arrival(first), FORMING, 0.05)
+            time.sleep(life)
             killed = kill_at_once(nodes)
         lose(*nodes)
         start(*nodes)
@@ -90,11 +94,14 @@ class LossWindowTests(LogCase):
         lost = max(0.0, killed - missing[0].answered) if missing else 0.0
         errors = self.understated(writes, samples)
         window = self.watched.stored_at(first) - first.answered
-        begun = "never stored" if isinf(window) else f"stored after {window:.2f} s"
+        later = [w for w in writes if w.answered > first.answered + window] or writes[
+            -1:
+        ]
         say(
-            f"first write {begun}; killed after {killed - first.answered:.1f} s:"
+            f"first write stored after {window:.2f} s;"
+            f" killed after {killed - first.answered:.1f} s:"
             f" lost {lost:.2f} s ({len(missing)} of {len(writes)} writes);"
-            f" at the worst moment {self.watched.longest_wait(writes, killed):.2f} s;"
+            f" at the worst moment {self.watched.longest_wait(later, killed):.2f} s;"
             f" {len(errors)} samples, at most {max([0.0, *errors]):.2f} s too low;"
             f" back after {following.answered - killed:.0f} s"
         )
