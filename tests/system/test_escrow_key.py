@@ -6,8 +6,9 @@ import re
 
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import Cluster, long
+from tests.harness.logged import LOGGED, LogCase
 from tests.harness.manual import Reader, shell_of
-from tests.harness.restores import RestoreTestCase, await_code, command, lose, save
+from tests.harness.restores import await_code, command, lose
 from tests.system.test_issued_certificates import give_ca
 
 
@@ -18,7 +19,7 @@ def advised(printed: str) -> str:
     return str(line).replace("KEYFILE", "escrow.key")
 
 
-class EscrowTests(RestoreTestCase):
+class EscrowTests(LogCase):
     """One node has written encrypted snapshots; a new one has a new CA."""
 
     def lost(self, **snapshot: object) -> tuple[Cluster, Node]:
@@ -33,9 +34,12 @@ class EscrowTests(RestoreTestCase):
         sealed = {"encryption": True, "keyFiles": str(new.root / "escrow.pub")}
         for node in (old, new):
             give_ca([node])
-            node.configure(snapshot={**node.keys["snapshot"], **sealed, **snapshot})
+            node.configure(
+                snapshot={**node.keys["snapshot"], **LOGGED, **sealed, **snapshot}
+            )
         old.serve()
-        save(cluster, old)
+        self.stored(self.put(cluster, old), old)
+        self.stored(self.put(cluster, old), old)  # the first may be in the snapshot
         lose(old)
         return cluster, new
 

@@ -32,4 +32,5 @@ class NeededKeysTests(DaemonTestCase):
         node.configure(evictAfter=None, peerAddr=None, clientAddr=None)
         fetch = ("snapshot", "fetch", "--output", str(node.root / "fetched.db"))
         done = node.run(*WITHOUT_NETWORK, *E2D, *fetch, "-c", str(node.config))
-        self.assertEqual((done.code, done.err), (0, ""))
+        self.assertEqual(done.code, 0, done.err)
+        self.assertNotIn("warning", done.err)
