@@ -82,8 +82,9 @@ def changes_in(database: Database, containing: bytes) -> Iterator[Change]:
     :raises BboltError: the database is damaged.
     """
     for key, row in database.pairs(b"key", containing):
-        revision = int.from_bytes(key[:_REVISION_BYTES], "big", signed=True)
-        yield Change(revision, len(key) == _TOMBSTONE_BYTES, row)
+        if row:  # not that of `e2d.archive.bump`
+            revision = int.from_bytes(key[:_REVISION_BYTES], "big", signed=True)
+            yield Change(revision, len(key) == _TOMBSTONE_BYTES, row)
 
 
 def compacted_revision(database: Database) -> int:

@@ -20,6 +20,7 @@ from e2d.cli.terminal import Failed, WrongUsage, confirm_with_reactor, require_t
 if TYPE_CHECKING:
     from e2d.archive.rows import Selection
     from e2d.cli.undo_session import Session
+    from e2d.undo.past import Past
 
 DEFAULT_SINCE = "1h ago"
 
@@ -246,6 +247,7 @@ def restore(
             past, _command(selection, path, opening, "diff", at), as_json=as_json
         )
         print_source(past, wanted)
+        _require_exact(past, overwrite=overwrite)
         output.preview(tally)
         if tally.writes:
             await require_room(client, size, session.quota_bytes)
@@ -259,7 +261,7 @@ def restore(
             selection, path, opening, "restore", f"--revision {before}", "--overwrite"
         )
         output.begin(before, undo)
-        writer = Writer(session.clock, client)
+        writer = Writer(session.clock, client, session.quota_bytes)
         try:
             with progress("writing", tally.writes, "keys") as show:
                 await writer.run(plan, show)
@@ -274,3 +276,11 @@ def restore(
             )
 
     with_session(path, opening, run)
+
+
+def _require_exact(past: Past, *, overwrite: bool) -> None:
+    if overwrite and past.may_be_early:
+        raise Failed(
+            "--overwrite would undo writes from before that time, too: find the"
+            " revision with e2d keys history, and give --revision"
+        )

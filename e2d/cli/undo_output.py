@@ -191,6 +191,8 @@ def print_source(past: Past, wanted: int | datetime) -> None:
     """Say on standard error which revision is meant, and where it was read."""
     point, backup = past.point, past.backup
     lines = [] if point is None else point_lines(evolve(point, newest=0), wanted)
+    if past.may_be_early:
+        lines.append("Keys may have changed between then and the time that you gave.")
     source = "the cluster"
     if backup is not None:
         log = " and the change log" * (backup.up_to is not None)

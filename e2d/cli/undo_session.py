@@ -101,7 +101,7 @@ def with_session(
                 store=store,
                 fetcher=fetcher,
                 progress=progress,
-                lineage=None if cluster is None else cluster.lineage,
+                cluster=cluster,
             )
         quota = configuration.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES
         await work(

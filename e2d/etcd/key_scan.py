@@ -174,6 +174,7 @@ class KeyScan:
             if error.code != "RESOURCE_EXHAUSTED":
                 raise
         # Large values have begun, and the page was too large for gRPC.
+        self._most_keys = min(self._most_keys, PAGE_KEYS)
         return await read(1)
 
 

@@ -20,6 +20,9 @@ EXACT = timedelta(seconds=5)
 _RUN_REVISIONS = 100
 """Deletes belong together if they are so near, and `EXACT` near in time."""
 
+_LEAP = 10
+"""A revision that deletes so many times more than the one before is shown apart."""
+
 _SCHEMA = """
 CREATE TABLE changes (revision INTEGER PRIMARY KEY, source INTEGER, puts INTEGER,
     deletes INTEGER, key BLOB, value BLOB);
@@ -183,6 +186,9 @@ def _entry(
 
 def _continues(last: Entry, each: Entry) -> bool:
     """Whether it looks like one loop of deletes."""
-    if last.puts or each.puts or each.revision - last.revision > _RUN_REVISIONS:
+    if last.puts or each.puts or each.deletes >= _LEAP * last.deletes:
         return False
-    return not (last.before and each.before) or each.before - last.before <= EXACT
+    if each.is_exact and last.before and each.before:
+        is_near = each.revision - last.revision <= _RUN_REVISIONS
+        return is_near and each.before - last.before <= EXACT
+    return each.revision == last.revision + 1 and each.before == last.before

@@ -8,7 +8,7 @@ last compaction, and is fetched only for revisions that neither of the others ha
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -19,6 +19,7 @@ from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.segments import Mark, Segment
+from e2d.etcd.client.changes import REVISIONS_A_WATCH
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
@@ -38,11 +39,13 @@ _ATTEMPTS = 3
 
 _SECOND = timedelta(seconds=1)
 
+_TOO_LARGE = "some revisions in etcd's history are too large to be read together"
+
 
 @define(eq=False, kw_only=True)
 class HistoryReader:
     """
-    A source that fails is left out, unless a key is missing or etcd fails.
+    A source that fails is left out, unless it is the only one, or etcd fails.
 
     :param cluster: None if it does not serve.
     :param backups: None if no store is configured.
@@ -70,19 +73,27 @@ class HistoryReader:
         if cluster is not None:
             oldest = await oldest_revision(cluster.client, Revision(cluster.revision))
         if self._backups is not None:
-            try:
-                await self._begin_with_store(self._backups, since, oldest)
-            except (StoreError, UndoError) as error:
-                if cluster is None:
-                    raise
-                self._backups = None
-                self.problems.append(f"the backups were not read: {error}")
+            await self._unless_it_fails(
+                self._begin_with_store(self._backups, since, oldest)
+            )
         if cluster is not None and oldest is not None:
             if self._snapshots:
                 self._history.add_mark(Mark(now_at, now_at, cluster.revision))
             await self._from_cluster(cluster, oldest)
         if self._backups is not None:
-            await self._fill(self._backups)
+            await self._unless_it_fails(self._fill(self._backups))
+
+    async def _unless_it_fails(self, reading: Awaitable[None]) -> None:
+        """Go on without the store, if the cluster has something to tell."""
+        try:
+            await reading
+        except (StoreError, UndoError, KeyMissing) as error:
+            if self._cluster is None:
+                raise
+            self._backups, why = None, str(error)
+            if isinstance(error, KeyMissing):
+                why = f"{error.reason}; see --key and --unsigned"
+            self.problems.append(f"the backups were not read: {why}")
 
     async def _begin_with_store(
         self, backups: Backups, since: int | datetime, oldest: int | None
@@ -98,10 +109,8 @@ class HistoryReader:
                 after = (await backups.point(since))[1].revision
             except KeyMissing:
                 raise
-            except (
-                ArchiveError
-            ):  # it is before the oldest snapshot, or in a damaged part
-                taken = (e for e in self._snapshots if e.taken_at < since - _SECOND)
+            except ArchiveError:  # before the oldest snapshot, or in a damaged part
+                taken = (e for e in self._snapshots if e.taken_at + _SECOND < since)
                 after = max((each.revision for each in taken), default=_FIRST)
             self.span = after, max(after, self.span[1])
         if oldest is None:
@@ -129,19 +138,27 @@ class HistoryReader:
                 "reading etcd's history", last - after, "revisions"
             ) as show:
                 while at < last:
-                    try:
-                        found = await cluster.client.changes(
-                            at + 1, last, SEGMENT_BYTES
-                        )
-                    except EtcdRefused as error:
-                        if error.code not in {"OUT_OF_RANGE", "RESOURCE_EXHAUSTED"}:
-                            raise
-                        break
-                    self._history.next_source()
-                    self._history.add(found.changes)
-                    self._covered(CLUSTER, (at, found.changes[-1].revision))
-                    at = found.changes[-1].revision
+                    at = await self._some_changes(cluster, at, last)
                     show(at - after)
+
+    async def _some_changes(self, cluster: ServingCluster, at: int, last: int) -> int:
+        """Read or skip some revisions after one, and return the last of them."""
+        try:
+            found = await cluster.client.changes(at + 1, last, SEGMENT_BYTES)
+        except EtcdRefused as error:
+            if error.code == "OUT_OF_RANGE":  # it has been compacted meanwhile
+                return max(
+                    at + 1, await oldest_revision(cluster.client, Revision(last))
+                )
+            if error.code != "RESOURCE_EXHAUSTED":
+                raise
+            if _TOO_LARGE not in self.problems:
+                self.problems.append(_TOO_LARGE)
+            return at + max(1, min(last - at, REVISIONS_A_WATCH) // 4)
+        self._history.next_source()
+        self._history.add(found.changes)
+        self._covered(CLUSTER, (at, found.changes[-1].revision))
+        return found.changes[-1].revision
 
     async def _from_log(self, backups: Backups, *, only_missing: bool = False) -> None:
         for folder in sorted({each.folder for each in self._snapshots}, reverse=True):
@@ -213,10 +230,12 @@ class HistoryReader:
                 compacted = await backups.read(
                     backup, self._history.selection, self._history.add
                 )
-            except KeyMissing:
-                raise
-            except (ArchiveError, ObjectMissing) as error:
+            except (ArchiveError, StoreError, UndoError) as error:
                 self._history.discard((0, 1 << 62))
+                if not isinstance(error, ArchiveError | ObjectMissing) or isinstance(
+                    error, KeyMissing
+                ):
+                    raise
                 self.problems.append(str(error))
                 continue
             assert backup.manifest is not None

@@ -18,6 +18,7 @@ from e2d.snapshots.changes.points import Point
 from e2d.snapshots.changes.reading import LogBroken
 from e2d.snapshots.fetching import Backup
 from e2d.undo.comparison import Comparison, PastRow
+from e2d.undo.history import EXACT
 from e2d.undo.scratch import UndoError
 from e2d.undo.sources import Backups, ServingCluster
 
@@ -31,11 +32,13 @@ class Past:
 
     :param backup: None if the cluster still had it.
     :param point: what the store says of it; None unless a time was asked for.
+    :param may_be_early: whether writes from well before that time may be missing.
     """
 
     revision: int
     backup: Backup | None = None
     point: Point | None = None
+    may_be_early: bool = False
 
 
 @frozen(kw_only=True)
@@ -94,8 +97,13 @@ class Comparer:
                 " set: give --revision, which e2d keys history shows"
             )
         backup, point = await self._backups.point(moment)
-        past = Past(point.revision, point=point)
         is_own = self._cluster.has_folder(point.base.folder)
+        is_exact = (
+            point.was_idle
+            or (is_own and point.revision == self._cluster.revision)
+            or (point.reached_at is not None and moment - point.reached_at <= EXACT)
+        )
+        past = Past(point.revision, point=point, may_be_early=not is_exact)
         if is_own and await self._from_cluster(point.revision):
             return past
         await self._read(self._backups, backup, point.revision)

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from enum import StrEnum
 from itertools import chain
 
@@ -58,9 +59,17 @@ RETRIES = 30
 NAMED = 1000
 """So many keys of each fate are remembered by name."""
 
+USABLE = 0.95
+"""Of the quota. Clients write too, and etcd counts its pages with a delay."""
+
+CHECKED_BYTES = 512 * 1024
+"""The room is checked again after so many."""
+
 _ROW_BYTES = 64
-_PAGE_FACTOR = 1.3
-"""A key takes a revision and numbers beside it, in pages that are not full."""
+_PAGE_BYTES = 4096
+_SMALL_BYTES = 800
+_SMALL_FACTOR = 1.3
+"""Small rows fill their pages so well. Larger ones may leave half of a page empty."""
 
 _TOO_MANY = "too many operations"
 _TOO_LARGE = ("request is too large", "message larger than max")
@@ -128,8 +137,8 @@ class Plan:
         for each in chain.from_iterable(map(self._comparison.differences, Kind)):
             tally.add(fate := self._fate(each), each.key)
             if fate in _WRITTEN:
-                size += _size(each) + _ROW_BYTES
-        return tally, int(_PAGE_FACTOR * size)
+                size += _room_for(each)
+        return tally, size
 
     def fates(self) -> Iterator[_Write]:
         """Each key that differs, in the order for writing: the added ones last."""
@@ -155,8 +164,14 @@ async def require_room(client: IEtcdClient, size_bytes: int, quota_bytes: int) -
     """
     if any((await client.alarms()).values()):
         raise UndoError("etcd has an alarm, and takes no writes: see e2d status")
+    await _require_quota(client, size_bytes, quota_bytes)
+
+
+async def _require_quota(
+    client: IEtcdClient, size_bytes: int, quota_bytes: int
+) -> None:
     used = in_use(await client.status())
-    if 0 < quota_bytes < used + size_bytes:
+    if 0 < USABLE * quota_bytes < used + size_bytes:
         raise UndoError(
             f"the keys need about {mebibytes(size_bytes)}, but {mebibytes(used)} of"
             f" etcd's quota of {mebibytes(quota_bytes)} are in use. Deleted keys take"
@@ -170,27 +185,39 @@ class Writer:
     """
     Carries out a plan; see Note [One condition for each key].
 
+    :param quota_bytes: it stops before etcd's database reaches that; 0 for none.
     :ivar done: what has happened so far, also after an error or a cancellation.
     """
 
     _clock: IReactorTime
     _client: IEtcdClient
+    _quota_bytes: int = 0
     done: Tally = field(factory=Tally, init=False)
+    _unchecked: int = field(default=0, init=False)
     _operations: int = field(default=MAX_OPERATIONS, init=False)
 
     async def run(self, plan: Plan, progress: Callable[[int], None]) -> None:
         """
         :param progress: called with the number of keys that were tried.
         :raises EtcdError: etcd is full, denies it, or does not answer for long.
+        :raises UndoError: the database would be full.
         """
         tried = 0
 
         async def write(batch: Sequence[_Write]) -> None:
             nonlocal tried
+            await self._check_room(sum(_room_for(each) for _, each in batch))
             await self._write(batch)
             progress(tried := tried + len(batch))
 
         await for_each(self._batches(plan), write, AT_ONCE)
+
+    async def _check_room(self, size_bytes: int) -> None:
+        self._unchecked += size_bytes
+        if self._quota_bytes > 0 and self._unchecked >= CHECKED_BYTES:
+            unchecked, self._unchecked = self._unchecked, 0
+            with suppress(EtcdUnavailable):  # the transaction waits for it
+                await _require_quota(self._client, unchecked, self._quota_bytes)
 
     def _writes(self, plan: Plan) -> Iterator[_Write]:
         for fate, each in plan.fates():
@@ -295,3 +322,11 @@ def _operation(each: Difference) -> Put | Delete:
 
 def _size(each: Difference) -> int:
     return len(each.key) + len(each.was or b"")
+
+
+def _room_for(each: Difference) -> int:
+    """About how many bytes it takes in etcd's database."""
+    size = _size(each) + _ROW_BYTES
+    if size <= _SMALL_BYTES:
+        return int(_SMALL_FACTOR * size)
+    return size + min(size, _PAGE_BYTES)

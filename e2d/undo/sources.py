@@ -27,7 +27,7 @@ from e2d.snapshots.changes.points import Point
 from e2d.snapshots.changes.upkeep import snapshots_in
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.listing import catalogue_in
-from e2d.undo.scratch import UndoError, scratch_file
+from e2d.undo.scratch import UndoError, require_space, scratch_file
 
 Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 """Shows a bar, given its label, the total, and the unit: empty for bytes."""
@@ -61,6 +61,17 @@ class ServingCluster:
         """Whether these are its own backups, and not those of an earlier generation."""
         own = (self.lineage, self.generation, self.cluster_id)
         return own == (folder.lineage, folder.generation, folder.cluster_id)
+
+    def descends_from(self, folders: Sequence[ClusterFolder]) -> bool:
+        """Whether all are its own backups, or those of its earlier generations."""
+        # A delete of all keys has removed the lineage, too.
+        own = [each for each in folders if each.cluster_id == self.cluster_id]
+        lineage = own[-1].lineage if own else self.lineage
+        generation = max([self.generation, *(each.generation for each in own)])
+        return all(
+            each.lineage == lineage and (each in own or each.generation < generation)
+            for each in folders
+        )
 
     async def keys(
         self, selection: Selection, revision: int | None
@@ -106,19 +117,19 @@ class Backups:
     """
     The snapshot store. Raises `StoreError`, `ArchiveError` and `UndoError`.
 
-    :param lineage: of the serving cluster; None if that is not known.
+    :param cluster: None if it does not serve.
     """
 
     clock: IReactorTime
     store: ISnapshotStore
     fetcher: SnapshotFetcher
     progress: Progress
-    lineage: str | None
+    cluster: ServingCluster | None
 
     async def folders(self) -> Sequence[ClusterFolder]:
         """The generations of the cluster, the newest last."""
         found = (await catalogue_in(self.store)).folders
-        if self.lineage and any(each.lineage != self.lineage for each in found):
+        if self.cluster is not None and not self.cluster.descends_from(found):
             raise UndoError(
                 f"{self.store.url} has backups of another cluster: give this cluster's"
                 " configuration with -c, or a revision that etcd still has"
@@ -153,7 +164,12 @@ class Backups:
         size = 0 if backup.manifest is None else backup.manifest.snapshot_bytes
         with scratch_file(size) as file:
             with self.progress(f"fetching {backup.title}", size, "") as show:
-                await self.fetcher.write(backup, file, show)
+
+                def grown(done: int) -> None:
+                    require_space(0)  # the change log adds to it
+                    show(done)
+
+                await self.fetcher.write(backup, file, grown)
             file.flush()
             try:
                 return await self._walk(file.fileno(), selection, take)

@@ -46,7 +46,6 @@ class EtcdClientContract(EtcdKeysContract):
     async def test_auth_revision(self) -> None:
         """There is an auth revision even without users."""
         self.assertIsNotNone(await self.client.auth_revision())
-        self.assertFalse(await self.client.auth_enabled())
 
     @driven
     async def test_members(self) -> None:

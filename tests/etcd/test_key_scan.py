@@ -147,6 +147,15 @@ class ScanTests(SynchronousTestCase):
         self.assertLessEqual(largest, 48_000_000)
         self.assertLessEqual(second, key_scan.PAGE_BYTES)
 
+    def test_large_pages_end_at_large_values(self) -> None:
+        """One is refused, and then they are small."""
+        keys = [b"%04d" % number for number in range(1200)]
+        index = Index(keys, lambda key: LARGE if key >= b"0902" else b"")
+        scan = KeyScan(index.clock, cast("IEtcdClient", index), b"", None, 500)
+        while self.successResultOf(scan.next_page()) is not None:
+            continue
+        self.assertEqual(sum(each > 64 << 20 for each in index.loaded), 1)
+
     def test_values_above_default_limit(self) -> None:
         """A page that gRPC refuses is read in smaller ones."""
         keys, huge = [b"%02d" % number for number in range(50)], bytes(10_000_000)

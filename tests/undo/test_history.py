@@ -42,12 +42,27 @@ class EntryTests(SynchronousTestCase):
         """A loop of deletes is one entry, however long. A put or a distance ends it."""
         loop = [delete(revision, b"/a") for revision in range(2, 303, 100)]
         history = history_of(
-            *loop, put(303, b"/a"), delete(304, b"/a"), delete(405, b"/a")
+            *loop,
+            put(303, b"/a"),
+            delete(304, b"/a"),
+            delete(405, b"/a"),
+            marks={1: 0, 500: 1},
         )
         self.assertEqual(
             lines(history),
             [(2, 302, 0, 4), (303, 303, 1, 0), (304, 304, 0, 1), (405, 405, 0, 1)],
         )
+
+    def test_run_without_times(self) -> None:
+        """Then any other revision ends it: it may have been hours later."""
+        history = history_of(*(delete(revision, b"/a") for revision in (2, 3, 5)))
+        self.assertEqual(lines(history), [(2, 3, 0, 2), (5, 5, 0, 1)])
+
+    def test_large_delete_in_a_run(self) -> None:
+        """It has a revision of its own."""
+        large = (delete(3, b"/a%d" % number) for number in range(10))
+        history = history_of(delete(2, b"/a"), *large)
+        self.assertEqual(lines(history), [(2, 2, 0, 1), (3, 3, 0, 10)])
 
     def test_pause_ends_run(self) -> None:
         """Deletes that are seconds apart are separate."""

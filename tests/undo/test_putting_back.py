@@ -75,7 +75,7 @@ class PlanTests(SynchronousTestCase):
         plan = Plan(compared(past, {b"added": bytes(10**7)}), overwrite=False)
         tally, size = plan.preview()
         self.assertEqual((tally.writes, len(tally.keys[Fate.PUT_BACK])), (2000, NAMED))
-        self.assertTrue(2_000_000 < size < 3_000_000, size)
+        self.assertTrue(2_000_000 < size < 5_000_000, size)
 
 
 class WriterTests(SynchronousTestCase):
@@ -136,6 +136,13 @@ class WriterTests(SynchronousTestCase):
         self.assertNoResult(writing)
         self.clock.advance(1)
         self.failureResultOf(writing, EtcdUnavailable)
+
+    def test_fills_meanwhile(self) -> None:
+        """It stops before the quota, whatever was estimated."""
+        self.writer = Writer(self.clock, self.client, 8_000_000)
+        writing = self.write({b"%d" % n: bytes(100_000) for n in range(100)})
+        self.failureResultOf(writing, UndoError)
+        self.assertTrue(30 < self.writer.done.writes < 76, self.writer.done.writes)
 
     def test_room(self) -> None:
         """The keys must fit into the quota, and etcd must have no alarm."""

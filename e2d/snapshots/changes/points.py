@@ -27,6 +27,7 @@ class Point:
     :param reached_at: when the cluster had this revision; None if that is not known.
     :param following: for a time that was asked for, the next mark with later changes;
         None if the revision is known to have lasted until that time.
+    :param was_idle: whether the revision is known to have lasted until that time.
     :param newest: the last revision that the store has of this cluster.
     """
 
@@ -35,6 +36,7 @@ class Point:
     newest: int
     reached_at: datetime | None = None
     following: Mark | None = None
+    was_idle: bool = False
 
 
 def newest_point(
@@ -128,7 +130,8 @@ class PointFinder:
         if not before:
             raise _too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}", last)
         mark = max(before, key=lambda each: (each.revision, each.ended_at))
-        if any(e.revision == mark.revision and e.began_at >= moment for e in known):
+        same = (each for each in known if each.revision == mark.revision)
+        if was_idle := any(each.began_at >= moment for each in same):
             known = []  # the cluster was idle until then, so nothing is in doubt
         else:
             known += [Mark(s.taken_at, s.taken_at, s.revision) for s in snapshots]
@@ -136,6 +139,7 @@ class PointFinder:
         return evolve(
             await self._point(snapshots, mark.revision),
             reached_at=mark.ended_at,
+            was_idle=was_idle,
             following=min(later, key=lambda each: each.revision, default=None),
         )
 

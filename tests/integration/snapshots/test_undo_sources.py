@@ -10,6 +10,7 @@ from tests.harness.ports import free_ports
 from tests.harness.restores import command
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.undoing import UndoCase, numbered
+from tests.harness.watching import until
 
 PAST = numbered(20)
 PREFIX = "--prefix=/k/"
@@ -53,6 +54,16 @@ class SourceTests(UndoCase):
         self.assertIn("Nothing is known", self.keys("history", PREFIX).out)
 
     @long
+    def test_large_history(self, etcd) -> None:
+        """What is too large for one message of etcd's does not hide the rest."""
+        self.begin_without_store(etcd)
+        for _ in range(75):
+            self.gateway.put("large", "x" * 1_000_000)
+        self.write(PAST)
+        deleted = self.delete(b"/k/")
+        self.assertEqual(self.changes()[0][-1], (deleted, 0, 20))
+
+    @long
     def test_snapshots_alone(self, etcd) -> None:
         """A snapshot has its own revision, and those since the compaction before it."""
         self.begin_without_log(etcd)
@@ -66,6 +77,14 @@ class SourceTests(UndoCase):
         self.restore(f"--revision={written}", "store")
         command(self.node, "snapshot", "save")
         self.assertIn("nearest", self.keys("diff", f"--revision={lost}", code=1).err)
+        self.gateway.put("/k/good", "x")
+
+        def is_refused():
+            words = ("restore", PREFIX, "--time=0s ago", "--overwrite", "--dry-run")
+            done = self.node.e2d("keys", *words)
+            return done.code == 1 and "give --revision" in done.err
+
+        until("the last snapshot is too old for --overwrite", is_refused)
 
     @long
     def test_generations(self, etcd) -> None:
@@ -93,6 +112,7 @@ class SourceTests(UndoCase):
         self.assertIn("20 deleted", self.keys("diff", PREFIX, f"--time={moment}").out)
         self.compact()
         self.restore(f"--revision={deleted - 1}", "store")
+        self.assertIn("0 deleted", self.keys("diff", f"--revision={deleted - 1}").out)
 
     @long
     def test_time_and_outages(self, etcd) -> None:
