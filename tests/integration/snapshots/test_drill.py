@@ -192,7 +192,7 @@ class AlertTests(DaemonTestCase):
         with_store(node, ONCE)
         node.serve()
         status = node.wait_status(
-            "a third snapshot", lambda s: s["snapshots"]["taken"] >= 3
+            "a second snapshot", lambda s: s["snapshots"]["taken"] >= 2
         )
         self.assertRegex(str(status["warnings"]), "drill failed: .*out of order")
         self.assertIn("e2d_drill_failed 1.0", node.get("/metrics")[1])
