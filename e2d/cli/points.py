@@ -65,10 +65,8 @@ def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetim
         if text.endswith(" ago"):
             length = parse_duration(text.removesuffix(" ago").replace(" ", ""))
             moment = (now_at - timedelta(seconds=length)).astimezone()
-        elif _TIME.fullmatch(text):
-            moment = datetime.fromisoformat(text.upper()).astimezone()
         else:
-            raise ValueError(text)  # noqa: TRY301 - one message for all
+            moment = _absolute(text)
     except (ValueError, OverflowError, OSError):
         raise click.BadParameter(
             f"{text[:40]!a} is not a time; write 2026-03-01T14:03:20Z,"
@@ -80,6 +78,22 @@ def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetim
             f"{local_time(moment)} is in the future", param_hint=option
         )
     return moment
+
+
+def _absolute(text: str) -> datetime:
+    """Also what `local_time` prints. Raises ``ValueError``."""
+    found = _TIME.fullmatch(text.removesuffix(" UTC") + "Z" * text.endswith(" UTC"))
+    if found is not None:
+        return datetime.fromisoformat(found[0].upper()).astimezone()
+    plain, _, zone = text.rpartition(" ")
+    if _TIME.fullmatch(plain):
+        for fold in (0, 1):  # an hour comes twice when summer time ends
+            moment = (
+                datetime.fromisoformat(plain.upper()).replace(fold=fold).astimezone()
+            )
+            if moment.tzname() == zone:
+                return moment
+    raise ValueError(text)
 
 
 def local_time(moment: datetime) -> str:
@@ -99,7 +113,18 @@ def point_lines(point: Point, wanted: Wanted) -> list[str]:
             f" point is revision {following.revision}, at"
             f" {local_time(following.ended_at)}."
         )
+    elif _may_end_early(point, wanted):
+        lines.append(
+            "The store has no later changes. If the backups were behind, some from"
+            " before that time are missing."
+        )
     if point.newest > point.revision:
         later = format_count(point.newest - point.revision, "later revision")
         lines.append(f"It lacks {later} that the store has, up to {point.newest}.")
     return lines
+
+
+def _may_end_early(point: Point, wanted: Wanted) -> bool:
+    if not isinstance(wanted, datetime) or point.following or point.was_idle:
+        return False
+    return point.reached_at is not None and wanted - point.reached_at > _HOLE

@@ -248,7 +248,7 @@ def restore(
         )
         print_source(past, wanted)
         _require_exact(past, overwrite=overwrite)
-        output.preview(tally)
+        output.preview(tally, selection, existed=comparison.has_past())
         if tally.writes:
             await require_room(client, size, session.quota_bytes)
         if dry_run or not tally.writes:

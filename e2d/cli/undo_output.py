@@ -15,6 +15,7 @@ from typing import Any
 import click
 from attrs import define, evolve, field
 
+from e2d.archive.rows import Selection
 from e2d.cli.key_access import word
 from e2d.cli.points import local_time, point_lines
 from e2d.cli.terminal import print_json, print_lines
@@ -128,9 +129,10 @@ def _source_lines(reader: HistoryReader, missing: Iterable[Span]) -> Iterator[Li
     for name, span in sorted(reader.sources.items(), key=lambda each: each[1]):
         yield Line(f"Read {_revisions(span)} from the {name}.")
     for span in missing:
-        if span[0] > 1 and span[1] - span[0] >= ADDED_REVISIONS:
+        if span[0] > 1 and span[1] - span[0] >= ADDED_REVISIONS // 2:
             yield Line(
                 f"The cluster was restored between revisions {span[0]} and {span[1]}."
+                " That may have undone changes before it."
             )
         else:
             yield Line(f"Nothing is known of {_revisions(span)}.", Tone.CAUTION)
@@ -190,9 +192,15 @@ def _span_document(span: Span) -> dict[str, int]:
 def print_source(past: Past, wanted: int | datetime) -> None:
     """Say on standard error which revision is meant, and where it was read."""
     point, backup = past.point, past.backup
-    lines = [] if point is None else point_lines(evolve(point, newest=0), wanted)
+    lines = (
+        []
+        if point is None
+        else point_lines(evolve(point, newest=0, was_idle=True), wanted)
+    )
     if past.may_be_early:
-        lines.append("Keys may have changed between then and the time that you gave.")
+        lines.append(
+            "WARNING: keys may have changed between then and the time that you gave."
+        )
     source = "the cluster"
     if backup is not None:
         log = " and the change log" * (backup.up_to is not None)
@@ -288,12 +296,18 @@ class RestoreOutput:
     _as_json: bool = field(kw_only=True)
     _undo: dict[str, object] = field(factory=dict, init=False)
 
-    def preview(self, planned: Tally) -> None:
-        """What would be done."""
+    def preview(self, planned: Tally, selection: Selection, *, existed: bool) -> None:
+        """
+        What would be done.
+
+        :param existed: whether any of the keys did at that revision.
+        """
         lines = list(_groups(planned, _PLANNED))
+        if not planned.counts[Fate.PUT_BACK] and not planned.counts[Fate.OVERWRITTEN]:
+            lines.append(_why_none(selection, self._past.revision, existed=existed))
         if any(count > SHOWN for count in planned.counts.values()):
             lines.append(f"To list all keys, run: {self._diff}")
-        if planned.counts[Fate.CHANGED] or planned.counts[Fate.ADDED]:
+        if existed and (planned.counts[Fate.CHANGED] or planned.counts[Fate.ADDED]):
             lines.append(
                 "--overwrite would also undo the changes, and delete the added keys."
             )
@@ -362,6 +376,18 @@ class RestoreOutput:
     def _say(self, *lines: str) -> None:
         if lines:
             click.echo("\n".join(map(printable, lines)), err=self._as_json)
+
+
+def _why_none(selection: Selection, revision: int, *, existed: bool) -> str:
+    """The usual mistakes."""
+    earlier = f"If revision {revision} is the delete, give {revision - 1}."
+    if existed:
+        return f"No deleted key can be put back. {earlier}"
+    key = _short(selection.key)
+    if selection.is_prefix:
+        return f"At that revision, no key began with {key}. {earlier}"
+    hint = "for a prefix, add --prefix"
+    return f"At that revision, there was no key {key}; {hint}. {earlier}"
 
 
 def _groups(tally: Tally, texts: dict[Fate, str]) -> Iterator[str]:

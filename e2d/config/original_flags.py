@@ -48,6 +48,7 @@ _OTHER_VARIABLES = frozenset(
         "ETCD",
         "ETCD_LINES",
         "LONG",
+        "LOSSES",
         "PORTS",
         "SEED",
         "SOAK_MINUTES",

@@ -413,7 +413,7 @@ class SnapshotFetcher:
     async def write(
         self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
     ) -> Revision:
-        """As `fetch_unsynced`, to an open file. Raises `OSError` if that fails."""
+        """As `fetch_unsynced`, to an open file. Raises ``OSError`` if that fails."""
         revision = await self._unpack(backup, file.write, progress)
         if backup.up_to is None or backup.folder is None:
             return revision

@@ -77,7 +77,7 @@ class Difference(NamedTuple):
 
 
 class Comparison:
-    """Its methods raise `sqlite3.Error` or `UndoError` if the disk is full."""
+    """Its methods raise ``sqlite3.Error`` or `UndoError` if the disk is full."""
 
     def __init__(self) -> None:
         self._database = scratch_database(_SCHEMA)
@@ -88,6 +88,11 @@ class Comparison:
         self._database.executemany(
             "INSERT OR REPLACE INTO past VALUES (?, ?, ?, ?)", rows
         )
+
+    def has_past(self) -> bool:
+        """Whether any key existed then."""
+        query = "SELECT 1 FROM past WHERE value NOT NULL LIMIT 1"
+        return self._database.execute(query).fetchone() is not None
 
     def forget_past(self) -> None:
         """Begin again, from another source."""

@@ -7,7 +7,7 @@ import click
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.segments import Mark
-from e2d.cli.points import parse_moment, point_lines
+from e2d.cli.points import local_time, parse_moment, point_lines
 from e2d.snapshots.changes.points import Point
 
 NOW = datetime(2026, 3, 3, 12, tzinfo=UTC)
@@ -23,6 +23,9 @@ class MomentTests(SynchronousTestCase):
         self.assertEqual(
             parse_moment("2026-03-03T12:30:00+01:00", NOW), NOW - timedelta(minutes=30)
         )
+        self.assertEqual(parse_moment(local_time(local), NOW), local)
+        utc = parse_moment("2026-03-01 14:03:20 UTC", NOW)
+        self.assertEqual(utc, datetime(2026, 3, 1, 14, 3, 20, tzinfo=UTC))
         self.assertEqual(parse_moment("1h 10m ago", NOW), NOW - timedelta(minutes=70))
 
     def test_refused(self) -> None:
@@ -30,6 +33,7 @@ class MomentTests(SynchronousTestCase):
         for text in (
             "2026-03-01",
             "soon",
+            "2026-03-01 10:00 MARS",
             "2026-13-01 10:00",
             "-5m ago",
             "2027-01-01 10:00",

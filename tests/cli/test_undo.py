@@ -4,6 +4,7 @@ import json
 import shlex
 from base64 import b64decode
 from contextlib import redirect_stderr, redirect_stdout
+from functools import partial
 from io import StringIO
 
 from click.testing import CliRunner
@@ -193,7 +194,7 @@ class RestoreTests(SynchronousTestCase):
         tally, _ = Plan(compared(past, {KEY: VALUE}), overwrite=False).preview()
         output = RestoreOutput(Past(5), "the diff", as_json=as_json)
         return (
-            printed(output.preview, tally)
+            printed(partial(output.preview, existed=True), tally, Selection(KEY, True))
             + printed(output.begin, 9, "the undo")
             + printed(output.done, tally)
         )

@@ -13,6 +13,8 @@ node id.
 
 from __future__ import annotations
 
+import re
+
 from attrs import frozen
 
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
@@ -114,6 +116,15 @@ _NAME_ONE = (
 )
 
 
+def log_advice(problem: str) -> str | None:
+    """What to do if a problem is a broken change log. A snapshot alone has less."""
+    command = re.search(r"e2d snapshot restore --revision \d+", problem)
+    return command and (
+        "put the missing or damaged object back if you have a copy, or accept the loss"
+        f" of the later changes and run {command[0]}"
+    )
+
+
 def key_advice(situation: Situation) -> str | None:
     """How to restore the newest backup if a key for it is missing; otherwise None."""
     advice, unheard = situation.recovery.store.advice, unaccounted(fences(situation))
@@ -129,7 +140,8 @@ def _needs_a_person(situation: Situation) -> Halt | None:
     view, policy = situation.recovery, situation.policy
     order, newest = view.order, view.store.newest
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
-        return not_by_itself(view, view.store.doubt, key_advice(situation) or _NAME_ONE)
+        advice = key_advice(situation) or log_advice(view.store.doubt) or _NAME_ONE
+        return not_by_itself(view, view.store.doubt, advice)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)

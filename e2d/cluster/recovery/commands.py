@@ -382,6 +382,7 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         source = describe_source(situation, order.snapshot)
         yield f"With this command, {view.local.name} will restore {source}."
         yield f"Will be lost: {_later_writes(situation, order.snapshot)}."
+        yield from _last_failure(situation, order.snapshot)
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
             yield (
@@ -402,6 +403,15 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     elif order.cluster_id is not None:
         yield f"Will be kept: {generation_of(situation, order.cluster_id)}."
     yield from _who_is_given_up(situation, order)
+
+
+def _last_failure(situation: Situation, source: SnapshotSource) -> Iterator[str]:
+    """Damage inside an object shows only when that is read."""
+    view = situation.recovery
+    failed = next((each for each in view.nodes if each.state.problem), None)
+    if failed and view.store.newest and view.store.newest.source == source:
+        problem = failed.state.problem
+        yield f"WARNING: the last restore failed on {failed.name}: {problem}."
 
 
 def _later_writes(situation: Situation, source: SnapshotSource) -> str:

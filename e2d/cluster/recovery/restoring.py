@@ -24,6 +24,7 @@ from e2d.cluster.recovery.choosing import (
     Choice,
     choose,
     describe_source,
+    log_advice,
     not_by_itself,
 )
 from e2d.cluster.recovery.documents import MAX_ITEMS
@@ -235,7 +236,8 @@ def _failed(name: str, problem: str) -> Halt:
     return Halt(
         code=Code.RESTORE_FAILED,
         reason=f"{name} could not restore the cluster: {problem}",
-        remedy="fix the cause, and e2d retries; or choose an older snapshot from e2d"
+        remedy=log_advice(problem)
+        or "fix the cause, and e2d retries; or choose an older snapshot from e2d"
         " snapshot list and run e2d snapshot restore VERSION",
     )
 

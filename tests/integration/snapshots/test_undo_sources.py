@@ -47,6 +47,10 @@ class SourceTests(UndoCase):
         self.keys("history", PREFIX, "--since=1m ago", code=2)
         planned = self.told("restore", PREFIX, f"--revision={written}", "--dry-run")
         self.assertEqual((planned["counts"]["put_back"], planned["undo"]), (20, None))
+        late = self.keys("restore", PREFIX, f"--revision={deleted}", "--dry-run").out
+        self.assertIn(f"is the delete, give {written}", late)
+        one = self.keys("restore", "/k/", f"--revision={written}", "--dry-run").out
+        self.assertIn("add --prefix", one)
         self.restore(f"--revision={written}", "cluster")
         self.node.ctl("compact", "--physical", str(deleted))
         refused = self.keys("diff", f"--revision={written}", code=1)
