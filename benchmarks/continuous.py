@@ -35,7 +35,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from io import BytesIO
 from pathlib import Path
 from statistics import median
 
@@ -43,13 +42,12 @@ from attrs import frozen
 from cluster import ask
 from idle import usage
 from maintenance import LOAD, ROOT, run
-from snapshot import fill, forget_the_most, resident
+from snapshot import fill, forget_the_most, resident, settings_of
 from snapshot import run as output_of
 from start import scratch, started
 
 from e2d.archive.change_log import LogName, LogObject, spans_of
 from e2d.cli.terminal import run_with_reactor
-from e2d.config import HostFacts, read_configuration
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import load_keys
@@ -194,12 +192,7 @@ def write_revisions(node: Node, count: int) -> None:
 
 def replay(config: str) -> None:
     """Fetch the newest state of a store, and print what that took."""
-    settings = read_configuration(
-        config,
-        opener=lambda name: BytesIO(Path(name).read_bytes()),
-        standard_input=sys.stdin.buffer,
-        host=HostFacts(host_ip="127.0.0.1"),
-    ).configuration
+    settings = settings_of(config)
     keys = load_keys(settings, os.urandom)
 
     async def fetch(reactor: IDaemonReactor) -> dict[str, float]:

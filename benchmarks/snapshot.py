@@ -36,6 +36,7 @@ from start import PORTS, configuration, first_put, scratch, started
 
 from e2d.cli.terminal import run_with_reactor
 from e2d.config import HostFacts, read_configuration
+from e2d.config.configuration import Configuration
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.keys import load_keys
 from e2d.tap.backups import make_client, make_taker
@@ -120,14 +121,19 @@ def forget_the_most() -> None:
     Path("/proc/self/clear_refs").write_text("5")
 
 
-def take(config: str) -> None:
-    """Take a snapshot in a process that has talked to etcd before, as a daemon has."""
-    settings = read_configuration(
+def settings_of(config: str) -> Configuration:
+    """Read a daemon's file."""
+    return read_configuration(
         config,
         opener=lambda name: BytesIO(Path(name).read_bytes()),
         standard_input=sys.stdin.buffer,
         host=HostFacts(host_ip="127.0.0.1"),
     ).configuration
+
+
+def take(config: str) -> None:
+    """Take a snapshot in a process that has talked to etcd before, as a daemon has."""
+    settings = settings_of(config)
 
     async def run(reactor: IDaemonReactor) -> dict[str, float]:
         pool = SnapshotThreads(reactor)

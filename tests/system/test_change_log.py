@@ -104,7 +104,7 @@ class FaultTests(LogCase):
         until("it has halted", lambda: node.view() and node.view()["plan"]["code"])
         refused = command(node, "recover", "--yes", "--now", code=1)
         self.assertIn(f"e2d snapshot restore --revision {good}", refused.err)
-        self.assertIn("last restore failed", command(node, "recover", "--dry-run").out)
+        self.assertIn("the last attempt", command(node, "recover", "--dry-run").out)
         self.assertIn(f"--revision {good}", node.view()["plan"]["remedy"])
         command(node, "snapshot", "restore", f"--revision={good}", "--yes", "--now")
         node.wait_ready(FORMING)

@@ -146,9 +146,8 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
-        return not_by_itself(
-            view, order.problem or f"{order.by} ran e2d recover --stop", _RECOVER
-        )
+        why = order.problem or f"{order.by} ran e2d recover --stop"
+        return not_by_itself(view, why, log_advice(why) or _RECOVER)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)
     if _is_too_old(situation):

@@ -370,7 +370,11 @@ def _of_order(
     return RecoveryPreview(
         record=ordered.recovery.record,
         action=order.kind.value,
-        lines=(*_what_is_lost(ordered, order), *_who_is_fenced(ordered)),
+        lines=(
+            *_what_is_lost(ordered, order),
+            *_last_failure(situation, order),
+            *_who_is_fenced(ordered),
+        ),
         unnamed=unaccounted(fences(ordered)),
         replaces=ordered.recovery.to_replace,
     )
@@ -382,7 +386,6 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         source = describe_source(situation, order.snapshot)
         yield f"With this command, {view.local.name} will restore {source}."
         yield f"Will be lost: {_later_writes(situation, order.snapshot)}."
-        yield from _last_failure(situation, order.snapshot)
         data = situation.observation.data
         if isinstance(data, Lost) and data.aside is not None:
             yield (
@@ -405,13 +408,13 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     yield from _who_is_given_up(situation, order)
 
 
-def _last_failure(situation: Situation, source: SnapshotSource) -> Iterator[str]:
+def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     """Damage inside an object shows only when that is read."""
     view = situation.recovery
-    failed = next((each for each in view.nodes if each.state.problem), None)
-    if failed and view.store.newest and view.store.newest.source == source:
-        problem = failed.state.problem
-        yield f"WARNING: the last restore failed on {failed.name}: {problem}."
+    own = (f"{e.name} failed: {e.state.problem}" for e in view.nodes if e.state.problem)
+    problem = next(own, None) or (view.order and view.order.problem)
+    if problem and view.store.newest and view.store.newest.source == order.snapshot:
+        yield f"WARNING: in the last attempt, {problem}."
 
 
 def _later_writes(situation: Situation, source: SnapshotSource) -> str:

@@ -25,9 +25,8 @@ class FaultTests(UndoCase):
 
     def start_restore(self, *words):
         """Start the command, and return it when its preview is complete."""
-        process = self.spawn(
-            self.node, *E2D, "keys", *words, "--yes", "-c", str(self.node.config)
-        )
+        line = (*E2D, "keys", *words, "--yes", "-c", str(self.node.config))
+        process = self.spawn(self.node, "env", "--default-signal", *line)
         self.assertTrue(any("To undo this restore" in e for e in process.stdout))
         return process
 
