@@ -168,7 +168,8 @@ class DrillTests(DaemonTestCase):
         version = passed(node)["verified"]["version"]
         done = node.e2d("snapshot", "verify", "--drill", "--json", version)
         found = json.loads(done.out)
-        self.assertEqual((found["signed"], found["not_compared"]), (True, None))
+        self.assertEqual((found["signed"], found["drilled"]), (True, True))
+        self.assertIn("drill, with the change log", node.log())
 
 
 BROKEN_TOOL = """#!/bin/sh
