@@ -129,12 +129,16 @@ class GuardedTests(TogetherCase):
 
     def test_defrag(self) -> None:
         """First by itself, then by the command."""
-        cluster, nodes = self.guarded(newest(), "48MiB")
+        cluster, nodes = self.guarded(newest(), "96MiB")
         first = nodes[0]
         for number in range(12):
             self.assertEqual(put_megabyte(first, f"kept/{number}"), "")
-        status = ("endpoint", "status", "-w", "json")
-        while json.loads(first.ctl(*status))[0]["Status"]["dbSize"] < 41_000_000:
+
+        def smallest() -> int:  # the members' files differ by some megabytes
+            told = (each.ctl("endpoint", "status", "-w", "json") for each in nodes)
+            return min(json.loads(each)[0]["Status"]["dbSize"] for each in told)
+
+        while smallest() < 81_000_000:
             self.assertEqual(put_megabyte(first, f"deleted/{uuid4()}"), "")
         first.ctl("del", "--prefix", "deleted/")
         answer = json.loads(first.ctl("put", "a", "b", "-w", "json"))
