@@ -172,7 +172,9 @@ def _changes(changes: ChangeLogReport | None) -> list[str]:
     if changes is None:
         return []
     if changes.lag_seconds is None:
-        return [f"change log: written by {changes.writer or 'no reachable node'}"]
+        if not changes.writer:
+            return ["change log: no reachable node is writing it"]
+        return [f"change log: written by {changes.writer}"]
     if changes.revision is None:
         return ["change log: waiting for the snapshot store, or for the first snapshot"]
     lag = duration_text(changes.lag_seconds)

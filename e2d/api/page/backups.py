@@ -144,10 +144,10 @@ def _change_log(snapshots: Snapshots) -> Content:
     if changes is None:
         return "off"
     if changes.writer is None:
-        return state(Tone.CAUTION, "written by no reachable node")
+        return state(Tone.CAUTION, "no reachable node is writing it")
     words: Content = ["written by ", element("bdi", changes.writer)]
     is_late = (snapshots.loss_seconds or 0) > LATE_SECONDS
-    return state(Tone.CAUTION, words, ", and behind") if is_late else words
+    return state(Tone.CAUTION, words, ", but not up to date") if is_late else words
 
 
 def _newest(status: Status, timeline: Timeline) -> Content:

@@ -188,7 +188,7 @@ def _notice(notice: Notice, runbook: Mapping[str, str] | None) -> Tag:
         _labelled(f"On {list_names(sorted(nodes))}", text)
         for text, nodes in list(notice.texts.items())[:MAX_TEXTS]
     )
-    more = element("summary", f"{len(others)} more like this")
+    more = element("summary", format_count(len(others), "similar warning"))
     return element(
         "div",
         first,

@@ -160,7 +160,7 @@ def _member_card(status: Status, member: Member, space: MemberSpace | None) -> _
     node = _node_of(status, member.member_id, member.peer_urls)
     tone, words = (Tone.GOOD, "up") if up else _trouble(member, node)
     if member.standing == "unmanaged":
-        tone, words = Tone.CAUTION, "up, but its e2d is not"
+        tone, words = Tone.CAUTION, "etcd is up, but e2d does not answer"
     if member.leaving:
         words += "; to be removed"
     return _Card(

@@ -136,6 +136,16 @@ class BackupTests(SynchronousTestCase):
         self.assertIn("until the last stored change, 1 m ago", page["backups"])
         self.assertEqual(page.bars("span"), [(0, 73)])
 
+    def test_log_without_writer(self):
+        """The page says that no node writes the log."""
+        page = Shown(backed_up(changes=ChangeLogReport()), listed())
+        self.assertIn("Change log no reachable node is writing it", page["backups"])
+
+    def test_log_late(self):
+        """A log that is behind still names its writer."""
+        page = Shown(backed_up(loss_seconds=600), listed())
+        self.assertIn("written by n2, but not up to date", page["backups"])
+
     def test_log_off(self):
         """Only snapshots are drawn."""
         page = Shown(
