@@ -200,7 +200,7 @@ def _halt(before: Summary | None, now: Summary) -> Change | None:
     if code is not None:
         text = f"{now.node} has halted, and needs an operator: {now.plan.reason}"
         return Change((_failure(now, EventKind.HALT_BEGAN, text, code),))
-    text = f"The halt {old} on {now.node} has ended"
+    text = f"{now.node} is no longer halted (the code was {old})"
     event = _event(now, EventKind.HALT_ENDED, text, code=old)
     well = now.plan.kind == "content"
     return Change((event,), settle=0.0 if well else HALT_OVER_SECONDS)
@@ -230,7 +230,7 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
 
 
 def _restore_cancelled(now: Summary) -> Change:
-    text = "The cluster serves without a restore"
+    text = "The restore was cancelled, because the cluster is serving again"
     return Change((_event(now, EventKind.RESTORE_CANCELLED, text),))
 
 
