@@ -146,7 +146,7 @@ def _verdict(
             "div",
             verdict.reason and _labelled("Why", verdict.reason),
             remedies and _labelled("What to do", remedies),
-            _runbook_page(verdict.code, runbook),
+            _runbook_page(verdict.code, runbook, "this node"),
             id="remedy",
             hidden=None if is_explained else "hidden",
         ),
@@ -188,23 +188,28 @@ def _notice(notice: Notice, runbook: Mapping[str, str] | None) -> Tag:
         _labelled(f"On {list_names(sorted(nodes))}", text)
         for text, nodes in list(notice.texts.items())[:MAX_TEXTS]
     )
+    node = next(iter(notice.texts.values()))[0]
     more = element("summary", format_count(len(others), "similar warning"))
     return element(
         "div",
         first,
-        None if runbook is None else _runbook_page(notice.code, runbook),
+        None if runbook is None else _runbook_page(notice.code, runbook, node),
         element("details", more, element("div", others)) if others else None,
         id=notice.code,
         class_="notice",
     )
 
 
-def _runbook_page(code: str | None, runbook: Mapping[str, str]) -> Content:
-    """It is part of the page, so that it can be read when nothing else is reachable."""
+def _runbook_page(code: str | None, runbook: Mapping[str, str], node: str) -> Content:
+    """
+    It is part of the page, so that it can be read when nothing else is reachable.
+
+    :param node: a node that reports the code, and so can explain it.
+    """
     if code is None:
         return None
     if (source := runbook.get(code)) is None:  # a newer e2d on another node
-        return element("p", quiet(f"Run e2d explain {code} there."))
+        return element("p", quiet(f"Run e2d explain {code} on {node}."))
     _title, *blocks = blocks_of(source)
     summary = element("summary", f"Runbook {code}: {title_of(source)}")
     return element("details", summary, element("div", map(_block, blocks)))

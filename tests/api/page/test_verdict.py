@@ -204,7 +204,7 @@ class WarningTests(SynchronousTestCase):
     def test_newer_node(self):
         """A code that this e2d does not know has no page here."""
         page = Shown(beside(HEALTHY, n2={"warnings": ("E2D-W99: new", "no code")}))
-        self.assertEqual(page["warnings"], "On n2: new. Run e2d explain E2D-W99 there.")
+        self.assertEqual(page["warnings"], "On n2: new. Run e2d explain E2D-W99 on n2.")
 
     def test_no_keys(self):
         """The text that names keys is for the control socket."""
