@@ -165,7 +165,8 @@ def _missing(
         e.last_revision for e in timeline.spans if e.generation == folder.generation
     ]
     advice = (
-        "Run e2d snapshot save, and check whether something else deletes files there"
+        "Run e2d snapshot save -c CONFIG on this node, and check whether something else"
+        " deletes files in the store"
     )
     if max(taken, default=-1) < name.revision:
         return f"the snapshot store does not have the newest snapshot. {advice}"

@@ -19,7 +19,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.status.document import Status
 from e2d.status.events import Event
-from e2d.status.text import format_count, format_time
+from e2d.status.text import format_count, format_time, with_config
 from e2d.status.timeline import Timeline
 from e2d.status.warnings import StatusWarning, WarningCode
 
@@ -52,7 +52,8 @@ def page_of(
     :param runbook: the source of its pages, by their codes.
     """
     if timeline is not None and timeline.missing is not None:
-        lost = StatusWarning(WarningCode.BACKUP, timeline.missing)
+        text = with_config(timeline.missing, status.node.config)
+        lost = StatusWarning(WarningCode.BACKUP, text)
         status = evolve(status, warnings=(str(lost), *status.warnings))
     notices = notices_of(status)
     verdict = verdict_of(status, notices)

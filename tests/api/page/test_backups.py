@@ -146,6 +146,13 @@ class BackupTests(SynchronousTestCase):
         page = Shown(backed_up(loss_seconds=600), listed())
         self.assertIn("written by n2, but not up to date", page["backups"])
 
+    def test_advice_names_configuration(self):
+        """The command for a store that has lost backups can be copied."""
+        report = backed_up()
+        report = evolve(report, node=evolve(report.node, config="/etc/e2d/e2d.yaml"))
+        page = Shown(report, listed(missing="run e2d snapshot save -c CONFIG now"))
+        self.assertIn("e2d snapshot save -c /etc/e2d/e2d.yaml now", page["warnings"])
+
     def test_log_off(self):
         """Only snapshots are drawn."""
         page = Shown(
