@@ -14,6 +14,7 @@ word, since some last for months. But the line counts them.
 from __future__ import annotations
 
 from e2d.status.document import Cluster, Member, Status
+from e2d.status.text import format_count
 
 CHILD_WORDS = {
     "absent": "not running",
@@ -71,7 +72,7 @@ def voters_text(cluster: Cluster) -> str:
     voters = _voters(cluster)
     up = sum(is_up(each, cluster) for each in voters)
     wanted = max(len(voters), cluster.size or 0)
-    return f"{up} of {wanted} voter{'' if wanted == 1 else 's'} up"
+    return f"{up} of {format_count(wanted, 'voter')} up"
 
 
 def _voters(cluster: Cluster) -> list[Member]:

@@ -22,6 +22,7 @@ from e2d.model.events import EventKind
 from e2d.status.events import Event
 from e2d.status.events.summary import ClusterSummary, Summary
 from e2d.status.json_form import to_json
+from e2d.status.text import format_count
 from e2d.status.warnings import WarningCode
 
 FORMING_SECONDS = 10.0
@@ -123,8 +124,7 @@ def _voters(before: Summary | None, now: Summary) -> Change | None:
         return Change()
     if old.voters == cluster.voters:
         return None
-    count = len(cluster.voters)
-    left = f"the cluster, which has {count} voter{'' if count == 1 else 's'} now"
+    left = f"the cluster, which has {format_count(len(cluster.voters), 'voter')} now"
     events = [
         _of_member(now, kind, having, each, f"{verb} {left}")
         for kind, verb, having, lacking in (
