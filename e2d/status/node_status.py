@@ -37,7 +37,13 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
-from e2d.status.report import EMPTY_DATA, ChildReport, ClusterReport, PlanReport
+from e2d.status.report import (
+    EMPTY_DATA,
+    ChildReport,
+    ClusterReport,
+    LoopReport,
+    PlanReport,
+)
 
 MAX_RING_FACTS = 16
 """Nodes of the ring that a decision names: more than a cluster has."""
@@ -130,6 +136,13 @@ def abandoned_report(error: str) -> PlanReport:
         steps=(),
         look_again_seconds=1.0,
     )
+
+
+def plan_in_force(plan: PlanReport, loop: LoopReport) -> PlanReport:
+    """The last plan, or that the loop is stuck. A turn that failed says more."""
+    if loop.problem is None or plan.code == Code.TURN_ABANDONED.value:
+        return plan
+    return stuck_report(loop.problem)
 
 
 def stuck_report(problem: str) -> PlanReport:

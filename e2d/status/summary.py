@@ -11,7 +11,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.summary import JobSummary, NodeSummary
-from e2d.status.node_status import stuck_report
+from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
 from e2d.status.text import with_config
 from e2d.status.warnings import urgency
@@ -51,9 +51,10 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
 
     :param lasted: for how many seconds its plan has had the same code.
     """
-    plan, texts = report.plan, [(e.code.value, e.text) for e in report.warnings]
-    if report.loop.problem is not None and plan.code != Code.TURN_ABANDONED.value:
-        plan, lasted = stuck_report(report.loop.problem), inf
+    texts = [(e.code.value, e.text) for e in report.warnings]
+    plan = plan_in_force(report.plan, report.loop)
+    if plan is not report.plan:
+        lasted = inf
     is_news = plan.code != Code.PAUSED.value and lasted >= plan.usual_seconds
     if plan.code and plan.remedy is not None and is_news:
         remedy = with_config(plan.remedy, report.node.config)

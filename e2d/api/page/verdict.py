@@ -13,6 +13,7 @@ from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm, JobKind
 from e2d.status.document import Status
 from e2d.status.headline import CHILD_WORDS, health, lacks_voters, voters_down
+from e2d.status.node_status import plan_in_force
 from e2d.status.sentences import LOOP_REMEDY, TRANSIENT_STATES, member_remedies
 from e2d.status.summary import BEFORE_REMEDY
 from e2d.status.text import format_count, with_config
@@ -82,11 +83,7 @@ def verdict_of(status: Status, notices: Sequence[Notice]) -> Verdict:
             sentence="The cluster's state is not known: e2d is stuck on this node.",
             reason=status.loop.problem,
             remedies=(LOOP_REMEDY,),
-            code=(
-                Code.TURN_ABANDONED
-                if status.plan.code == Code.TURN_ABANDONED.value
-                else Code.STANDS_STILL
-            ).value,
+            code=plan_in_force(status.plan, status.loop).code,
         )
     plan, etcd = status.plan, status.etcd
     tone, sentence = (_serving if status.ready else _not_serving)(status, notices)
