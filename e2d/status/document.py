@@ -17,6 +17,7 @@ from datetime import datetime, timedelta
 from attrs import asdict, field, frozen
 
 from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.membership.members import MemberReport
 from e2d.model import EtcdMember, EtcdStatus, Pause, format_id
 from e2d.status.json_form import Document
 from e2d.status.report import (
@@ -265,12 +266,10 @@ def status_of(report: Report) -> Status:
 
 
 def _cluster(cluster: ClusterReport) -> Cluster:
-    members, alarms = cluster.members, cluster.alarms
+    alarms = cluster.alarms
     return Cluster(
         member=None if cluster.status is None else _local_member(cluster.status),
-        members=None
-        if members is None
-        else tuple(_member(each, cluster) for each in members),
+        members=_members(cluster),
         size=cluster.size,
         quorum=cluster.quorum,
         alarms=None if alarms is None else tuple(RaisedAlarm(*e) for e in alarms),
@@ -299,11 +298,32 @@ def _local_member(status: EtcdStatus) -> LocalMember:
     )
 
 
-def _member(member: EtcdMember, cluster: ClusterReport) -> Member:
+def _members(cluster: ClusterReport) -> tuple[Member, ...] | None:
+    if cluster.members is None:
+        return None
     reports = {each.member_id: each for each in cluster.member_reports}
     answers = {e.member_id: e for e in (*cluster.answers, cluster.status) if e}
-    report, answer = reports.get(member.member_id), answers.get(member.member_id)
     leader = next((e for e in answers.values() if e.leader == e.member_id), None)
+    return tuple(
+        _member(
+            each,
+            reports.get(each.member_id),
+            answers.get(each.member_id),
+            leader,
+            leaving=each.member_id in cluster.leaving,
+        )
+        for each in cluster.members
+    )
+
+
+def _member(
+    member: EtcdMember,
+    report: MemberReport | None,
+    answer: EtcdStatus | None,
+    leader: EtcdStatus | None,
+    *,
+    leaving: bool,
+) -> Member:
     return Member(
         member_id=format_id(member.member_id),
         name=member.name,
@@ -316,7 +336,7 @@ def _member(member: EtcdMember, cluster: ClusterReport) -> Member:
         node=None if report is None else report.node,
         version=None if answer is None else answer.version,
         lag_entries=None if answer is None else _lag(answer, leader),
-        leaving=member.member_id in cluster.leaving,
+        leaving=leaving,
     )
 
 
