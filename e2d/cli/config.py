@@ -135,7 +135,7 @@ def schema(*, as_json: bool) -> None:  # noqa: ARG001 - it is JSON either way
 
 
 def file_or_packaged(path: str | None) -> str | None:
-    """The file for a command that changes nothing: by default also the service's."""
+    """The file for a command that destroys nothing: by default the service's."""
     return _file_or_first(path, _service_files())
 
 

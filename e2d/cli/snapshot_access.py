@@ -178,6 +178,20 @@ def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:
     return load_for(path, needed).configuration
 
 
+def configuration_or_packaged(
+    path: str | None, needed: needs.Needs, version: str | None = None
+) -> Configuration:
+    """
+    As `configuration_for`, and by default the packaged service's configuration.
+
+    :param version: a file needs no store, so that default does not apply to it.
+    """
+    from e2d.cli.config import file_or_packaged
+
+    is_file = version is not None and os.path.isfile(version)
+    return configuration_for(path if is_file else file_or_packaged(path), needed)
+
+
 def load_for(path: str | None, needed: needs.Needs) -> Loaded:
     """
     Read the configuration, and check the parts that a command needs.

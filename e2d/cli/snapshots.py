@@ -18,6 +18,7 @@ from e2d.cli.recover import RecoveryOptions, recovery_options
 from e2d.cli.snapshot_access import (
     SNAPSHOT_ALONE,
     configuration_for,
+    configuration_or_packaged,
     load_for,
     make_fetcher,
     with_backup,
@@ -61,7 +62,8 @@ _config = click.option(
     metavar="FILE",
     type=click.Path(readable=False),
     help="The configuration file that names the snapshot store. Default: "
-    "./config.yaml.",
+    "./config.yaml; else, except for restore, prune and rekey, the packaged service's "
+    "file.",
 )
 _json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
@@ -83,7 +85,7 @@ def snapshot() -> None:
 @_json
 def save(config: str | None, *, as_json: bool) -> None:
     """Take a snapshot of this node's etcd now, even if nothing changed."""
-    configuration = configuration_for(config, needs.SAVE)
+    configuration = configuration_or_packaged(config, needs.SAVE)
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
         from e2d.tap.backups import make_taker
@@ -118,7 +120,7 @@ def list_snapshots(config: str | None, *, as_json: bool) -> None:
             all_catalogues(store), partial(revision_of, store), original=original
         )
 
-    with_store(configuration_for(config, needs.LIST), look)
+    with_store(configuration_or_packaged(config, needs.LIST), look)
 
 
 @snapshot.command()
@@ -130,7 +132,7 @@ def show(
     version: str | None, config: str | None, *, as_json: bool, opening: KeyOptions
 ) -> None:
     """Show the manifest of a snapshot."""
-    configuration = configuration_for(config, needs.OPEN)
+    configuration = configuration_or_packaged(config, needs.OPEN, version)
     backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
@@ -175,7 +177,8 @@ def verify(
         with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
             return await fetcher.verify(backup, progress)
 
-    configuration = configuration_for(config, needs.DRILL if drill else needs.OPEN)
+    needed = needs.DRILL if drill else needs.OPEN
+    configuration = configuration_or_packaged(config, needed, version)
     drilled: dict[str, object] = {}
     if drill:
         from e2d.cli.drilling import drill_by_hand
@@ -239,7 +242,7 @@ def fetch(
         with progress_bar("fetching", _snapshot_bytes(backup)) as progress:
             return await fetcher.fetch(backup, output, progress)
 
-    configuration = configuration_for(config, needs.OPEN)
+    configuration = configuration_or_packaged(config, needs.OPEN, version)
     backup, revision = with_backup(version, configuration, opening, get, wanted)
     if as_json:
         print_json({"version": backup.title, "revision": revision, "output": output})

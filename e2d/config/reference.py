@@ -28,8 +28,9 @@ node runs on loopback only. ``e2d config check`` names every error of a file at 
 each with its line and column; ``e2d config show`` prints the effective values in the
 newest form, secrets as ``***``; ``e2d config schema`` prints a JSON Schema for editors.
 
-Without ``-c`` and ``config.yaml``, ``e2d config`` and ``e2d discover`` read the file of
-the packaged service, ``/etc/e2d/e2d.yaml``.
+Without ``-c`` and ``config.yaml``, ``e2d config``, ``discover``, ``endpoints``,
+``keys`` and ``snapshot`` read the file of the packaged service, ``/etc/e2d/e2d.yaml``.
+But ``e2d snapshot restore``, ``prune`` and ``rekey`` must be given it.
 
 Other commands need only the keys that they use, and warn of errors in the rest. An
 unknown key still stops a command that writes certificates or changes the store.

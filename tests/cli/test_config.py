@@ -13,6 +13,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli import config as commands
 from e2d.cli.config import config
+from e2d.cli.snapshot_access import configuration_or_packaged
+from e2d.cli.snapshots import snapshot
+from e2d.cli.terminal import WrongUsage
+from e2d.config import needs
 from simulation.certificates import TestAuthority
 
 _EXPLICIT = "clientAddr: 127.0.0.1:1\npeerAddr: 127.0.0.1:2\n"
@@ -260,6 +264,28 @@ class PackagedTests(SynchronousTestCase):
         """It is shown as well."""
         self.file.write_text(_EXPLICIT)
         self.assertIn("Addr: 127.0.0.1:2\n", _runner().invoke(config, ["show"]).stdout)
+
+    def test_snapshot_commands(self) -> None:
+        """Those that destroy nothing read it; the others have to be given it."""
+        for words, reads in [
+            ("save", True), ("list", True), ("show", True), ("verify", True),
+            ("fetch --output x", True), ("restore", False), ("prune", False),
+            ("rekey", False),
+        ]:  # fmt: skip
+            result = _runner().invoke(snapshot, words.split())
+            self.assertEqual(2, result.exit_code, words)
+            self.assertEqual(reads, f"reading {self.file}" in result.stderr, words)
+
+    def test_snapshot_in_a_file(self) -> None:
+        """It can be checked by a user who may not read the service's file."""
+        Path("copy.db").touch()
+        self.file.write_text("[")
+        self.assertIsNone(
+            configuration_or_packaged(None, needs.OPEN, "copy.db").snapshot.file
+        )
+        self.assertRaises(
+            WrongUsage, configuration_or_packaged, None, needs.OPEN, "3fa2"
+        )
 
     def test_the_working_directory_comes_first(self) -> None:
         """A ``config.yaml`` is what ``e2d run`` would read here."""
