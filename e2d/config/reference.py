@@ -30,7 +30,8 @@ newest form, secrets as ``***``; ``e2d config schema`` prints a JSON Schema for 
 
 Without ``-c`` and ``config.yaml``, ``e2d config``, ``discover``, ``endpoints``,
 ``keys`` and ``snapshot`` read the file of the packaged service, ``/etc/e2d/e2d.yaml``.
-But ``e2d snapshot restore``, ``prune`` and ``rekey`` must be given it.
+But ``e2d snapshot restore``, ``prune`` and ``rekey`` must be given it, and so must a
+command that opens a snapshot in a file.
 
 Other commands need only the keys that they use, and warn of errors in the rest. An
 unknown key still stops a command that writes certificates or changes the store.
