@@ -7,6 +7,7 @@ costs more. Each round prints how long that lasted, and begins after it.
 ``E2D_LOSSES`` is the number of rounds, and ``E2D_SEED`` chooses their moments.
 """
 
+import contextlib
 import os
 import re
 import signal
@@ -37,7 +38,8 @@ def kill_at_once(nodes):
     pids += [pid for each in nodes for pid in each.etcds()]
     killed = time.perf_counter()
     for pid in pids:
-        os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # e2d has just stopped this one
+            os.kill(pid, signal.SIGKILL)
     return killed
 
 

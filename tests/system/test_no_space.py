@@ -43,6 +43,13 @@ class NoSpaceCase(FullTestCase):
             self.gateway.put("large", VALUE[:50_000])
             until("there is room", lambda: self.sizes()[1] < 0.72 * 2**25, FORMING)
 
+    def add_keys(self) -> None:
+        """Write 400 kB of new keys. etcd's sizes change only at its next commit."""
+        before = self.sizes()
+        for _ in range(4):
+            self.gateway.put(f"large/{uuid4()}", VALUE[:100_000])
+        until("etcd has committed them", lambda: self.sizes() != before)
+
     def has_history(self, node, revisions=None) -> bool:
         """Whether so many of the last revisions can be read; by default all."""
         newest = json.loads(node.ctl("get", "a", "-w", "json"))["header"]["revision"]
@@ -185,7 +192,7 @@ class LongTests(NoSpaceCase):
         cluster, [node] = self.small(etcd, 1)
         cluster.await_looks(2, node)
         while self.sizes()[1] < 0.85 * 16 * 2**20:
-            self.gateway.put(f"large/{uuid4()}", VALUE[:100_000])
+            self.add_keys()
         cluster.await_looks(3, node)
         self.assertTrue(self.has_history(node))
 
@@ -201,7 +208,7 @@ class LongTests(NoSpaceCase):
         """Freed pages are noticed without another write."""
         _, [node] = self.small(etcd, 1)
         while self.sizes()[0] < 14 * 2**20:
-            self.gateway.put(f"large/{uuid4()}", VALUE)
+            self.add_keys()
         answer = json.loads(node.ctl("del", "--prefix", "large/", "-w", "json"))
         revision = answer["header"]["revision"]
         node.ctl("compact", str(revision))
