@@ -163,13 +163,20 @@ class DrillTests(DaemonTestCase):
             self.assertEqual(node.run(*etcdctl, *command.split()).code, 0)
         node.stop()
         (node.root / "secret").write_text("ab" * 32)
-        with_store(node, ONCE, encryption=True, keyFiles=str(node.root / "secret"))
+        sealed = {"encryption": True, "keyFiles": str(node.root / "secret")}
+        with_store(node, ONCE, **sealed)
         node.serve()
         version = passed(node)["verified"]["version"]
         done = node.e2d("snapshot", "verify", "--drill", "--json", version)
         found = json.loads(done.out)
         self.assertEqual((found["signed"], found["drilled"]), (True, True))
-        self.assertIn("drill, with the change log", node.log())
+
+        # A drill so soon after the start may come before the log has a writer.
+        node.stop()
+        with_store(node, AGAIN_AND_AGAIN, **sealed)
+        node.serve()
+        proved = "drill, with the change log"
+        until("a drill has replayed the log", lambda: proved in node.log(), 180)
 
 
 BROKEN_TOOL = """#!/bin/sh

@@ -135,7 +135,7 @@ class WithoutDaemonTests(RestoreTestCase):
         _, node = self.alone()
         lose(node)
         shown = command(node, "snapshot", "restore", "--dry-run")
-        self.assertIn("every write after", shown.out)
+        self.assertRegex(shown.out, r"Will be lost: .* after revision \d+")
         shown = command(node, "snapshot", "restore", "--dry-run", "--json")
         self.assertIsNone(json.loads(shown.out)["refusal"])
         self.assertIn("--yes", command(node, "snapshot", "restore", code=2).err)
