@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 from tests.debian.hosts import APT, DebianTestCase, Host, package
@@ -203,11 +204,11 @@ os.system("systemctl stop e2d")'""")
             echo 'snapshot: {{file: "file:///srv/backups/"}}' >>{CONFIG}
         """)
         start_alone(host)
-        host.sh(
-            f"etcdctl put kept yes; e2d snapshot save -c {CONFIG}; etcdctl del kept"
-        )
+        host.sh("etcdctl put kept yes")
+        version = json.loads(host.sh("e2d snapshot save --json 2>/dev/null"))["version"]
+        host.sh("etcdctl del kept")
         self.assertEqual(host.sh("find /srv/backups /var/lib/e2d ! -user e2d"), "")
-        host.sh(f"e2d snapshot restore --yes -c {CONFIG}")
+        host.sh(f"e2d snapshot restore {version} --yes -c {CONFIG}")
         host.wait(f"{GET} | grep yes")
 
     def test_twistd(self) -> None:
