@@ -62,6 +62,12 @@ A pool starts a thread only when all others are busy, and the node that takes th
 snapshots changes, so nothing is quite constant. One leak for each snapshot is more.
 """
 
+MOST_LOG_OBJECTS = 200
+"""
+The change log is not flat: it gains an object a minute until the hour is merged, and
+its segments wait for their merge while the store fails. Unmerged, it gains 40 a minute.
+"""
+
 
 class SoakTests(ClusterTestCase):
     """Nothing grows with time."""
@@ -119,6 +125,8 @@ class SoakTests(ClusterTestCase):
             if samples:
                 print(f"\n{table(samples)}", flush=True)  # noqa: T201 - the result
         self.assertEqual(growth(samples, ALLOWED), [])
+        last_third = samples[-(MINUTES // 3) :]
+        self.assertLess(min(each["log"] for each in last_third), MOST_LOG_OBJECTS)
         self.assertEqual([e.running.pid for e in self.nodes.running()], processes)
         self.nodes.check(*self.nodes.running())
         for each in self.nodes.running():
@@ -224,7 +232,9 @@ class SoakTests(ClusterTestCase):
             name.endswith(".snap") and f"{name[:-5]}.json" not in names
             for name in names
         )
-        return {"objects": len(names) - unfinished, "unfinished": unfinished}
+        log = sum("/changes/" in name for name in names)
+        others = len(names) - unfinished - log
+        return {"objects": others, "unfinished": unfinished, "log": log}
 
 
 def _usage(node: Node) -> Sample:
