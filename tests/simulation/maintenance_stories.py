@@ -219,12 +219,12 @@ def all_full(cluster: FullCluster) -> None:
         raise PropertyViolated("disarmed early", f"seed {cluster.simulation.seed}")
 
 
-def all_restart(cluster: FullCluster) -> None:
-    """A rolling restart under the alarm."""
+def all_restart(cluster: FullCluster, seconds: float = 25.0) -> None:
+    """A rolling restart under the alarm, which ends within so many seconds."""
     cluster.simulation.latency = 0.1
     _raise_quota(cluster)
     in_step(cluster)
-    cluster.until("not restarted", partial(_has_new_quota, cluster), 25.0)
+    cluster.until("not restarted", partial(_has_new_quota, cluster), seconds)
 
 
 def voter_down(fill: Story, cluster: FullCluster) -> None:

@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.cluster.daemon import REAL_PARTS, DaemonParts
-from simulation.cluster.full import FullCluster
+from simulation.cluster.full import PATIENCE_SECONDS, FullCluster
 from simulation.swim.simulation import PropertyViolated
 from tests.simulation import maintenance_stories as stories
 from tests.simulation.changed import Edit, load_changed
@@ -153,8 +153,11 @@ class StoryTests(SynchronousTestCase):
     def test_the_confirmation_is_enough(self) -> None:
         """Under the alarm, nodes that all want to go first restart one at a time."""
         parts = changed(ALL_WANT)
-        for seed in range(20) if LONG else [1]:
-            tell(stories.all_restart, seed, parts)
+        tell(stories.all_restart, 1, parts)
+        # With some seeds the repair gets a turn first, and defragments for a minute.
+        patient = partial(stories.all_restart, seconds=PATIENCE_SECONDS)
+        for seed in range(20 if LONG else 0):
+            tell(patient, seed, parts)
 
 
 class MutantTests(SynchronousTestCase):

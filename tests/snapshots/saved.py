@@ -73,7 +73,7 @@ class SavedEtcd(FakeEtcdClient):
 
     async def snapshot(self) -> IByteSource:
         """Send the database in pieces, each after `lasts` seconds."""
-        await super().snapshot()
+        await (await super().snapshot()).close()
         self.sent += 1
         store = self._node.replica.store
         self.open_streams += 1
