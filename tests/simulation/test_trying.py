@@ -9,11 +9,13 @@ from functools import partial
 from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.swim.simulation import PropertyViolated
+from tests.simulation import trying
 from tests.simulation.trying import (
     SeedScenario,
     failing_seeds,
     failures,
     failures_on_cores,
+    story_of,
 )
 
 
@@ -30,7 +32,7 @@ class _Weak:
 def _weakness(scenario: SeedScenario, seed: int) -> str | None:
     if seed == 3:
         os._exit(7)
-    return ", ".join(failing_seeds(scenario, [seed])) or None
+    return story_of(scenario, seed)
 
 
 def _process(_case: int) -> str | None:
@@ -39,6 +41,10 @@ def _process(_case: int) -> str | None:
 
 class TryingTests(SynchronousTestCase):
     """`failing_seeds` and `failures`."""
+
+    def setUp(self) -> None:
+        """Keep them in this process, also in the long run."""
+        self.patch(trying, "LONG", False)
 
     def test_stories(self) -> None:
         """All failures are told, with the invariant that was violated."""
