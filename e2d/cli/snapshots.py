@@ -62,8 +62,8 @@ _config = click.option(
     metavar="FILE",
     type=click.Path(readable=False),
     help="The configuration file that names the snapshot store. Default: "
-    "./config.yaml, else the packaged service's file; but not for restore, prune, "
-    "rekey, or a VERSION that is a file.",
+    "./config.yaml, else the packaged service's file. The packaged file is not the "
+    "default for restore, prune and rekey, or if VERSION is a file.",
 )
 _json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
