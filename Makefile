@@ -31,11 +31,14 @@ benchmarks := $(wildcard benchmarks/*.py)
 
 # The parts of test-long, and what each runs. A new module with real processes is in
 # `clusters`, unless its name fits another part.
-parts := simulations endurance maintenance snapshots restores clusters package
+computing := simulations recoveries endurance e2db
+parts := $(computing) maintenance snapshots restores clusters package
 real := $(call modules_in,system integration/*)
 system = $(filter $(1:%=tests.system.test_%),$(real))
-long_simulations := $(simulations)
-long_endurance := $(call system,soak) $(call modules_in,integration/e2db) $(units)
+long_recoveries := $(addprefix tests.simulation.test_,recoveries maintenance)
+long_simulations := $(filter-out $(long_recoveries),$(simulations))
+long_endurance := $(call system,soak) $(units)
+long_e2db := $(call modules_in,integration/e2db)
 long_maintenance := $(call system,maintenance_% no_space defrag rolling_restart upgrades \
 	ca_rotation %certificates tls_migration)
 long_snapshots := $(call system,change_log% log_% loss_window replay old_release \
@@ -81,7 +84,7 @@ test-long-NAME:  ## one part of that; typed as it is, their names
 
 # Real clusters wait for most of their time.
 $(parts:%=test-long-%): JOBS = 6
-test-long-simulations test-long-endurance test-long-package: JOBS = 2
+$(computing:%=test-long-%) test-long-package: JOBS = 2
 $(parts:%=test-long-%): test-long-%: $(VENV)/.installed-test long-programs
 	@echo "== $@"
 	@$(with_etcd) E2D_LONG=1 $(run_tests) --jobs $(JOBS) --whole --limit 60 $(long_$*)
