@@ -159,6 +159,9 @@ class KillTests(MaintainedTestCase):
         for moment, how in self.points(4, *steps):
             self.gateway.close()
             command(nodes[0], "pause")  # or the moment may pass before it is awaited
+            # The last repair may be followed by a defragmentation, which stops etcd.
+            cluster.await_looks(2, *nodes)
+            cluster.await_voters("n1", "n2", "n3")
             with self.assertRaisesRegex(GatewayError, "space exceeded"):
                 for number in range(500):
                     self.gateway.put(f"large/{number}", VALUE)
