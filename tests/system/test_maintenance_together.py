@@ -138,11 +138,13 @@ class GuardedTests(TogetherCase):
             told = (each.ctl("endpoint", "status", "-w", "json") for each in nodes)
             return min(json.loads(each)[0]["Status"]["dbSize"] for each in told)
 
+        command(first, "pause")  # or the largest file is defragmented while it is full
         while smallest() < 81_000_000:
             self.assertEqual(put_megabyte(first, f"deleted/{uuid4()}"), "")
         first.ctl("del", "--prefix", "deleted/")
         answer = json.loads(first.ctl("put", "a", "b", "-w", "json"))
         first.ctl("compact", "--physical", str(answer["header"]["revision"]))
+        command(first, "resume")
 
         def shrunk() -> bool:  # etcd counts the pages as free only after a commit
             first.etcdctl("put", "a", "b")
