@@ -58,7 +58,9 @@ class NoSpaceCase(FullTestCase):
 
     def flood(self, etcd, count) -> None:
         """Overwrites of more than the quota raise no alarm; recent history stays."""
-        cluster, nodes = self.small(etcd, count, "32MiB", maintenance=ONLINE)
+        # A defragmentation moves the leadership. The new coordinator compacts only
+        # after more growth, while `write` waits for room.
+        cluster, nodes = self.small(etcd, count, "32MiB", maintenance={"defrag": "off"})
         cluster.write(nodes[0])
         self.write(800)
         self.assertTrue(self.has_history(nodes[0], 100))
