@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import json
 import threading
+from uuid import uuid4
 
 from tests.harness.clusters import FORMING
 from tests.harness.load import Gateway, GatewayError
@@ -28,6 +29,13 @@ class FullTestCase(RestoreTestCase):
         self.gateway, self._leader = Gateway(nodes[0].client), cluster.leader
         self.addCleanup(self.gateway.close)
         return cluster, nodes
+
+    def add_keys(self, prefix="large/") -> None:
+        """Write 400 kB of new keys. etcd's sizes change only at its next commit."""
+        before = self.sizes()
+        for _ in range(4):
+            self.gateway.put(f"{prefix}{uuid4()}", VALUE[:100_000])
+        until("etcd has committed them", lambda: self.sizes() != before)
 
     def fill(self) -> None:
         """Overwrite a key until etcd refuses, in a pause: else e2d may be in time."""

@@ -3,7 +3,6 @@
 import json
 import shutil
 import signal
-from uuid import uuid4
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.full import VALUE, FullTestCase
@@ -42,13 +41,6 @@ class NoSpaceCase(FullTestCase):
         for _ in range(count):
             self.gateway.put("large", VALUE[:50_000])
             until("there is room", lambda: self.sizes()[1] < 0.72 * 2**25, FORMING)
-
-    def add_keys(self) -> None:
-        """Write 400 kB of new keys. etcd's sizes change only at its next commit."""
-        before = self.sizes()
-        for _ in range(4):
-            self.gateway.put(f"large/{uuid4()}", VALUE[:100_000])
-        until("etcd has committed them", lambda: self.sizes() != before)
 
     def has_history(self, node, revisions=None) -> bool:
         """Whether so many of the last revisions can be read; by default all."""

@@ -175,13 +175,12 @@ class StateTests(PageCase):
         """First nearly full, then full."""
         _cluster, nodes = self.small(None, 3, snapshot={**self.directory(), **LOGGED})
         self.look_at(nodes[0])
-        numbers = itertools.count()
-        while self.sizes()[1] < 0.88 * 16 * 2**20:
-            self.gateway.put(f"secret-prefix/{next(numbers)}", VALUE[:100_000])
-            self.gateway.call("/v3/kv/range", key="eA==")
+        while self.sizes()[1] < 0.85 * 16 * 2**20:
+            self.add_keys("secret-prefix/")
         self.sees("h1", "its database is filling up", seconds=RESEATING)
         self.sees("#warnings", "E2D-W47", "e2d keys top")
         self.examine("nearly-full")
+        numbers = itertools.count()
 
         def keys_are_named():
             with contextlib.suppress(GatewayError):
