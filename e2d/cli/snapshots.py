@@ -63,7 +63,8 @@ _config = click.option(
     type=click.Path(readable=False),
     help="The configuration file that names the snapshot store. Default: "
     "./config.yaml, else the packaged service's file. The packaged file is not the "
-    "default for restore, prune and rekey, or if VERSION is a file.",
+    "default for restore, prune and rekey, if VERSION is a file, or if one of Go e2d's "
+    "environment variables is set.",
 )
 _json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
