@@ -50,7 +50,8 @@ class CertificateTests(ClusterTestCase):
         plan = self.told(third, "E2D-W30")
         self.assertIn(problem, plan["reason"])
         self.assertIn("that names 127.0.0.4, may be used", plan["remedy"])
-        self.assertIn(problem, third.get("/readyz")[1])
+        # The plan gives way to the steps of the move, and comes back after them.
+        until("/readyz says it", lambda: problem in third.get("/readyz")[1], FORMING)
         self.assertIn(problem, third.log())
         cluster.write(first)
         tls.authority.issue("third", names=["127.0.0.1", "127.0.0.4"])
