@@ -51,7 +51,7 @@ file_option = click.option(
     metavar="FILE",
     type=click.Path(readable=False),
     help="The configuration file; - for standard input. Default: ./config.yaml, else "
-    "the packaged service's file.",
+    "the packaged service's file, unless one of Go e2d's environment variables is set.",
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
