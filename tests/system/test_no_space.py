@@ -53,7 +53,8 @@ class NoSpaceCase(FullTestCase):
 
     def flood(self, etcd, count) -> None:
         """Overwrites of more than the quota raise no alarm; recent history stays."""
-        cluster, nodes = self.small(etcd, count, "32MiB", maintenance=ONLINE)
+        # A defragmentation moves the leadership, and etcd may drop a write meanwhile.
+        cluster, nodes = self.small(etcd, count, "32MiB", maintenance={"defrag": "off"})
         cluster.write(nodes[0])
         self.write(800)
         self.assertTrue(self.has_history(nodes[0], 100))
