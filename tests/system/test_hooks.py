@@ -56,6 +56,10 @@ class EventTests(FullTestCase):
         """The newest event of a kind."""
         return [each for each in events_in(self.log) if each["event"] == kind][-1]
 
+    def sent(self, kind: str) -> set[str]:
+        """The names of the nodes that have sent an event of a kind."""
+        return {each["node"] for each in events_in(self.log) if each["event"] == kind}
+
     def by_id(self) -> list[Node]:
         """The nodes that run, the sender first."""
         return sorted(self.ring.running(), key=lambda e: int(e.identity()[1], 16))
@@ -189,12 +193,15 @@ class EventTests(FullTestCase):
                 away = self.store.rename(self.store.with_name("away"))
                 self.store.touch()
             self.assertNotIn("backup-recovered", failed)
-            with self.sends("backup-recovered") as sent:
-                self.store.unlink()
-                away.rename(self.store)
-        self.assertLessEqual(
-            set(failed["backup-failed"]), set(sent["backup-recovered"])
-        )
+            self.store.unlink()
+            away.rename(self.store)
+            # Each node counts its 30 seconds from its own turn, so they end apart.
+            until(
+                "every node whose backups failed has sent that they work again",
+                lambda: set(failed["backup-failed"]) <= self.sent("backup-recovered"),
+                2 * FORMING,
+                POLL,
+            )
 
     def test_restore_cancelled(self) -> None:
         """New nodes wait for a restore, and the old ones come back in time."""
