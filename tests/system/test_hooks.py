@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from e2d.status.events.senders import NEW_SECONDS
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, POLL, long
 from tests.harness.full import FullTestCase
@@ -17,6 +19,11 @@ from tests.harness.restores import command, elsewhere, lose, save, start
 from tests.harness.watching import until
 
 ETCD = '#!/bin/sh\n[ -e {broken} -a "$1" != --version ] && exit 1\nexec {etcd} "$@"\n'
+
+
+def summaries(node: Node) -> int:
+    """Of how many other nodes it has a summary, without which they are no senders."""
+    return sum(bool(each["summary"]) for each in node.status()["other_nodes"])
 
 
 @long
@@ -78,6 +85,13 @@ class EventTests(FullTestCase):
         with self.sends("endpoints-changed") as sent:
             start(*nodes)
             self.ring.await_voters("n1", "n2", "n3")
+            until(
+                "each node has the summaries of the others",
+                lambda: all(summaries(each) == 2 for each in nodes),
+                FORMING,
+                POLL,
+            )
+        time.sleep(NEW_SECONDS)  # until then, two nodes may send the same event
         self.assertEqual(sent, {"endpoints-changed": ["n1", "n2", "n3"]})
         self.assert_endpoints(*nodes)
         return nodes
