@@ -20,6 +20,9 @@ from tests.harness.watching import until
 
 ETCD = '#!/bin/sh\n[ -e {broken} -a "$1" != --version ] && exit 1\nexec {etcd} "$@"\n'
 
+PURGE_SECONDS = 30
+"""etcd lists its WAL this often, and exits if that fails (its purgeFileInterval)."""
+
 
 def summaries(node: Node) -> int:
     """Of how many other nodes it has a summary, without which they are no senders."""
@@ -162,6 +165,12 @@ class EventTests(FullTestCase):
         """A halt, a pause, both orders, and a full database."""
         nodes = self.found(maintenance={"defrag": "online"})
         sender, _, other = self.by_id()
+        until(
+            "etcd has just listed its WAL, so that it survives the next seconds",
+            lambda: other.status()["etcd"]["for_seconds"] % PURGE_SECONDS < 3,
+            FORMING,
+            POLL,
+        )
         with self.sends("halt-began") as sent:
             away = other.data.rename(other.root / "away")
         self.assertEqual(sent["halt-began"], [other.name])

@@ -61,11 +61,20 @@ class TwoClustersTests(ClusterTestCase):
         return node
 
     def begin_anew(self, node: Node) -> None:
-        """Move a node's data directory away, and the file that it then names."""
+        """
+        Move a node's data directory away, and the file that it then names.
+
+        It names none if it meets the ring first, and so is a spare at once.
+        """
+
+        def empty() -> dict | None:
+            plan = (node.view() or {}).get("plan") or {}
+            return plan if plan.get("code") in {"E2D-W06", "E2D-W21"} else None
+
         move_away(node)
-        self.until_code(node, "E2D-W06")
-        plan = (node.view() or {})["plan"]
-        Path(plan["remedy"].partition("remove ")[2]).unlink()
+        plan = until(f"{node.name} says that it is empty", empty, FORMING, POLL)
+        if plan["code"] == "E2D-W06":
+            Path(plan["remedy"].partition("remove ")[2]).unlink()
 
     def until_code(self, node: Node, code: str | None) -> None:
         """Wait until a node has this code."""
