@@ -94,7 +94,7 @@ class EventTests(FullTestCase):
                 FORMING,
                 POLL,
             )
-        time.sleep(NEW_SECONDS)  # until then, two nodes may send the same event
+            time.sleep(NEW_SECONDS)  # until then, two nodes may send the same event
         self.assertEqual(sent, {"endpoints-changed": ["n1", "n2", "n3"]})
         self.assert_endpoints(*nodes)
         return nodes

@@ -61,20 +61,11 @@ class TwoClustersTests(ClusterTestCase):
         return node
 
     def begin_anew(self, node: Node) -> None:
-        """
-        Move a node's data directory away, and the file that it then names.
-
-        It names none if it meets the ring first, and so is a spare at once.
-        """
-
-        def empty() -> dict | None:
-            plan = (node.view() or {}).get("plan") or {}
-            return plan if plan.get("code") in {"E2D-W06", "E2D-W21"} else None
-
+        """Move a node's data directory away, and the file that it then names."""
         move_away(node)
-        plan = until(f"{node.name} says that it is empty", empty, FORMING, POLL)
-        if plan["code"] == "E2D-W06":
-            Path(plan["remedy"].partition("remove ")[2]).unlink()
+        self.until_code(node, "E2D-W06")
+        plan = (node.view() or {})["plan"]
+        Path(plan["remedy"].partition("remove ")[2]).unlink()
 
     def until_code(self, node: Node, code: str | None) -> None:
         """Wait until a node has this code."""
@@ -101,6 +92,12 @@ class TwoClustersTests(ClusterTestCase):
         shutil.copytree(first.data, second.data, ignore=left_out)
         second.start()
         self.until_code(first, "E2D-H18")
+        until(
+            "n2 has written its breadcrumb, which it does once its etcd answers",
+            lambda: any(second.root.glob("state/breadcrumb-*.json")),
+            FORMING,
+            POLL,
+        )
         self.begin_anew(second)
         self.until_code(second, "E2D-W21")
         self.until_code(first, None)
