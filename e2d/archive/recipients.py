@@ -249,7 +249,7 @@ class Passphrase:
     """
 
     _words: str = field(repr=False)
-    _salt: bytes
+    _salt: bytes = field(eq=False)
 
     @property
     def name(self) -> str:
@@ -333,6 +333,7 @@ def unwrap_key(
     raise KeyMissing(f"decrypting the snapshot needs {wanted}, {tried}", to_open=True)
 
 
+@lru_cache(maxsize=32)  # the files are read for each segment, and RSA is slow to load
 def parse_key(content: bytes) -> PrivateKey | PublicKey | Secret:
     """
     Parse the content of a key file.

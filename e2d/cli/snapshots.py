@@ -371,7 +371,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     async def change(
         pool: SnapshotThreads, store: ISnapshotStore
     ) -> tuple[list[str], list[str]]:
-        from e2d.snapshots.maintenance import Rekeyer
+        from e2d.snapshots.rekeying import Rekeyer
 
         keys, fetcher = await make_fetcher(configuration, opening, pool, store)
         return await Rekeyer(store, fetcher, keys).rekey_all()

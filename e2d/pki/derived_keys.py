@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from base64 import b64decode
 from enum import Enum
+from functools import lru_cache
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
@@ -80,6 +81,7 @@ def derive_original_key(ca_key: bytes) -> bytes:
     return digest.finalize()
 
 
+@lru_cache(maxsize=32)  # it is asked for each segment of the change log, and is slow
 def _load(ca_key: bytes) -> _PrivateKey:
     try:
         key = load_pem_private_key(ca_key, password=None)

@@ -58,6 +58,12 @@ class SnapshotKeys:
         return self.signing_keys[0] if self.signing_keys else None
 
     @property
+    def identity(self) -> object:
+        """A value that changes when backups are sealed or signed with other keys."""
+        sealing = [e if isinstance(e, Passphrase) else e.name for e in self.recipients]
+        return sealing, self.signing_key
+
+    @property
     def only_seals(self) -> bool:
         """Whether this node can't open the snapshots that it seals."""
         return bool(self.recipients) and all(

@@ -201,12 +201,14 @@ class ChangeLogReport:
     :param lag_seconds: the age of the oldest change that may not be; 0 if none.
     :param problem: why it has fallen behind.
     :param merge_problem: why its objects were not merged or removed.
+    :param gaps: how many it has had in the time that it keeps.
     """
 
     revision: int | None = None
     lag_seconds: float | None = None
     problem: str | None = None
     merge_problem: str | None = None
+    gaps: int | None = None
     writer: str | None = None
 
 
@@ -226,6 +228,9 @@ class SnapshotReport:
     :param prune_problem: why old ones were not removed; None also if the store is set
         up to keep them all.
     :param blind: whether they are encrypted with a key that this node doesn't have.
+    :param users_unsaved_seconds: for how long a change of users, roles or
+        authentication may have been without a snapshot; None if there is none.
+    :param unrestorable: why the configured keys do not open the newest backup.
     :param changes: None: the change log is switched off.
     :param loss_seconds: at most how many seconds of writes a total loss would cost.
     :param restore_seconds: about how long the restore would take.
@@ -241,6 +246,8 @@ class SnapshotReport:
     last_seconds: float | None = None
     prune_problem: str | None = None
     blind: bool = False
+    users_unsaved_seconds: float | None = None
+    unrestorable: str | None = None
     changes: ChangeLogReport | None = None
     loss_seconds: float | None = None
     restore_seconds: float | None = None

@@ -48,7 +48,7 @@ from e2d.tap.reexec import Reexec
 from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
-    from e2d.tap.backups import BackupParts
+    from e2d.tap.backup_parts import BackupParts
     from e2d.tap.ring import RingParts
     from e2d.tap.rotation import RotationParts
 

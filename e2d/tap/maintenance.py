@@ -30,7 +30,7 @@ from e2d.tap.restoring import make_tools
 from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
-    from e2d.tap.backups import BackupParts
+    from e2d.tap.backup_parts import BackupParts
 
 
 @frozen

@@ -23,7 +23,7 @@ from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.snapshots.listing import catalogue_in
-from e2d.snapshots.maintenance import Rekeyer
+from e2d.snapshots.rekeying import Rekeyer
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack
 from tests.snapshots.test_directory import at_once

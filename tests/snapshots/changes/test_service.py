@@ -16,7 +16,8 @@ from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.maintenance import Pruner, Rekeyer
+from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.rekeying import Rekeyer
 from tests.simulation.changed import load_changed
 from tests.simulation.trying import LONG
 from tests.snapshots.changes.logged import Logging, result

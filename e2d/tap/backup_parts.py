@@ -1,0 +1,155 @@
+"""The parts that take backups, and what they add to the status."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+from attrs import evolve, frozen
+
+from e2d.cluster.change_log import (
+    other_writers,
+    restore_estimate,
+    seconds_at_risk,
+    snapshot_interval,
+)
+from e2d.cluster.drills import drill_warnings
+from e2d.cluster.situation import Situation
+from e2d.cluster.snapshots import snapshots_are_late, unsaved_for
+from e2d.interfaces import (
+    Command,
+    ILoop,
+)
+from e2d.model import ChangeLogState
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.waiting import LogWait
+from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.drill.service import DrillService
+from e2d.snapshots.heartbeats import (
+    HeartbeatService,
+)
+from e2d.snapshots.service import SnapshotService
+from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.timeline import TimelineReader
+from e2d.status.events.summary import BackupHealth
+from e2d.status.report import ChangeLogReport, Report, SnapshotReport
+from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.tap.feature import Feature
+
+_CANNOT_RESTORE = (
+    "snapshots are encrypted to public keys only, so this node cannot read them: a"
+    " restore needs the private key (--key)"
+)
+
+
+@frozen
+class BackupParts(Feature):
+    """
+    Snapshots, heartbeats, retention and drills.
+
+    :param reconnect: has the store read its credentials again.
+    """
+
+    store_check: StoreCheck
+    claims: StoreClaims
+    timeline: TimelineReader
+    reconnect: Callable[[], None]
+    _loop: ILoop
+    snapshots: SnapshotService
+    log_wait: LogWait
+    _heartbeats: HeartbeatService
+    _drills: DrillService
+    _changes: ChangeLogService | None = None
+    _takes_snapshots: Callable[[], bool] = bool
+
+    def store_fails(self) -> bool:
+        """Whether the last heartbeat could not be written."""
+        return self._heartbeats.problem is not None
+
+    def change_log(self) -> ChangeLogState | None:
+        """What the other nodes hear of it; None if it is switched off."""
+        return None if self._changes is None else self._changes.state()
+
+    def report(self, report: Report) -> Report:
+        """Add snapshots and drills."""
+        changes = None if self._changes is None else self._changes.report()
+        own = evolve(
+            self.snapshots.report(), changes=changes, drill=self._drills.report()
+        )
+        if (situation := self._loop.last_situation()) is not None:
+            own = self._with_cluster(own, situation)
+        return evolve(report, snapshots=own)
+
+    def _with_cluster(
+        self, own: SnapshotReport, situation: Situation
+    ) -> SnapshotReport:
+        """Add what depends on the other nodes, and on etcd."""
+        changes, observation = own.changes, situation.observation
+        if changes is not None and self._changes and self._changes.is_writing:
+            lag = changes.lag_seconds
+            changes = evolve(
+                changes,
+                writer=observation.local_name,
+                # Until the store has answered, only the last snapshot counts.
+                lag_seconds=unsaved_for(observation) if lag is None else lag,
+            )
+        elif changes is not None:
+            changes = evolve(
+                changes, writer=min(other_writers(situation), default=None)
+            )
+        return evolve(
+            own,
+            changes=changes,
+            interval=snapshot_interval(situation),
+            loss_seconds=seconds_at_risk(
+                situation, changes.lag_seconds if changes else None
+            ),
+            restore_seconds=restore_estimate(situation),
+        )
+
+    def warnings(self) -> Iterator[StatusWarning]:
+        """What fails, or is late."""
+        own, drill = self.snapshots.report(), self._drills.report()
+        yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
+        if (why := own.prune_problem) is not None:
+            text = f"old snapshots were not removed: {why}"
+            yield StatusWarning(WarningCode.RETENTION, text)
+        changes = ChangeLogReport() if self._changes is None else self._changes.report()
+        if (why := changes.problem) is not None:
+            yield StatusWarning(WarningCode.BACKUP, f"the change log is behind: {why}")
+        if (why := changes.merge_problem) is not None:
+            text = f"the objects of the change log were not merged: {why}"
+            yield StatusWarning(WarningCode.RETENTION, text)
+        if drill is not None:
+            yield from coded(WarningCode.DRILL, *drill_warnings(drill.record))
+
+    def health(self) -> BackupHealth:
+        """Whether backups fail, for the events."""
+        problems = (
+            each.text
+            for each in self.warnings()
+            if each.code is WarningCode.BACKUP and each.text != _CANNOT_RESTORE
+        )
+        writes_log = self._changes is not None and self._changes.is_writing
+        return BackupHealth(
+            problem=next(problems, None),
+            own_duty=writes_log or self._takes_snapshots(),
+        )
+
+    def _backup_problems(self, own: SnapshotReport) -> Iterator[str | None]:
+        if own.problem is not None:
+            yield f"no snapshot was taken: {own.problem}"
+            return
+        if (situation := self._loop.last_situation()) is not None:
+            yield snapshots_are_late(
+                situation.observation, snapshot_interval(situation)
+            )
+        if own.blind:
+            yield _CANNOT_RESTORE
+        if (why := self._heartbeats.problem) is not None:
+            yield f"no heartbeat was written to the snapshot store: {why}"
+
+    def commands(self) -> Mapping[str, Command]:
+        """The one that takes a snapshot now."""
+        from e2d.api.control_commands import snapshot_commands
+
+        return snapshot_commands(self.snapshots)
