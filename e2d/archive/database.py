@@ -14,7 +14,7 @@ page, its last revision or its last child, and follows them once all pages have 
 A page with large values has overflow pages, and so any size. Its last key may come many
 pieces later than its table of elements, so the offset of that key is kept.
 
-The keys are those of etcd's ``server/storage/mvcc``.
+The keys are those of etcd's ``server/storage/mvcc`` and ``server/storage/schema``.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import struct
 from array import array
 from collections.abc import Iterator
 
-from attrs import define, field
+from attrs import define, field, frozen
 
 from e2d.archive.bbolt_layout import (
     BRANCH_ELEMENT,
@@ -112,6 +112,18 @@ def is_database(head: bytes) -> bool:
     return (number, flags, magic) == (0, META_PAGE, MAGIC)
 
 
+@frozen
+class AuthState:
+    """
+    etcd's users and roles, which change without a new revision of its keys.
+
+    :param revision: counts their changes. ``auth disable`` is one, ``enable`` is none.
+    """
+
+    revision: int
+    enabled: bool
+
+
 @define(eq=False)
 class RevisionFinder:
     """
@@ -132,6 +144,7 @@ class RevisionFinder:
     _branches: dict[int, tuple[int, ...]] = field(factory=dict, init=False)
     _history_roots: dict[int, int] = field(factory=dict, init=False)
     _compacted: dict[int, int] = field(factory=dict, init=False)
+    _auth: dict[int, AuthState] = field(factory=dict, init=False)
 
     def update(self, data: bytes) -> None:
         """Take the next bytes."""
@@ -155,6 +168,10 @@ class RevisionFinder:
         compacted = max((self._compacted.get(each, 0) for each in leaves), default=0)
         last = self._follow(found[0]) if found else None
         return None if last is None else Revision(max(1, last, compacted))
+
+    def auth(self) -> AuthState | None:
+        """The state of users and roles, after `finish`; None if it was not found."""
+        return next(filter(None, map(self._auth.get, self._bucket_pages())), None)
 
     def _read_pages(self, data: bytes) -> bytes:
         """Read each page that has come, without its overflow; return the rest."""
@@ -231,7 +248,7 @@ class RevisionFinder:
         return _PAGE_REFERENCE | int(child)
 
     def _read_buckets(self, number: int, count: int, data: bytes, at: int) -> None:
-        """Remember where the buckets ``key`` and ``meta`` begin."""
+        """Remember where the bucket ``key`` begins, and what two small ones hold."""
         page = data[at : at + self._page_size]  # without overflow, whatever it claims
         for name, value in _pairs(page, 0, min(count, _MAX_BUCKETS)):
             if name == b"key" and len(value) >= BUCKET.size:
@@ -242,6 +259,8 @@ class RevisionFinder:
                 )
             elif name == b"meta" and len(value) > BUCKET.size + PAGE.size:
                 self._compacted[number] = _compacted_revision(value[BUCKET.size :])
+            elif name == b"auth" and len(value) > BUCKET.size + PAGE.size:
+                self._auth[number] = _auth_state(value[BUCKET.size :])
 
     def _bucket_pages(self) -> Iterator[int]:
         """The leaf pages that list the buckets; there is one, or a few."""
@@ -293,3 +312,11 @@ def _compacted_revision(page: bytes) -> int:
         if key in _COMPACTIONS and len(value) in _REVISION_KEYS
     ]
     return max(found, default=0)
+
+
+def _auth_state(page: bytes) -> AuthState:
+    """The content of an inline bucket ``auth``."""
+    *_, count, _ = PAGE.unpack_from(page)
+    found = dict(_pairs(page, 0, count))
+    revision = int.from_bytes(found.get(b"authRevision", b"")[: _REVISION.size], "big")
+    return AuthState(revision, enabled=found.get(b"authEnabled") == b"\x01")

@@ -26,6 +26,7 @@ from hmac import compare_digest
 from attrs import asdict, frozen
 
 from e2d import fields as check
+from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
@@ -111,7 +112,7 @@ _DRILLED = "drilled"
 
 _number = check.number(_MAX_NUMBER)
 _sha256 = check.matching("[0-9a-f]{64}", "64 hex digits")
-_wrapped_key = check.typed(dict, "a JSON object")
+_object = check.typed(dict, "a JSON object")
 _member_id = check.converted(
     check.string, "a hex number", lambda word: MemberID(int(word, 16))
 )
@@ -141,7 +142,11 @@ class Manifest:
     :param cluster_name: the configured ``cluster.name``.
     :param member_id: the etcd member that sent the snapshot, in hexadecimal.
     :param revision: etcd's revision of the newest write in the snapshot.
-    :param taken_at: when etcd began to send the snapshot, in UTC.
+    :param taken_at: when the snapshot began, in UTC. It may hold much later changes.
+    :param ended_at: a time after all that it holds; None in those of e2d 1.0 or older.
+    :param auth: the state of users and roles in it; None if that is not known.
+    :param auth_was_on: the last revision of users and roles at which authentication is
+        known to have been on, in this snapshot or before it; 0 if there is none.
     :param etcd_version: the version of the member that sent the snapshot.
     :param snapshot_bytes: the size that etcd sent: the database and its SHA-256.
     :param stored_bytes: the size of the stored object, compressed and sealed.
@@ -168,6 +173,9 @@ class Manifest:
     keys: tuple[WrappedKey, ...] = ()
     key_hash: KeyHash | None = None
     verified_at: datetime | None = None
+    ended_at: datetime | None = None
+    auth: AuthState | None = None
+    auth_was_on: int = 0
 
     @property
     def verified(self) -> str:
@@ -196,6 +204,10 @@ def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
         "previous": manifest.previous,
         "keys": [dict(each) for each in manifest.keys],
     }
+    if manifest.ended_at is not None:
+        document["ended_at"] = manifest.ended_at.astimezone(UTC).isoformat()
+        document["auth"] = manifest.auth and asdict(manifest.auth)
+        document["auth_was_on"] = manifest.auth_was_on
     if manifest.key_hash is not None:
         document["key_hash"] = asdict(manifest.key_hash)
     if manifest.verified_at is not None:
@@ -248,12 +260,21 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
             stored_bytes=fields.required("stored_bytes", _number),
             stored_sha256=fields.required("stored_sha256", _sha256),
             previous=fields.optional("previous", check.string),
-            keys=fields.get("keys", check.list_of(_wrapped_key), ()),
+            keys=fields.get("keys", check.list_of(_object), ()),
             key_hash=fields.optional("key_hash", _key_hash),
+            ended_at=fields.optional("ended_at", check.utc_time),
+            auth=fields.optional("auth", _auth),
+            auth_was_on=fields.get("auth_was_on", _number, 0),
             verified_at=fields.required("verified_at", check.utc_time)
             if drilled
             else None,
         )
+
+
+def _auth(value: object) -> AuthState:
+    fields = Fields(value)
+    enabled = fields.required("enabled", check.boolean)
+    return AuthState(fields.required("revision", _number), enabled)
 
 
 def _key_hash(value: object) -> KeyHash:
@@ -319,6 +340,12 @@ class ClusterHeartbeat:
     :param logged: a revision that the snapshots and the change log reach together; None
         if the heartbeat does not say.
     :param instances: the instance ids of those members that have one.
+    :param raft_term: 0 if the heartbeat does not say; likewise the next three.
+    :param raft_index: one that the cluster had applied before it had ``revision``.
+    :param recorded_at: the revision at which etcd recorded the last snapshot.
+    :param auth_was_on: as in `Manifest`.
+    :param follows: for each earlier generation's folder, its ``beat`` at the time of
+        this cluster's first heartbeat; None if that is not known.
     """
 
     folder: ClusterFolder
@@ -332,6 +359,11 @@ class ClusterHeartbeat:
     snapshot: str | None = None
     logged: int | None = None
     instances: tuple[tuple[MemberID, str], ...] = ()
+    raft_term: int = 0
+    raft_index: int = 0
+    recorded_at: int = 0
+    auth_was_on: int = 0
+    follows: Mapping[str, object] | None = None
 
 
 def heartbeat_path(folder: ClusterFolder) -> str:
@@ -354,6 +386,11 @@ def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> 
         "interval": heartbeat.interval,
         "snapshot": heartbeat.snapshot,
         **({} if heartbeat.logged is None else {"logged": heartbeat.logged}),
+        "raft_term": heartbeat.raft_term,
+        "raft_index": heartbeat.raft_index,
+        "recorded_at": heartbeat.recorded_at,
+        "auth_was_on": heartbeat.auth_was_on,
+        "follows": heartbeat.follows,
         "voters": [
             {
                 "member_id": format_id(each.member_id),
@@ -406,6 +443,11 @@ def decode_heartbeat(
             interval=fields.optional("interval", _interval),
             snapshot=fields.optional("snapshot", backup),
             logged=fields.optional("logged", _number),
+            raft_term=fields.get("raft_term", _number, 0),
+            raft_index=fields.get("raft_index", _number, 0),
+            recorded_at=fields.get("recorded_at", _number, 0),
+            auth_was_on=fields.get("auth_was_on", _number, 0),
+            follows=fields.optional("follows", _object),
             instances=tuple(
                 (each.required("member_id", _member_id), instance_id)
                 for each in voters

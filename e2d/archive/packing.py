@@ -25,6 +25,7 @@ from attrs import define, field, frozen
 from e2d.archive.database import (
     CHECKSUM_BYTES,
     HEAD_BYTES,
+    AuthState,
     RevisionFinder,
     SnapshotChecksum,
     is_database,
@@ -128,11 +129,13 @@ class SnapshotPacker:
     :ivar snapshot_bytes: how many bytes etcd has sent.
     :ivar stored_bytes: how many bytes were returned for the store.
     :ivar revision: the revision of the newest write, once the snapshot is finished.
+    :ivar auth: likewise, the state of users and roles.
     """
 
     _stages: tuple[PackingStage, ...]
     _minimum_revision: Revision
     revision: Revision = field(default=Revision(0), init=False)
+    auth: AuthState | None = field(default=None, init=False)
     _finder: RevisionFinder = field(factory=RevisionFinder, init=False)
     snapshot_bytes: int = field(default=0, init=False)
     stored_bytes: int = field(default=0, init=False)
@@ -167,7 +170,7 @@ class SnapshotPacker:
                 f" revision {self._minimum_revision}: if this happens again, check the"
                 " member's log"
             )
-        self.revision = found
+        self.revision, self.auth = found, self._finder.auth()
         data = b""
         for stage in self._stages:
             data = stage.update(data) + stage.finish()
@@ -253,12 +256,14 @@ class OpenedSnapshot:
     :param wrapped: the data key as the manifest has it. It may have been wrapped for
         other recipients since the object was stored.
     :ivar revision: the revision of the newest write, once everything was read.
+    :ivar auth: likewise, the state of users and roles.
     """
 
     _source: Iterator[bytes]
     _keys: OpeningKeys
     _wrapped: Sequence[WrappedKey] = ()
     revision: Revision | None = field(default=None, init=False)
+    auth: AuthState | None = field(default=None, init=False)
 
     def __iter__(self) -> Iterator[bytes]:
         """:raises ArchiveError: it is no snapshot, or it is damaged or cut off."""
@@ -270,7 +275,7 @@ class OpenedSnapshot:
             yield piece
         for _rest in self._source:
             pass  # `check_stored` needs all of it for its checksum
-        self.revision = finder.finish()
+        self.revision, self.auth = finder.finish(), finder.auth()
         if self.revision is None:
             raise ArchiveError(
                 "the snapshot is truncated or damaged: it is not a complete database;"

@@ -102,6 +102,7 @@ class HeartbeatWriter:
             interval=self.interval,
             snapshot=None if last is None else last.name,
             logged=self._logged(state.folder),
+            raft_term=state.status.raft_term,
             instances=tuple(
                 (member.member_id, instance_id)
                 for member, instance_id in instances.items()

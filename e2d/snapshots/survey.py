@@ -292,6 +292,7 @@ def _cluster(
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, saved),
         backup_revision=saved,
+        raft_term=0 if beat is None else beat.raft_term,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
         last_write_at=written_at,

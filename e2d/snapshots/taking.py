@@ -386,6 +386,8 @@ class SnapshotTaker:
             member_id=format_id(status.member_id),
             revision=packing.revision,
             taken_at=name.taken_at,
+            ended_at=self._wall_clock(),
+            auth=packing.auth,
             etcd_version=status.version,
             e2d_version=self._settings.e2d_version,
             snapshot_bytes=packing.snapshot_bytes,
