@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
 
 from attrs import frozen
 
@@ -18,10 +17,6 @@ from e2d.archive.names import (
     ClusterFolder,
     SnapshotName,
 )
-from e2d.model import Revision
-
-_CLOCK_SKEW = timedelta(minutes=1)
-"""The last write of a lost cluster may be only seconds before its restore."""
 
 
 @frozen(kw_only=True, order=True)
@@ -47,6 +42,7 @@ class Catalogue:
     :param missing: manifests without a snapshot: something else than e2d removed it.
     :param claimed: the generations that e2d has restored, each behind a fence.
     :param log: the objects of change logs.
+    :param with_heartbeat: the clusters whose heartbeats are listed.
     """
 
     snapshots: tuple[StoredSnapshot, ...]
@@ -55,75 +51,17 @@ class Catalogue:
     missing: tuple[SnapshotName, ...] = ()
     claimed: frozenset[int] = frozenset()
     log: tuple[LogObject, ...] = ()
+    with_heartbeat: frozenset[ClusterFolder] = frozenset()
 
     @property
     def folders(self) -> tuple[ClusterFolder, ...]:
         """The clusters that have backups."""
         return tuple(sorted({each.name.folder for each in self.snapshots}))
 
-    def newest(self) -> StoredSnapshot:
-        """
-        The newest backup, if only one cluster can be meant.
-
-        :raises ArchiveError: there is no backup, or it is not clear whose newest one is
-            wanted: of several lineages, of several clusters that were restored from the
-            same one, or of a cluster that went on after another was restored from it.
-        """
-        if not self.snapshots:
-            raise ArchiveError("there are no snapshots")
-        lineages = {each.name.folder.lineage for each in self.snapshots}
-        if len(lineages) > 1:
-            raise ArchiveError(
-                f"there are snapshots of {len(lineages)} different clusters: name one"
-                " snapshot (e2d snapshot list shows them; e2d snapshot show VERSION"
-                " shows the cluster's name)"
-            )
-        generation = max(each.generation for each in self.folders)
-        newest = [each for each in self.folders if each.generation == generation]
-        if len(newest) > 1:
-            raise ArchiveError(
-                f"there are snapshots of {len(newest)} clusters that were restored"
-                " from the same cluster: name one snapshot from e2d snapshot list"
-            )
-        names = [each.name for each in self.snapshots]
-        times = [each.taken_at for each in names if each.folder == newest[0]]
-        logged = [(each.name.folder, each.name.ended_at) for each in self.log]
-        times += [at for folder, at in logged if folder == newest[0]]
-        began = max(times) if generation in self.claimed else min(times)
-        others = [each.taken_at for each in names if each.folder != newest[0]]
-        others += [at - _CLOCK_SKEW for folder, at in logged if folder < newest[0]]
-        # Clocks never decide which backup is the newest. Here they only show that a
-        # person has to decide.
-        if any(each > began for each in others):
-            raise ArchiveError(
-                "a cluster was restored, but the old cluster kept writing snapshots or"
-                " its change log afterwards: name one snapshot from e2d snapshot list"
-            )
-        return max(self.snapshots)
-
     def newest_in(self, folder: ClusterFolder) -> SnapshotName | None:
         """The newest backup of one cluster; None if it has none."""
         own = (each.name for each in self.snapshots if each.name.folder == folder)
         return max(own, default=None)
-
-    def generation_of(self, folder: ClusterFolder, revision: Revision) -> int:
-        """
-        The generation that a cluster really has, even if etcd's own tools restored it.
-
-        :param folder: where the cluster would put its snapshots now.
-        :param revision: the cluster's revision, read after the store was listed.
-        :return: the folder's generation; a later one if the cluster was restored
-            without counting its generation up.
-        """
-        found = [each for each in self.folders if each.lineage == folder.lineage]
-        latest = max((each.generation for each in found), default=0)
-        own = self.newest_in(folder)
-        restored = (
-            latest >= folder.generation if own is None else own.revision > revision
-        )
-        logged = (each.name.last for each in self.log if each.name.folder == folder)
-        restored |= max(logged, default=0) > revision
-        return latest + 1 if restored else folder.generation
 
     def matching(self, version: str) -> list[StoredSnapshot]:
         """All backups that may be meant; see `find`."""
@@ -163,8 +101,12 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
     """
     sizes: Mapping[str, int] = dict(objects)
     snapshots, unfinished, unknown, missing = [], [], [], []
-    log = []
+    log, with_heartbeat = [], set()
     for text in sorted(sizes):
+        place, _, base = text.rpartition("/")
+        if base == HEARTBEAT_NAME and (folder := ClusterFolder.parse(place)):
+            with_heartbeat.add(folder)
+            continue
         if _is_metadata(text, sizes):
             continue
         if (logged := LogName.parse(text)) is not None:
@@ -185,17 +127,15 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         unknown=tuple(unknown),
         missing=tuple(missing),
         log=tuple(log),
+        with_heartbeat=frozenset(with_heartbeat),
         claimed=frozenset(int(m[2]) for m in map(RESTORE_CLAIM.fullmatch, sizes) if m),
     )
 
 
 def _is_metadata(text: str, sizes: Mapping[str, int]) -> bool:
-    """Whether an object is a claim, a heartbeat or a listed snapshot's manifest."""
+    """Whether an object is a claim, or a listed snapshot's manifest."""
     if FOUNDING_CLAIM.fullmatch(text) or RESTORE_CLAIM.fullmatch(text):
         return True
-    folder, _, name = text.rpartition("/")
-    if name == HEARTBEAT_NAME:
-        return ClusterFolder.parse(folder) is not None
     data = text.removesuffix(MANIFEST_SUFFIX) + SNAPSHOT_SUFFIX
     return text.endswith(MANIFEST_SUFFIX) and data in sizes
 

@@ -19,7 +19,7 @@ from itertools import groupby
 
 from attrs import frozen
 
-from e2d.archive.names import TIME_FORMAT, ClusterFolder, SnapshotName
+from e2d.archive.names import TIME_FORMAT, ClusterFolder
 
 MAX_PART_BYTES = 16 * 1024 * 1024
 """A larger object is not merged with others: a part is held in memory."""
@@ -148,20 +148,3 @@ def _minute(moment: datetime) -> datetime:
 
 def _hour(moment: datetime) -> datetime:
     return _minute(moment).replace(minute=0)
-
-
-def bases_of(
-    spans: Iterable[Span], snapshots: Sequence[SnapshotName]
-) -> set[SnapshotName]:
-    """
-    The snapshots without which the beginning of a span could not be restored.
-
-    A snapshot may be some revisions newer than its name, so each span has two.
-    """
-    bases = set()
-    for span in spans:
-        start = span[0].name.first - 1
-        before = max((s for s in snapshots if s.revision <= start), default=None)
-        after = min((s for s in snapshots if s.revision > start), default=None)
-        bases |= {each for each in (before, after) if each is not None}
-    return bases

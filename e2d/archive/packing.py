@@ -262,7 +262,7 @@ class OpenedSnapshot:
     _source: Iterator[bytes]
     _keys: OpeningKeys
     _wrapped: Sequence[WrappedKey] = ()
-    revision: Revision | None = field(default=None, init=False)
+    revision: Revision = field(default=Revision(0), init=False)
     auth: AuthState | None = field(default=None, init=False)
 
     def __iter__(self) -> Iterator[bytes]:
@@ -275,8 +275,8 @@ class OpenedSnapshot:
             yield piece
         for _rest in self._source:
             pass  # `check_stored` needs all of it for its checksum
-        self.revision, self.auth = finder.finish(), finder.auth()
-        if self.revision is None:
+        self.revision, self.auth = finder.finish() or Revision(0), finder.auth()
+        if not self.revision:
             raise ArchiveError(
                 "the snapshot is truncated or damaged: it is not a complete database;"
                 " use another snapshot"

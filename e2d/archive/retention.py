@@ -1,13 +1,16 @@
-"""Which backups of a cluster are kept, and which may be removed."""
+"""Which backups of a cluster, and how much of its log, may be removed."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from math import ceil
 
 from attrs import frozen
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.change_log import LogName, LogObject, spans_of
+from e2d.archive.history import first_base
 from e2d.archive.names import ClusterFolder, SnapshotName
 
 NO_ROOM_ADVICE = (
@@ -15,6 +18,9 @@ NO_ROOM_ADVICE = (
     " do not delete snapshots by hand"
 )
 """What to do about a store that is full."""
+
+KEPT_SPANS = 3
+"""So many spans of a log keep the snapshots that they begin with. A gap begins one."""
 
 _MAX_UPLOAD_TIME = timedelta(days=1)
 
@@ -69,6 +75,41 @@ def abandoned_uploads(
         for name in catalogue.unfinished
         if name.folder == folder and name.taken_at < before
     )
+
+
+def needed_by_log(
+    log: Iterable[LogObject],
+    snapshots: Sequence[SnapshotName],
+    revisions: Mapping[SnapshotName, int],
+) -> set[SnapshotName]:
+    """The snapshots that stay whatever the policy says; arguments as `first_base`."""
+    runs = (LogName.joined([e.name for e in span]) for span in spans_of(log))
+    bases = [first_base(each, snapshots, revisions) for each in [*runs][-KEPT_SPANS:]]
+    return set(filter(None, bases))
+
+
+def logged_hours(log: Iterable[LogObject]) -> list[datetime]:
+    """
+    The hours that have changes, in their order.
+
+    Only they count towards the time that is kept. So neither downtime nor a clock that
+    was wrong for a while removes anything early.
+    """
+    return sorted({each.name.ended_at.replace(minute=0, second=0) for each in log})
+
+
+def kept_hours(keep: float) -> int:
+    """How many `logged_hours` stay, for so many seconds."""
+    return ceil(keep / 3600) + 2
+
+
+def expired_revision(
+    log: Sequence[LogObject], snapshots: Iterable[SnapshotName], horizon: datetime
+) -> int:
+    """Up to where a log may be removed: to a snapshot before the first kept hour."""
+    first = min(each.name.first for each in log if each.name.ended_at >= horizon)
+    old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
+    return max((each.revision for each in old), default=0)
 
 
 def _newest_of_each(

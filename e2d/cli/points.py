@@ -9,32 +9,53 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 import click
+from attrs import frozen
 
 from e2d.status.text import format_count
 
 if TYPE_CHECKING:
-    from e2d.snapshots.changes.points import Point
+    from e2d.archive.history import Point
 
-
-Wanted = int | datetime | None
-"""A revision, a time, or the newest state."""
 
 _TIME = re.compile(
     r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d(\.\d+)?)? ?([Zz]|[+-]\d\d:\d\d)?"
 )
 
 
-def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add ``--revision`` and ``--time``; the command gets ``wanted``."""
+@frozen
+class Wanted:
+    """
+    The state that a command is asked for.
 
+    :param at: a revision or a time; None for the newest state.
+    """
+
+    at: int | datetime | None
+    generation: int | None
+
+
+generation_option = click.option(
+    "--generation",
+    metavar="N",
+    type=click.IntRange(1, 999_999),
+    help="Of this generation of the cluster, where several may be meant.",
+)
+
+
+def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add ``--revision``, ``--time`` and ``--generation``, which make ``wanted``."""
+
+    @generation_option
     @wraps(command)
-    def called(revision: int | None, time: str | None, **others: object) -> object:
+    def called(
+        revision: int | None, time: str | None, generation: int | None, **others: object
+    ) -> object:
         if time is not None and (revision or others.get("version")):
             other = "--revision" if revision else "VERSION"
             raise click.UsageError(f"give only one of {other} and --time")
         now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
-        wanted = revision if time is None else parse_moment(time, now_at)
-        return command(wanted=wanted, **others)
+        at = revision if time is None else parse_moment(time, now_at)
+        return command(wanted=Wanted(at, generation), **others)
 
     decorated = click.option(
         "--time",
@@ -98,11 +119,16 @@ def local_time(moment: datetime) -> str:
     return f"{moment.astimezone():%Y-%m-%d %H:%M:%S %Z}"
 
 
-def state_lines(point: Point, wanted: Wanted) -> list[str]:
+def state_lines(point: Point, wanted: int | datetime | None) -> list[str]:
     """Which state a point is."""
     at = "" if point.reached_at is None else f", as of {local_time(point.reached_at)}"
     asked = f"For {local_time(wanted)}, the" if isinstance(wanted, datetime) else "The"
     lines = [f"{asked} state is that of revision {point.revision}{at}."]
+    if point.is_replaced:
+        lines.append(
+            f"It is of generation {point.base.folder.generation}, and the store has a"
+            " later generation."
+        )
     if following := point.after_hole:
         lines.append(
             "The store does not say when the next changes were made. The next known"
@@ -112,7 +138,7 @@ def state_lines(point: Point, wanted: Wanted) -> list[str]:
     return lines
 
 
-def point_lines(point: Point, wanted: Wanted) -> list[str]:
+def point_lines(point: Point, wanted: int | datetime | None) -> list[str]:
     """Which state a point is, and what a restore of it would lose."""
     lines = state_lines(point, wanted)
     if (
@@ -127,4 +153,9 @@ def point_lines(point: Point, wanted: Wanted) -> list[str]:
     if point.newest > point.revision:
         later = format_count(point.newest - point.revision, "later revision")
         lines.append(f"It lacks {later} that the store has, up to {point.newest}.")
+    if point.other_users is not None:
+        lines.append(
+            f"It has the users and roles of snapshot {point.base.version}. They were"
+            f" changed before the next one, {point.other_users.version}."
+        )
     return lines

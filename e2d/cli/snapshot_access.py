@@ -8,19 +8,23 @@ import shlex
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
 import click
+from attrs import evolve
 
-from e2d.archive.change_log import chain_from
+from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.history import History
+from e2d.archive.names import SnapshotName
+from e2d.archive.refusals import Choice, Refusal
 from e2d.cli.opening import KeyOptions
 from e2d.cli.points import Wanted, point_lines
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import SnapshotFailed, StoreError
-from e2d.model import SnapshotSource
-from e2d.snapshots.changes.reading import list_log
+from e2d.snapshots.contents import answer
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.status.text import printable
@@ -34,7 +38,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
-SNAPSHOT_ALONE = 0
+SNAPSHOT_ALONE = None
 """In place of a point: the newest snapshot without the change log."""
 
 
@@ -43,7 +47,7 @@ def with_backup(
     configuration: Configuration,
     opening: KeyOptions,
     work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
-    wanted: Wanted,
+    wanted: Wanted | None,
 ) -> tuple[Backup, _T]:
     """
     Choose a backup, and run a coroutine with it.
@@ -52,7 +56,7 @@ def with_backup(
     """
     path = None if version is None or not os.path.isfile(version) else version
 
-    if path is not None and wanted:
+    if path is not None and wanted and wanted.at:
         raise WrongUsage(
             f"{printable(path)} is a file, and has no change log: leave out --revision"
         )
@@ -63,14 +67,15 @@ def with_backup(
         )
         for missing in keys.missing:
             click.echo(f"warning: {printable(missing)}", err=True)
-        if version is None and wanted != SNAPSHOT_ALONE:
-            backup, point = await fetcher.choose_point(wanted)
-            if point is not None and (wanted or backup.up_to):
-                click.echo("\n".join(point_lines(point, wanted)), err=True)
+        if version is None and wanted is not None:
+            backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
+            if point is not None and (wanted.at or wanted.generation or backup.up_to):
+                click.echo("\n".join(point_lines(point, wanted.at)), err=True)
         elif path is None:
             backup = await fetcher.choose(version)
-            if wanted != SNAPSHOT_ALONE:
-                backup = await _with_its_log(store, fetcher, backup, wanted)
+            if wanted is not None:
+                _require_generation(backup, wanted.generation)
+                backup = await _with_its_log(fetcher, backup, wanted)
         else:
             backup = await fetcher.choose_file(os.path.basename(path))
         return backup, await work(pool, fetcher, backup)
@@ -78,28 +83,35 @@ def with_backup(
     return with_store(configuration, run, path)
 
 
+def _require_generation(backup: Backup, generation: int | None) -> None:
+    if generation not in (None, backup.folder and backup.folder.generation):
+        raise WrongUsage(
+            f"{backup.title} is not of generation {generation}: leave out --generation"
+        )
+
+
 async def _with_its_log(
-    store: ISnapshotStore, fetcher: SnapshotFetcher, backup: Backup, wanted: Wanted
+    fetcher: SnapshotFetcher, backup: Backup, wanted: Wanted
 ) -> Backup:
     """Continue a named snapshot to a revision, or say that this is possible."""
-    folder, manifest = backup.folder, backup.manifest
-    if folder is None or manifest is None:
-        if wanted:
+    manifest = backup.manifest
+    name = None if manifest is None else SnapshotName.parse(manifest.name)
+    if name is None or manifest is None:
+        if wanted.at:
             raise WrongUsage(f"{backup.title} has no change log: leave out --revision")
         return backup
+    history = History(name.folder, fetcher.contents(catalogue_of(())))
     try:
-        chain = chain_from(
-            await list_log(store, folder, manifest.revision), manifest.revision
-        )
+        point = await answer(partial(history.from_snapshot, name))
     except StoreError:
-        if wanted:
+        if wanted.at:
             raise
         return backup
-    end = chain[-1].name.last if chain else manifest.revision
-    if isinstance(wanted, int):
-        if wanted > end:
+    end = point.revision
+    if isinstance(wanted.at, int):
+        if wanted.at > end:
             raise Failed(f"the change log after {backup.title} ends at revision {end}")
-        return await fetcher.named(SnapshotSource.up_to(manifest.name, wanted).name)
+        return await fetcher.up_to(evolve(point, revision=wanted.at))
     if end > manifest.revision + 1:  # the record of the snapshot is a revision
         click.echo(
             f"{backup.title} has revision {manifest.revision}. The change log continues"
@@ -169,8 +181,34 @@ def store_errors() -> Iterator[None]:
     except KeyMissing as error:
         advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
         raise Failed(f"{error.reason}; {advice}") from None
+    except Refusal as error:
+        usable = Refusal(error.reason, list(filter(_can_take, error.choices)))
+        raise Failed(usable.with_advice(_command_for)) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
+
+
+def _can_take(choice: Choice) -> bool:
+    """Whether this command has the parameters for a choice."""
+    known = click.get_current_context().params
+    needed = ("version", "revision", "generation")
+    return all(each in known for each in needed if getattr(choice, each) is not None)
+
+
+def _command_for(choice: Choice) -> str:
+    """This command, with a choice in place of the state that it was asked for."""
+    replaced = {"--generation"}
+    if choice.version or choice.revision:
+        replaced |= {"--revision", "--time"}
+    words, rest = ["e2d"], iter(sys.argv[1:])
+    for word in rest:
+        if word == "--":
+            return shlex.join([*words, *choice.arguments, word, *rest])
+        if word in replaced:
+            next(rest, None)
+        elif word.partition("=")[0] not in replaced:
+            words.append(word)
+    return shlex.join([*words, *choice.arguments])
 
 
 def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:

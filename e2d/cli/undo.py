@@ -14,7 +14,7 @@ import click
 from e2d.cli.config import file_option, json_option
 from e2d.cli.key_access import key_of, word
 from e2d.cli.opening import KeyOptions, key_options
-from e2d.cli.points import parse_moment, point_options
+from e2d.cli.points import Wanted, generation_option, parse_moment, point_options
 from e2d.cli.terminal import Failed, WrongUsage, confirm_with_reactor, require_terminal
 
 if TYPE_CHECKING:
@@ -63,14 +63,20 @@ def _command(
     return " ".join(["e2d keys", name, *words])
 
 
+def _at(revision: int, generation: int | None) -> str:
+    """The options for a revision."""
+    of = "" if generation is None else f" --generation {generation}"
+    return f"--revision {revision}{of}"
+
+
 def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(command)
-    def called(wanted: int | datetime | None, **others: object) -> object:
-        if wanted is None:
+    def called(wanted: Wanted, **others: object) -> object:
+        if wanted.at is None:
             raise WrongUsage(
                 "give --revision N or --time T; e2d keys history shows both"
             )
-        return command(wanted=wanted, **others)
+        return command(wanted=wanted.at, generation=wanted.generation, **others)
 
     return point_options(called)
 
@@ -92,6 +98,7 @@ def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
     metavar="N",
     help="Show the last N changes. The largest deletes are always shown.",
 )
+@generation_option
 @_values
 @file_option
 @key_options
@@ -102,6 +109,7 @@ def history(
     prefix: str | None,
     since: str | None,
     limit: int,
+    generation: int | None,
     values: bool,
     path: str | None,
     opening: KeyOptions,
@@ -128,24 +136,27 @@ def history(
                 "only the backups know the times of revisions, and snapshot.file is not"
                 " set: give --since a revision, or leave it out"
             )
-        found = History(selection, values=values)
-        reader = HistoryReader(
-            history=found,
-            cluster=session.cluster,
-            backups=session.backups,
-            wall_clock=_now,
-        )
-        await reader.read(given)
+        readers = [await read_one(session, generation)]
+        readers += [await read_one(session, each) for each in readers[0].earlier]
         print_history(
-            found,
-            reader,
+            readers,
             since=given if isinstance(given, datetime) else None,
             limit=limit,
-            diff=lambda at: _command(
-                selection, path, opening, "diff", f"--revision {at}"
-            ),
+            diff=lambda at, of: _command(selection, path, opening, "diff", _at(at, of)),
             as_json=as_json,
         )
+
+    async def read_one(session: Session, number: int | None) -> HistoryReader:
+        session.require_known(number)
+        reader = HistoryReader(
+            history=History(selection, values=values),
+            cluster=session.cluster if session.serves(number) else None,
+            backups=session.backups,
+            wall_clock=_now,
+            generation=number,
+        )
+        await reader.read(given)
+        return reader
 
     with_session(path, opening, read, needs_cluster=False)
 
@@ -173,6 +184,7 @@ def diff(
     name: str | None,
     prefix: str | None,
     wanted: int | datetime,
+    generation: int | None,
     values: bool,
     path: str | None,
     opening: KeyOptions,
@@ -190,7 +202,7 @@ def diff(
     selection = _selection(name, "" if name is None and prefix is None else prefix)
 
     async def show(session: Session) -> None:
-        comparison, past = await session.compare(selection, wanted)
+        comparison, past = await session.compare(selection, wanted, generation)
         print_source(past, wanted)
         (print_diff_as_json if as_json else print_diff)(comparison, past, values=values)
 
@@ -216,6 +228,7 @@ def restore(
     name: str | None,
     prefix: str | None,
     wanted: int | datetime,
+    generation: int | None,
     overwrite: bool,
     dry_run: bool,
     yes: bool,
@@ -239,10 +252,13 @@ def restore(
         require_terminal("this writes keys")
 
     async def run(session: Session) -> None:
-        comparison, past = await session.compare(selection, wanted)
+        comparison, past = await session.compare(selection, wanted, generation)
         plan, client = Plan(comparison, overwrite), session.client
         tally, size = plan.preview()
-        at = f"--revision {past.revision}"
+        assert session.cluster is not None
+        own = session.cluster.generation
+        was_restored = max(own, past.generation) > 1
+        at = _at(past.revision, past.generation if was_restored else None)
         output = RestoreOutput(
             past, _command(selection, path, opening, "diff", at), as_json=as_json
         )
@@ -257,9 +273,8 @@ def restore(
         if not yes:
             confirm_with_reactor("Go on?")
         before = await client.revision()
-        undo = _command(
-            selection, path, opening, "restore", f"--revision {before}", "--overwrite"
-        )
+        at = _at(before, own if was_restored else None)
+        undo = _command(selection, path, opening, "restore", at, "--overwrite")
         output.begin(before, undo)
         writer = Writer(session.clock, client, session.quota_bytes)
         try:

@@ -8,12 +8,12 @@ import re
 import sys
 from base64 import b64encode
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
 import click
-from attrs import define, field
+from attrs import define, field, frozen
 
 from e2d.archive.rows import Selection
 from e2d.cli.key_access import word
@@ -23,7 +23,7 @@ from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
 from e2d.undo.comparison import Comparison, Difference, Kind
-from e2d.undo.history import Entry, History, Span
+from e2d.undo.history import Entry, Span
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.past import Past
 from e2d.undo.putting_back import MAX_OPERATIONS, Fate, Tally
@@ -67,19 +67,56 @@ def _revisions(span: Span) -> str:
 # -- history --------------------------------------------------------------------------
 
 
+DiffCommand = Callable[[int, int | None], str]
+"""Returns the command that compares the keys with a revision of a generation."""
+
+
+@frozen(kw_only=True)
+class _Found:
+    """What is shown of a reader's changes."""
+
+    reader: HistoryReader
+    last: Sequence[Entry]
+    count: int
+    deletes: Sequence[Entry]
+
+
 def print_history(
-    history: History,
-    reader: HistoryReader,
+    readers: Sequence[HistoryReader],
     *,
     since: datetime | None,
     limit: int,
-    diff: Callable[[int], str],
+    diff: DiffCommand,
     as_json: bool,
 ) -> None:
-    """:param diff: returns the command that compares the keys with a revision."""
+    """:param readers: the one that was asked for, and those of its ``earlier``."""
+    own, *others = (_select(each, since, limit) for each in readers)
+    others = [each for each in others if each.count]
+    for problem in [each for reader in readers for each in reader.problems][:SHOWN]:
+        click.echo(f"warning: {printable(problem)}", err=True)
+    if as_json:
+        earlier = [{"generation": e.reader.generation, **_document(e)} for e in others]
+        print_json({**_document(own), **({"earlier": earlier} if earlier else {})})
+        return
+    lines = []
+    for each in others:
+        number, end = each.reader.generation, each.reader.span[1]
+        heading = (
+            f"Generation {number}, before a disk was set back or restored by hand:"
+        )
+        lines += [Line(heading, Tone.CAUTION), *_found_lines(each, diff)]
+        lines += [
+            Line("The cluster may lack these changes. To see what is gone, run"),
+            Line(f"  {diff(end, number)}"),
+            Line(""),
+        ]
+    print_lines([*lines, *_found_lines(own, diff)])
+
+
+def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _Found:
     last, count = deque[Entry](maxlen=limit), 0
     largest: list[tuple[int, int, Entry]] = []
-    for each in history.entries(reader.span[0]):
+    for each in reader.history.entries(reader.span[0]):
         if since is None or each.before is None or each.before >= since:
             count += 1
             last.append(each)
@@ -87,37 +124,39 @@ def print_history(
                 keep = heapq.heappush if len(largest) < LARGEST else heapq.heappushpop
                 keep(largest, (each.deletes, each.revision, each))
     deletes = [each for _, _, each in sorted(largest, reverse=True)]
-    missing = history.missing(reader.span)
-    for problem in reader.problems[:SHOWN]:
-        click.echo(f"warning: {printable(problem)}", err=True)
-    if as_json:
-        print_json(
-            {
-                "changes": [_entry_document(each) for each in last],
-                "count": count,
-                "largest_deletes": [_entry_document(each) for each in deletes],
-                "sources": [
-                    {"source": name, **_span_document(span)}
-                    for name, span in reader.sources.items()
-                ],
-                "missing": [_span_document(each) for each in missing],
-            }
-        )
-        return
-    shown = sorted({*last, *deletes}, key=lambda each: each.revision)
-    lines = [*_source_lines(reader, missing), *_history_table(shown)]
-    if count > len(shown):
-        left_out = f"{count - len(shown):,} earlier changes are not shown: see --limit."
-        lines.append(Line(left_out))
-    if deletes:
-        lines += _advice(deletes[0], diff)
-    print_lines(lines)
+    return _Found(reader=reader, last=last, count=count, deletes=deletes)
 
 
-def _advice(top: Entry, diff: Callable[[int], str]) -> Iterator[Line]:
+def _document(found: _Found) -> dict[str, Any]:
+    reader = found.reader
+    return {
+        "changes": [_entry_document(each) for each in found.last],
+        "count": found.count,
+        "largest_deletes": [_entry_document(each) for each in found.deletes],
+        "sources": [
+            {"source": name, **_span_document(span)}
+            for name, span in reader.sources.items()
+        ],
+        "missing": [_span_document(e) for e in reader.history.missing(reader.span)],
+    }
+
+
+def _found_lines(found: _Found, diff: DiffCommand) -> Iterator[Line]:
+    reader = found.reader
+    shown = sorted({*found.last, *found.deletes}, key=lambda each: each.revision)
+    yield from _source_lines(reader, reader.history.missing(reader.span))
+    yield from _history_table(shown)
+    if left_out := found.count - len(shown):
+        yield Line(f"{left_out:,} earlier changes are not shown: see --limit.")
+    if found.deletes:
+        before = found.deletes[0].revision - 1
+        yield from _advice(found.deletes[0], diff(before, reader.generation_at(before)))
+
+
+def _advice(top: Entry, diff: str) -> Iterator[Line]:
     said = f"The largest delete ({_keys(top.deletes)}) begins at revision"
     yield Line(f"{said} {top.revision}. To see what is gone, run")
-    yield Line(f"  {diff(top.revision - 1)}")
+    yield Line(f"  {diff}")
     if top.key.startswith(b"/registry/"):
         # A namespace that comes back with its deletionTimestamp is deleted again.
         yield Line(
@@ -199,18 +238,22 @@ def print_source(past: Past, wanted: int | datetime) -> None:
         lines.append(
             "WARNING: keys may have changed between then and the time that you gave."
         )
+    if past.unchecked is not None:
+        lines.append(
+            "WARNING: an earlier generation of the cluster may have a revision with the"
+            f" same number, and the backups cannot tell: {printable(past.unchecked)}"
+        )
     source = "the cluster"
     if backup is not None:
         log = " and the change log" * (backup.up_to is not None)
         source = f"the backups: snapshot {printable(backup.title)}{log}"
-    click.echo(
-        "\n".join([*lines, f"Read revision {past.revision} from {source}."]), err=True
-    )
+    click.echo("\n".join([*lines, f"Read {past.title} from {source}."]), err=True)
 
 
 def _past_document(past: Past) -> dict[str, Any]:
     return {
         "revision": past.revision,
+        "generation": past.generation,
         "source": "cluster" if past.backup is None else "store",
     }
 
@@ -237,7 +280,7 @@ def print_diff(comparison: Comparison, past: Past, *, values: bool) -> None:
                 sys.stdout.write(f"    {name}: {_value(value)}\n")
     sums = ", ".join(f"{counts[kind.value]:,} {kind.value}" for kind in Kind)
     own = f"; {counts['own']} of e2d's own are left out" * bool(counts["own"])
-    click.echo(f"Keys since revision {past.revision}: {sums}{own}.")
+    click.echo(f"Keys since {past.title}: {sums}{own}.")
 
 
 def print_diff_as_json(comparison: Comparison, past: Past, *, values: bool) -> None:

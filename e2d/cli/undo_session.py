@@ -18,7 +18,7 @@ from e2d.cli.key_access import with_etcd
 from e2d.cli.opening import KeyOptions
 from e2d.cli.snapshot_access import make_fetcher, store_errors
 from e2d.cli.snapshot_output import progress_bar
-from e2d.cli.terminal import Failed
+from e2d.cli.terminal import Failed, WrongUsage
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config import needs
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -56,11 +56,25 @@ class Session:
     backups: Backups | None
     quota_bytes: int
 
+    def require_known(self, generation: int | None) -> None:
+        """:raises WrongUsage: only backups could have it, and there are none."""
+        if self.backups is None and not self.serves(generation):
+            raise WrongUsage(
+                f"the cluster is not of generation {generation}, and there are no"
+                " backups, since snapshot.file is not set"
+            )
+
+    def serves(self, generation: int | None) -> bool:
+        """Whether the cluster is of the generation that was asked for, if any."""
+        cluster = self.cluster
+        return cluster is not None and generation in (None, cluster.generation)
+
     async def compare(
-        self, selection: Selection, wanted: int | datetime
+        self, selection: Selection, wanted: int | datetime, generation: int | None
     ) -> tuple[Comparison, Past]:
         """Compare keys with what they were."""
         assert self.cluster is not None
+        self.require_known(generation)
         comparison = Comparison()
         comparer = Comparer(
             cluster=self.cluster,
@@ -68,7 +82,7 @@ class Session:
             selection=selection,
             comparison=comparison,
         )
-        return comparison, await comparer.compare_with(wanted)
+        return comparison, await comparer.compare_with(wanted, generation)
 
 
 def with_session(

@@ -126,6 +126,9 @@ class StoreAnswer:
     :param doubt: why there is none though the store holds something, in one line.
     :param advice: if that is only because a key is missing: what to do. It ends with a
         command.
+    :param choices: the states that an operator can choose from instead: what each is,
+        and the command that restores it.
+    :param rivals: the generations that have written to the store side by side.
     :param unlisted: if that is only because a backup is not there: its name, or as much
         of the beginning as is known.
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
@@ -138,6 +141,8 @@ class StoreAnswer:
     newest: NewestBackup | None = field(default=None, kw_only=True)
     doubt: str | None = field(default=None, kw_only=True)
     advice: str | None = field(default=None, kw_only=True)
+    choices: tuple[tuple[str, str], ...] = field(default=(), kw_only=True, eq=False)
+    rivals: tuple[int, ...] = field(default=(), kw_only=True)
     unlisted: str | None = field(default=None, kw_only=True)
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)

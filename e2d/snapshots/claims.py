@@ -23,7 +23,7 @@ from zope.interface import implementer
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import check_signature, encode_signed, parse_document
-from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder
 from e2d.archive.signatures import (
     MAX_SIGNATURES,
     is_replacement_signed,
@@ -31,7 +31,13 @@ from e2d.archive.signatures import (
 )
 from e2d.cluster.recovery.documents import proposal_from_json, proposal_to_json
 from e2d.interfaces import IClaims, ISnapshotStore, JobFailed, ObjectMissing, StoreError
-from e2d.model import GIVEN_FILE, FoundingClaim, RestoreClaim, SnapshotSource
+from e2d.model import (
+    GIVEN_FILE,
+    FoundingClaim,
+    RestoreClaim,
+    RestoreProposal,
+    SnapshotSource,
+)
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 
@@ -107,6 +113,22 @@ class StoreClaims:
 
 def _name(lineage: str, generation: int) -> str:
     return f"{lineage}/{generation:06d}.json"
+
+
+async def read_restore(
+    store: ISnapshotStore, folder: ClusterFolder
+) -> RestoreProposal | None:
+    """
+    The restore that has made a cluster, by its claim; no signature is checked.
+
+    :raises StoreError: the store did not answer.
+    """
+    name = _name(folder.lineage, folder.generation)
+    try:
+        content = await read_document(store, name)
+    except ObjectMissing:
+        return None
+    return decode_restore_claim(name, content, SnapshotKeys()).proposal
 
 
 async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from attrs import define, field, frozen
 
+from e2d.archive.database import AuthState
 from e2d.archive.manifest import KeyHash
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import ClusterKeys, LastSnapshot
@@ -36,8 +37,8 @@ class ClusterState:
     :param revision: etcd's revision, from a linearizable read.
     :param recorded_at: the revision at which the last snapshot was recorded in etcd; 0
         if there was none.
-    :param members_digest: a hash of members and users, whose changes do not increase
-        the revision.
+    :param auth: the state of users and roles; None if etcd did not tell.
+    :param auth_was_on: as in `e2d.archive.manifest.Manifest`.
     :param key_hash: at ``revision``, if the snapshot is for a drill.
     :param unfound: why a restore would not find the last snapshot; None if it would.
     """
@@ -48,7 +49,8 @@ class ClusterState:
     keys: ClusterKeys
     revision: Revision
     recorded_at: int
-    members_digest: str
+    auth: AuthState | None
+    auth_was_on: int = 0
     key_hash: KeyHash | None = None
     unfound: str | None = None
 
@@ -59,6 +61,14 @@ class ClusterState:
         if last is None or not last.name.startswith(f"{self.folder}/"):
             return None
         return last
+
+    @property
+    def members_digest(self) -> str:
+        """A hash of members and users, whose changes do not increase the revision."""
+        known = sorted((e.member_id, e.name, *e.peer_urls) for e in self.members)
+        users = None if self.auth is None else self.auth.revision
+        enabled = ("enabled",) if self.auth and self.auth.enabled else ()
+        return hashlib.sha256(repr((known, users, *enabled)).encode()).hexdigest()[:16]
 
     @property
     def changed(self) -> bool:
@@ -73,22 +83,28 @@ class ClusterState:
 
 @define(eq=False)
 class UsersWatch:
-    """Notices what can change without a new revision of etcd."""
+    """
+    Reads the state of users and roles.
+
+    :ivar enabled_at: their last revision at which authentication was seen to be on.
+    """
 
     _client: IEtcdClient
-    _enabled_at: int | None = field(default=None, init=False)
+    enabled_at: int = field(default=0, init=False)
+    _folder: ClusterFolder | None = field(default=None, init=False)
 
-    async def digest(self, members: Sequence[EtcdMember]) -> str:
+    async def read(self, folder: ClusterFolder) -> AuthState | None:
         """
-        Hash the members, the revision of users and roles, and whether they count.
+        Ask etcd; None if it does not tell.
 
         :raises EtcdError: etcd failed.
         """
+        if folder != self._folder:  # a restore uses revisions again
+            self._folder, self.enabled_at = folder, 0
         users = await self._client.auth_revision()
+        if users is None:
+            return None
         # To enable authentication needs a user, and does not raise that revision.
-        asks = users is not None and 1 < users != self._enabled_at
-        if asks and await self._client.auth_enabled():
-            self._enabled_at = users
-        known = sorted((each.member_id, each.name, *each.peer_urls) for each in members)
-        enabled = ("enabled",) if users and users == self._enabled_at else ()
-        return hashlib.sha256(repr((known, users, *enabled)).encode()).hexdigest()[:16]
+        if 1 < users != self.enabled_at and await self._client.auth_enabled():
+            self.enabled_at = users
+        return AuthState(users, enabled=0 < users == self.enabled_at)

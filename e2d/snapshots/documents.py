@@ -21,11 +21,17 @@ async def read_document(store: ISnapshotStore, name: str) -> bytes:
     )
 
 
-async def revision_of(store: ISnapshotStore, name: SnapshotName) -> Revision:
-    """What a snapshot's manifest says, unchecked; its name, if that cannot be read."""
+async def revision_of(
+    store: ISnapshotStore, name: SnapshotName, ignored: type[StoreError] = StoreError
+) -> Revision:
+    """
+    What a snapshot's manifest says, unchecked; its name, if that is not valid.
+
+    :param ignored: the failures to read it that count as that, too.
+    """
     try:
         return decode_manifest(await read_document(store, name.manifest), ()).revision
-    except (StoreError, ArchiveError):
+    except (ignored, ArchiveError):
         return name.revision
 
 

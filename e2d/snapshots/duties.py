@@ -60,7 +60,12 @@ class SnapshotDuties:
     def heartbeat_content(self) -> object:
         """A value that changes when a heartbeat is due before its time."""
         last = self._loop.last_situation()
-        return None if last is None else heartbeat_content(last.observation)
+        if last is None:
+            return None
+        # A clone learns from the next heartbeat that this cluster is still alive.
+        stored = [(e.generation, e.raft_term) for e in last.recovery.store.clusters]
+        status = last.observation.status
+        return heartbeat_content(last.observation), stored, status and status.raft_term
 
     def instances(self) -> dict[MemberRef, str] | None:
         """The instance ids of members, for the heartbeat."""

@@ -15,7 +15,11 @@ from attrs import field, frozen
 from e2d.archive.bbolt import BboltError
 from e2d.archive.bbolt_writer import open_for_writing
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
+from e2d.archive.change_log import LogObject
+from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.histories import Histories
+from e2d.archive.history import Contents, Point
 from e2d.archive.manifest import (
     Manifest,
     decode_manifest,
@@ -39,11 +43,11 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import ClusterID, Revision, SnapshotSource
-from e2d.snapshots.changes.points import Point, PointFinder, newest_point
-from e2d.snapshots.changes.reading import LogReader, append_checksum, list_log
+from e2d.snapshots.changes.reading import LogReader, append_checksum
+from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues, catalogue_in, heartbeat_in, outline_of
+from e2d.snapshots.listing import all_catalogues, catalogue_in, outline_of
 
 _T = TypeVar("_T")
 
@@ -144,40 +148,46 @@ class SnapshotFetcher:
     _allow_unsigned: bool = False
     _run_in_pool: RunInPool = field(default=_run_here, kw_only=True)
 
+    def contents(
+        self, catalogue: Catalogue, log: Sequence[LogObject] | None = None
+    ) -> Contents:
+        """As `contents_of`, with this fetcher's keys."""
+        return contents_of(
+            self._store,
+            catalogue,
+            log=log,
+            reader=self.log,
+            manifest=self.manifest,
+            auth=self._auth_in,
+        )
+
+    async def _auth_in(self, name: SnapshotName) -> AuthState | None:
+        backup = await self.named(str(name))
+        with suppress(ArchiveError):  # it is reported if that one is restored
+            return (await self._unpack(backup, bool, bool)).auth
+        return None
+
     async def choose_point(
-        self, wanted: int | datetime | None
+        self, wanted: int | datetime | None, generation: int | None = None
     ) -> tuple[Backup, Point | None]:
         """
         Find the state at a revision, at a time, or else the newest one.
 
         :return: no point for the snapshot of the original e2d.
-        :raises ArchiveError: that state cannot be restored.
+        :raises ArchiveError: that state cannot be restored, with its users.
         :raises StoreError: the store did not answer.
         """
-        if wanted is not None:
-            return await self.point_in(await catalogue_in(self._store), wanted)
-        backup = await self.choose(None)
-        name = SnapshotName.parse(backup.source.name)
-        if name is None or backup.manifest is None:
-            return backup, None
-        beat = await heartbeat_in(self._store, name.folder)
-        listed = await list_log(self._store, name.folder, backup.manifest.revision)
-        logged = None if beat is None else beat.logged
-        return await self._up_to(newest_point(name, backup.manifest, listed, logged))
+        catalogue = await catalogue_in(self._store)
+        if not (wanted or generation or catalogue.snapshots):
+            return await self.choose(None), None
+        histories = Histories(self.contents(catalogue))
+        point = await answer(partial(histories.to_restore, wanted, generation))
+        return await self.up_to(point), point
 
-    async def point_in(
-        self, catalogue: Catalogue, wanted: int | datetime
-    ) -> tuple[Backup, Point]:
-        """As `choose_point`, for a caller that has the result of `catalogue_in`."""
-        catalogue.newest()  # it raises unless it is clear which cluster is meant
-        finder = PointFinder(self._store, self.log, self.manifest, catalogue.folders)
-        if isinstance(wanted, int):
-            return await self._up_to(await finder.at_revision(wanted))
-        return await self._up_to(await finder.at_time(wanted))
-
-    async def _up_to(self, point: Point) -> tuple[Backup, Point]:
+    async def up_to(self, point: Point) -> Backup:
+        """The backup that has a state."""
         source = SnapshotSource.up_to(str(point.base), point.revision)
-        return await self.named(source.name), point
+        return await self.named(source.name)
 
     @property
     def log(self) -> LogReader:
@@ -202,8 +212,10 @@ class SnapshotFetcher:
         )
         if may_be_original and await self._store.original() is not None:
             return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
-        name = (catalogue.find(version) if version else catalogue.newest()).name
-        return await self.named(str(name))
+        if version:
+            return await self.named(str(catalogue.find(version).name))
+        histories = Histories(self.contents(catalogue))
+        return await self.named(str(await answer(histories.newest_snapshot)))
 
     async def _matching(self, version: str) -> Catalogue:
         """List the whole store, and keep only the backups that may be meant."""
@@ -339,7 +351,7 @@ class SnapshotFetcher:
         :raises ArchiveError: the backup is damaged, or can't be opened.
         :raises StoreError: it could not be read.
         """
-        revision = await self._unpack(backup, lambda _piece: None, progress)
+        revision = (await self._unpack(backup, bool, progress)).revision
         if backup.up_to is None or backup.folder is None:
             return revision
         await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
@@ -412,7 +424,7 @@ class SnapshotFetcher:
         self, backup: Backup, file: BinaryIO, progress: Callable[[int], None]
     ) -> Revision:
         """As `fetch_unsynced`, to an open file. Raises ``OSError`` if that fails."""
-        revision = await self._unpack(backup, file.write, progress)
+        revision = (await self._unpack(backup, file.write, progress)).revision
         if backup.up_to is None or backup.folder is None:
             return revision
         try:
@@ -432,11 +444,11 @@ class SnapshotFetcher:
         self,
         backup: Backup,
         write: Callable[[bytes], object],
-        progress: Callable[[int], None],
-    ) -> Revision:
+        progress: Callable[[int], object],
+    ) -> OpenedSnapshot:
         manifest = backup.manifest
 
-        def consume(reader: BlockingReader) -> Revision:
+        def consume(reader: BlockingReader) -> OpenedSnapshot:
             pieces = iter(partial(reader.read, _PIECE_BYTES), b"")
             if manifest is not None:
                 size, sha256 = manifest.stored_bytes, manifest.stored_sha256
@@ -449,12 +461,11 @@ class SnapshotFetcher:
                     raise _manifest_mismatch("more bytes")
                 write(piece)
                 progress(done)
-            assert opened.revision is not None
             if manifest is not None and done < manifest.snapshot_bytes:
                 raise _manifest_mismatch("fewer bytes")
             if manifest is not None and opened.revision != manifest.revision:
                 raise _manifest_mismatch(f"revision {opened.revision}")
-            return opened.revision
+            return opened
 
         try:
             return await self._store.read(backup.object_name, consume)

@@ -17,11 +17,18 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
 from e2d.files import RunInPool
-from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.interfaces import (
+    EtcdError,
+    EtcdUnavailable,
+    ISnapshotStore,
+    SnapshotFailed,
+    StoreError,
+)
 from e2d.model import MemberRef
 from e2d.services import Repeater
 from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.cluster_state import ClusterState
+from e2d.snapshots.generations import GenerationCheck
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.stalls import StallWatch
@@ -61,6 +68,7 @@ class HeartbeatWriter:
     """
 
     _observe: Callable[[], Awaitable[ClusterState]]
+    _generations: GenerationCheck
     _store: ISnapshotStore
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
@@ -90,7 +98,9 @@ class HeartbeatWriter:
             raise NotReady(
                 "waiting to read the cluster's last heartbeat from the snapshot store"
             )
+        follows = await self._confirm(state.folder, stalls)
         size, last = state.keys.size, state.last_snapshot
+        before = self._generations.heartbeat
         heartbeat = ClusterHeartbeat(
             folder=state.folder,
             cluster_name=self._cluster_name,
@@ -103,6 +113,10 @@ class HeartbeatWriter:
             snapshot=None if last is None else last.name,
             logged=self._logged(state.folder),
             raft_term=state.status.raft_term,
+            raft_index=state.status.raft_applied_index or 0,
+            recorded_at=state.recorded_at,
+            auth_was_on=max(state.auth_was_on, before.auth_was_on if before else 0),
+            follows=follows,
             instances=tuple(
                 (member.member_id, instance_id)
                 for member, instance_id in instances.items()
@@ -119,6 +133,19 @@ class HeartbeatWriter:
             with suppress(StoreError):  # it is tried again with the next heartbeat
                 await stalls.wait(mark_as_used(self._store, keys))
                 self._has_marked = True
+
+    async def _confirm(
+        self, folder: ClusterFolder, stalls: StallWatch
+    ) -> Mapping[str, object] | None:
+        """Check that no clone writes to the folder, and return what it follows."""
+        try:
+            if not await stalls.wait(self._generations.confirm(folder)):
+                raise NotReady("the cluster has begun a new generation")
+            return await stalls.wait(self._generations.follows(folder))
+        except EtcdUnavailable as error:
+            raise NotReady(str(error)) from None
+        except (EtcdError, StoreError) as error:
+            raise SnapshotFailed(str(error)) from None
 
 
 @define(eq=False, kw_only=True)

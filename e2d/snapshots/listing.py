@@ -18,12 +18,13 @@ from math import isqrt
 
 from attrs import define, field
 
-from e2d.archive.catalogue import Catalogue, catalogue_of
+from e2d.archive.catalogue import Catalogue, StoredSnapshot, catalogue_of
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
     ClusterFolder,
+    SnapshotName,
     skippable_prefix,
 )
 from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectPage, StoredObject
@@ -34,6 +35,9 @@ PAGE = 1000
 
 _SHORT_PAGE = 100
 """Objects that are listed where only the end of a folder is wanted."""
+
+_FEW_OBJECTS = 10
+"""Enough of a listing for the two objects of one backup."""
 
 _SEEN_BEFORE_SKIPPING = 20
 """So many objects of a folder are listed at least, to show when its cluster began."""
@@ -135,6 +139,34 @@ async def backups_after(
     """
     objects, following = await _page_in(store, folder, after, limit)
     return catalogue_of(_sizes(objects).items()), following
+
+
+async def snapshots_in(
+    store: ISnapshotStore, folder: ClusterFolder
+) -> list[SnapshotName]:
+    """
+    All complete snapshots of a cluster, the oldest first.
+
+    :raises StoreError: the store did not answer.
+    """
+    names: list[SnapshotName] = []
+    after: str | None = ""
+    while after is not None:
+        page, after = await backups_after(store, folder, after)
+        names += [each.name for each in page.snapshots]
+    return names
+
+
+async def listed_as(
+    store: ISnapshotStore, folder: ClusterFolder, name: str
+) -> StoredSnapshot | None:
+    """
+    Look for one backup; None unless both of its objects are listed.
+
+    :raises StoreError: the store did not answer.
+    """
+    page, _ = await backups_after(store, folder, name, _FEW_OBJECTS)
+    return next((each for each in page.snapshots if str(each.name) == name), None)
 
 
 async def heartbeat_in(

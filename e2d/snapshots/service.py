@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime
@@ -20,8 +21,10 @@ from zope.interface import implementer
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import (
+    EtcdError,
     ISnapshotControl,
     SnapshotFailed,
+    StoreError,
 )
 from e2d.services import Repeater
 from e2d.snapshots.cluster_state import ClusterState
@@ -39,6 +42,12 @@ _T = TypeVar("_T")
 
 POLL_SECONDS = 1.0
 """How often to check whether this node is responsible."""
+
+WATCH_SECONDS = 2.0
+"""How often to look for `e2d.snapshots.unlogged` changes."""
+
+_EARLY_COUNT, _EARLY_SECONDS = 10, 600.0
+"""At most so many snapshots follow those in so long a time: users may never rest."""
 
 MAX_AGE_SECONDS = 24 * 3600.0
 """Even an unchanged cluster is saved after this time, since stores may lose data."""
@@ -70,7 +79,7 @@ class SnapshotService(Service):
 
     :param is_responsible: whether this node is responsible now.
     :param may_prune: whether old snapshots may be removed, which a pause forbids.
-    :param on_taken: awaited after each snapshot, before old ones are removed.
+    :param on_taken: writes a heartbeat; awaited before old snapshots are removed.
     :param url: the store's URL, for the status.
     :param interval: seconds between two snapshots.
     :param logged_interval: returns a longer one, if the change log has all that has
@@ -89,6 +98,9 @@ class SnapshotService(Service):
     _logged_interval: Callable[[LastSnapshot], float] = lambda _last: 0.0
     _log: Logger = field(factory=Logger)
     _repeater: Repeater = field(init=False)
+    _watcher: Repeater = field(init=False)
+    _early: deque[float] = field(factory=lambda: deque(maxlen=_EARLY_COUNT), init=False)
+    _rests_until: float = field(default=0.0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _work: Deferred[Any] | None = field(default=None, init=False)
     _hang_timer: IDelayedCall | None = field(default=None, init=False)
@@ -109,11 +121,15 @@ class SnapshotService(Service):
         self._repeater = Repeater(
             clock=self._clock, turn=self._turn, retry_seconds=RETRY_SECONDS
         )
+        self._watcher = Repeater(
+            clock=self._clock, turn=self._watch, retry_seconds=RETRY_SECONDS
+        )
 
     def startService(self) -> None:
         """Check at once whether a snapshot is due."""
         super().startService()
         self._repeater.start()
+        self._watcher.start()
 
     def stopService(self) -> Deferred[None]:
         """Abort a running snapshot; fires when it is cleaned up."""
@@ -123,6 +139,7 @@ class SnapshotService(Service):
         return stopped.addErrback(_pass_over_timeout)
 
     async def _stop(self) -> None:
+        self._watcher.stop()  # type: ignore[unused-awaitable]
         idle = self._repeater.stop()
         if self._work is not None:
             self._work.cancel()
@@ -142,6 +159,8 @@ class SnapshotService(Service):
             last_seconds=self._last_seconds,
             prune_problem=self._trouble.warning,
             blind=self._taker.cannot_open,
+            users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
+            unrestorable=self._taker.unlogged.unrestorable,
         )
 
     @property
@@ -240,6 +259,26 @@ class SnapshotService(Service):
                 if self._hang_timer.active():
                     self._hang_timer.cancel()
 
+    async def _watch(self) -> float:
+        unlogged = self._taker.unlogged
+        if not self._is_responsible():
+            unlogged.forget()
+            return WATCH_SECONDS
+        await self._look()
+        if self._is_due_early() and not self._taking:
+            self._repeater.wake()
+        return WATCH_SECONDS
+
+    async def _look(self) -> None:
+        with suppress(SnapshotFailed, EtcdError, StoreError):  # a snapshot would tell
+            await self._taker.unlogged.look()
+
+    def _is_due_early(self) -> bool:
+        now = self._clock.seconds()
+        recent = sum(now - each < _EARLY_SECONDS for each in self._early)
+        may = now >= self._rests_until and recent < _EARLY_COUNT
+        return may and self._taker.unlogged.needs_snapshot
+
     async def _turn(self) -> float:
         if not self._is_responsible():
             self._problem = self._unready_since = None
@@ -253,7 +292,7 @@ class SnapshotService(Service):
                 return POLL_SECONDS
             self._failed(str(error))
             pause = max(min(RETRY_SECONDS, self._interval), self._rest_seconds)
-            retry_at = self._clock.seconds() + pause
+            retry_at = self._rests_until = self._clock.seconds() + pause
             if not isinstance(error, NotReady):
                 with suppress(SnapshotFailed):  # the status has a failure already
                     await self._run_exclusively(self._prune_from_last_good)
@@ -283,6 +322,10 @@ class SnapshotService(Service):
         """
         state = await self._taker.read_state()
         wait = await self._seconds_until_due(state)
+        if wait > 0 and self._is_due_early():
+            self._early.append(self._clock.seconds())
+            await self._on_taken()  # the heartbeat tells at once that auth is on
+            wait = 0.0
         if wait > 0:
             if state.unfound is not None:
                 raise SnapshotFailed(state.unfound)
@@ -307,6 +350,8 @@ class SnapshotService(Service):
             return min(self._interval, MAX_AGE_SECONDS) - age
         # The log has neither users nor members. Alerts wait for a success to follow.
         is_due = last.state != state.members_digest or self._problem is not None
+        if self._taker.unlogged.keys_differ:
+            return 0.0
         is_logged = not is_due and age < self._logged_interval(last)
         if (state.changed and not is_logged) or not await self._is_stored(last, state):
             return 0.0
@@ -338,7 +383,10 @@ class SnapshotService(Service):
             lasted = self._clock.seconds() - began
             # etcd gets as much rest as it had work. It had none while the store hung.
             self._rest_seconds = max(0.0, lasted - (stalls.stalled_seconds - stalled))
+            self._rests_until = self._clock.seconds() + self._rest_seconds
         await self._on_taken()
+        if self._taker.unlogged.needs_snapshot:
+            await self._look()
         self._unpruned = taken.name if taken.is_newest else None
         self._succeeded(taken, lasted)
         return taken

@@ -13,19 +13,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 
 from attrs import evolve, frozen
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.change_log import LogObject
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.histories import MAX_WATCHED, Histories
+from e2d.archive.history import Contents, History
 from e2d.archive.manifest import (
     ClusterHeartbeat,
-    Manifest,
     decode_heartbeat,
     heartbeat_path,
 )
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.archive.refusals import LogBroken, NotListed, Refusal
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
 from e2d.model import (
@@ -36,31 +38,15 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
-from e2d.snapshots.changes.points import Point, newest_point
-from e2d.snapshots.changes.reading import LogBroken, list_log
 from e2d.snapshots.claims import decode_founding_claim, decode_restore_claim
+from e2d.snapshots.contents import answer
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import Outline, outline_of
 
-MAX_READ = 8
-"""How many heartbeats and claims are read: those of the latest generations."""
-
 Heartbeats = Mapping[ClusterFolder, bytes | None]
 """Each cluster's heartbeat as it is stored; None if it has none."""
-
-
-class _NotListed(ArchiveError):
-    """A heartbeat names a newer backup than any that is listed."""
-
-    def __init__(self, name: str) -> None:
-        version = SnapshotSource(name).version
-        super().__init__(
-            f"the cluster's newest snapshot was {version}, but the snapshot store does"
-            " not list it"
-        )
-        self.name = name
 
 
 @frozen
@@ -91,41 +77,57 @@ class StoreSurvey:
             return await self._empty(foundings), {}
         catalogue = await outline.catalogue()
         heartbeats = await self._heartbeats(sizes, claims)
-        newest, doubt, advice, unlisted = None, None, None, None
-        try:
-            log = catalogue.log if outline.is_whole else None
-            newest = await self._newest(catalogue, heartbeats, claims, log)
-            unlisted = next((f"{each.lineage}/" for each in heartbeats), None)
-        except _NotListed as error:
-            doubt, unlisted = str(error), error.name
-        except KeyMissing as error:
-            doubt, advice = error.reason, error.advice_to_restore()
-        except LogBroken as error:
-            doubt, folder = str(error), catalogue.newest().name.folder
-            rest = await list_log(self._store, folder, error.reached)
-            catalogue = evolve(catalogue, log=tuple(rest))  # for `_cluster`
-        except ArchiveError as error:
-            doubt = str(error)
-        if has_original and not heartbeats and doubt is None:
-            newest = NewestBackup(source=SnapshotSource(ORIGINAL))
-        answer = StoreAnswer(
-            StoreState.HOLDS,
-            self._words(catalogue, outline, has_original=has_original),
-            newest=newest,
-            doubt=None if newest else doubt or "there is no complete snapshot",
-            advice=advice,
-            unlisted=None if newest else unlisted,
-            clusters=tuple(
-                _cluster(catalogue, newest, *each) for each in heartbeats.items()
-            ),
-            claims=claims,
+        catalogue = evolve(catalogue, with_heartbeat=frozenset(heartbeats))
+        words = self._words(catalogue, outline, has_original=has_original)
+        found = StoreAnswer(StoreState.HOLDS, words, claims=claims)
+        fetcher = SnapshotFetcher(self._store, self._keys)
+        contents = fetcher.contents(
+            catalogue, catalogue.log if outline.is_whole else None
         )
-        return answer, heartbeats
+        contents.heartbeats.update(
+            {f: _unverified(f, heartbeats[f]) for f in heartbeats}
+        )
+        with suppress(ArchiveError):
+            try:
+                await answer(Histories(contents).newest)
+            except LogBroken:  # the log of a live cluster has moved since the listing
+                contents = evolve(contents, logs=fetcher.contents(catalogue).logs)
+        found = await answer(partial(self._with_newest, found, contents, heartbeats))
+        if has_original and not heartbeats:
+            original = NewestBackup(source=SnapshotSource(ORIGINAL))
+            found = evolve(found, newest=original, doubt=None)
+        return await answer(
+            partial(_with_clusters, found, contents, heartbeats)
+        ), heartbeats
+
+    def _with_newest(
+        self, found: StoreAnswer, contents: Contents, heartbeats: Heartbeats
+    ) -> StoreAnswer:
+        """Add the backup to restore, or why there is none."""
+        try:
+            newest = self._newest(contents, heartbeats, found.claims)
+        except Refusal as error:
+            return evolve(
+                found,
+                doubt=error.reason,
+                choices=tuple((e.what, e.restore_command) for e in error.choices),
+                unlisted=str(error.name) if isinstance(error, NotListed) else None,
+            )
+        except KeyMissing as error:
+            return evolve(found, doubt=error.reason, advice=error.advice_to_restore())
+        except ArchiveError as error:
+            return evolve(found, doubt=str(error))
+        if newest is None:
+            lineage = next((f"{each.lineage}/" for each in heartbeats), None)
+            return evolve(
+                found, doubt="there is no complete snapshot", unlisted=lineage
+            )
+        return evolve(found, newest=newest)
 
     async def _empty(self, foundings: Sequence[str]) -> StoreAnswer:
         claims = [
             decode_founding_claim(each, await read_document(self._store, each))
-            for each in foundings[-MAX_READ:]
+            for each in foundings[-MAX_WATCHED:]
         ]
         return StoreAnswer(StoreState.EMPTY, foundings=tuple(claims))
 
@@ -144,7 +146,7 @@ class StoreSurvey:
 
     async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
         found = filter(RESTORE_CLAIM.fullmatch, names)
-        latest = sorted(found, key=lambda each: each.rpartition("/")[2])[-MAX_READ:]
+        latest = sorted(found, key=lambda each: each.rpartition("/")[2])[-MAX_WATCHED:]
         claims: list[RestoreClaim] = []
         for name in reversed(latest):
             content = await read_document(self._store, name)
@@ -167,7 +169,7 @@ class StoreSurvey:
         }
         found: dict[ClusterFolder, bytes | None] = {}
         for folder in sorted(listed | claimed, key=lambda f: (f.generation, f))[
-            -MAX_READ:
+            -MAX_WATCHED:
         ]:
             try:
                 found[folder] = await read_document(self._store, heartbeat_path(folder))
@@ -176,20 +178,16 @@ class StoreSurvey:
                     found[folder] = None
         return found
 
-    async def _newest(
-        self,
-        catalogue: Catalogue,
-        heartbeats: Heartbeats,
-        claims: Iterable[RestoreClaim],
-        log: Sequence[LogObject] | None,
+    def _newest(
+        self, contents: Contents, heartbeats: Heartbeats, claims: Iterable[RestoreClaim]
     ) -> NewestBackup | None:
         """
         The newest of e2d's own backups; None if nothing says that there ever was one.
 
-        :param log: the objects of all change logs; None if they were not listed.
         :raises ArchiveError: it is not certain which one that is.
         """
-        name = catalogue.newest().name if catalogue.snapshots else None
+        histories, folders = Histories(contents), contents.catalogue.folders
+        name = histories.newest_snapshot() if folders else None
         generation = 0 if name is None else name.folder.generation
         latest = {f: heartbeats[f] for f in heartbeats if f.generation >= generation}
         lineages = {each.lineage for each in heartbeats}
@@ -202,25 +200,22 @@ class StoreSurvey:
                 "the snapshot store has a record of a later restore, which e2d cannot"
                 " understand"
             )
-        fetcher = SnapshotFetcher(self._store, self._keys)
         try:
             for folder, content in reversed(latest.items()):
-                self._check_listed(catalogue, folder, content)
+                self._check_signature(folder, content)
+                histories.of(folder).newest_snapshot()
         except KeyMissing as error:
-            if name is not None:
-                await fetcher.manifest(name)  # its error names all keys that it needs
+            if name is not None:  # the error of its manifest names all missing keys
+                histories.of(name.folder).manifest(name)
             raise ArchiveError(error.reason) from None
         if name is None:
             return None
-        manifest = await fetcher.manifest(name)
-        beat = _unverified(name.folder, heartbeats.get(name.folder))
-        point = await self._end_of_log(
-            name, manifest, None if beat is None else beat.logged, log
-        )
+        point = histories.newest()
+        manifest = histories.of(name.folder).manifest(point.base)
         return NewestBackup(
-            source=SnapshotSource.up_to(str(name), point.revision)
+            source=SnapshotSource.up_to(manifest.name, point.revision)
             if point.revision > manifest.revision
-            else SnapshotSource(str(name)),
+            else SnapshotSource(manifest.name),
             lineage=name.folder.lineage,
             cluster_id=name.folder.cluster_id,
             cluster_name=manifest.cluster_name,
@@ -228,61 +223,34 @@ class StoreSurvey:
             taken_at=point.reached_at,
         )
 
-    async def _end_of_log(
-        self,
-        name: SnapshotName,
-        manifest: Manifest,
-        logged: int | None,
-        log: Sequence[LogObject] | None,
-    ) -> Point:
-        """
-        :param logged: the revision that the heartbeat says the log has reached.
-        :raises LogBroken: the store is known to have held more than can be restored.
-        """
-        if log is not None:
-            with suppress(LogBroken):  # the log of a live cluster has moved since
-                own = [each for each in log if each.name.folder == name.folder]
-                return newest_point(name, manifest, own, logged)
-        listed = await list_log(self._store, name.folder, manifest.revision)
-        return newest_point(name, manifest, listed, logged)
-
-    def _check_listed(
-        self, catalogue: Catalogue, folder: ClusterFolder, content: bytes | None
-    ) -> None:
-        """:raises ArchiveError: the heartbeat names a newer backup, or is not valid."""
-        if content is None:
-            return
+    def _check_signature(self, folder: ClusterFolder, content: bytes | None) -> None:
+        """:raises ArchiveError: the heartbeat is not valid."""
         keys = self._keys.trusted_keys if self._keys.signing_keys else ()
         try:
-            named = decode_heartbeat(content, folder, keys).snapshot
+            if content is not None:
+                decode_heartbeat(content, folder, keys)
         except ArchiveError as error:
             raise error.about(heartbeat_path(folder)) from None
-        listed = catalogue.newest_in(folder)
-        if named is not None and (listed is None or str(listed) < named):
-            raise _NotListed(named)
 
 
-def _cluster(
-    catalogue: Catalogue,
-    best: NewestBackup | None,
-    folder: ClusterFolder,
-    content: bytes | None,
-) -> StoredCluster:
-    beat, newest = _unverified(folder, content), catalogue.newest_in(folder)
-    saved, written_at = (
-        0 if newest is None else newest.revision,
-        _last_write_at(beat, newest),
+def _with_clusters(
+    found: StoreAnswer, contents: Contents, folders: Iterable[ClusterFolder]
+) -> StoreAnswer:
+    histories, catalogue = Histories(contents), contents.catalogue
+    return evolve(
+        found,
+        rivals=tuple(each.generation for each in histories.rivals()),
+        clusters=tuple(
+            _cluster(histories.of(f), catalogue.newest_in(f)) for f in folders
+        ),
     )
-    if (
-        best is not None
-        and best.source.revision
-        and best.source.snapshot == str(newest)
-    ):
-        saved = best.source.revision
-        written_at = max(filter(None, (written_at, best.taken_at)))
+
+
+def _cluster(history: History, newest: SnapshotName | None) -> StoredCluster:
+    folder, beat, last = history.folder, history.heartbeat, history.last_object
     # Even a log that cannot be restored shows that a survivor is behind.
-    ends = (each.name.last for each in catalogue.log if each.name.folder == folder)
-    saved = max(saved, (beat and beat.logged) or 0, *ends)
+    saved = history.last_revision
+    times = (_last_write_at(beat, newest), last.ended_at if last else None)
     return StoredCluster(
         lineage=folder.lineage,
         generation=folder.generation,
@@ -295,7 +263,7 @@ def _cluster(
         raft_term=0 if beat is None else beat.raft_term,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
-        last_write_at=written_at,
+        last_write_at=max(filter(None, times), default=None),
     )
 
 

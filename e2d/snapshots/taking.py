@@ -8,14 +8,6 @@ first reads from the same member, linearizably. The member has then applied ever
 that was committed before. The snapshot that follows holds at least the revision of that
 read, which becomes part of its name.
 
-Note [Restored by hand]
------------------------
-etcd's own tools restore clusters without increasing e2d's generation. The restored
-cluster may even have the old cluster ID, but a lower revision. Its new snapshots would
-then look like the oldest ones of the old cluster, and be removed. So before its first
-snapshot, a node lists the store. If the listing shows that the cluster was restored, it
-increases the generation.
-
 Note [Recorded when found]
 --------------------------
 All nodes report the time of the last snapshot from its record in etcd. So the record is
@@ -51,12 +43,10 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import PackingStage, SnapshotPacker, gzip, zstd
 from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
 from e2d.cluster.etcd_keys import (
-    LINEAGE,
     PREFIX,
     RANGE_END,
     SNAPSHOT,
     LastSnapshot,
-    encode_lineage,
     encode_snapshot,
     read_keys,
 )
@@ -68,6 +58,7 @@ from e2d.interfaces import (
     CompareTarget,
     EtcdError,
     EtcdUnavailable,
+    IChangeSource,
     IEtcdClient,
     ISnapshotStore,
     IUpload,
@@ -78,20 +69,22 @@ from e2d.interfaces import (
 from e2d.model import Revision, format_id
 from e2d.snapshots.cluster_state import ClusterState, UsersWatch, folder_of
 from e2d.snapshots.copying import StreamCopy
+from e2d.snapshots.generations import GenerationCheck
 from e2d.snapshots.key_hash import hash_keys
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import backups_after, catalogue_in
+from e2d.snapshots.listing import catalogue_in, listed_as
 from e2d.snapshots.maintenance import remove_unfinished
 from e2d.snapshots.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.store_wrappers import RateLimitedUpload
+from e2d.snapshots.unlogged import UnloggedChanges
 
 _MAX_KEYS = 1000
 """More than `e2d.cluster.etcd_keys` ever has."""
 
 _VERSION_BYTES = 4
 
-_FEW_OBJECTS = 10
-"""Enough of a listing for the two objects of one backup."""
+_MAX_CHECKS = 2
+"""Of the folder that etcd names, and of the next generation's."""
 
 STALL_SECONDS = 5.0
 """How long a store may hold up etcd's stream; etcdctl waits as long for a read."""
@@ -166,6 +159,8 @@ class SnapshotTaker:
     :param run_in_pool: runs the packing in a thread.
     :param wall_clock: the current time as an aware datetime.
     :param nonce: returns random bytes, given their number.
+    :param changes: as of `GenerationCheck`.
+    :param is_own: whether this node's disk agrees with a folder; called in a thread.
     :ivar cannot_open: whether this node can't open the last snapshot that it sealed.
     :ivar stalls: knows whether the store hangs.
     """
@@ -178,15 +173,34 @@ class SnapshotTaker:
     _run_in_pool: RunInPool
     _wall_clock: Callable[[], datetime]
     _nonce: Callable[[int], bytes]
+    _changes: IChangeSource | None = None
+    _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     cannot_open: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
+    generations: GenerationCheck = field(init=False)
+    unlogged: UnloggedChanges = field(init=False)
     _users: UsersWatch = field(init=False)
     _unrecorded: _Unrecorded | None = field(default=None, init=False)
-    _checked_folder: ClusterFolder | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.stalls = StallWatch(self._clock, self._store.url, STALL_SECONDS)
         self._users = UsersWatch(self._client)
+        self.generations = GenerationCheck(
+            client=self._client,
+            changes=self._changes,
+            store=self._store,
+            keys=self._keys,
+            run_in_pool=self._run_in_pool,
+        )
+        self.unlogged = UnloggedChanges(
+            clock=self._clock,
+            wall_clock=self._wall_clock,
+            client=self._client,
+            store=self._store,
+            keys=self._keys,
+            run_in_pool=self._run_in_pool,
+            observe=self.observe,
+        )
 
     async def read_state(self) -> ClusterState:
         """
@@ -204,38 +218,25 @@ class SnapshotTaker:
         """Like `read_state`, but safe to call while a snapshot is being taken."""
         try:
             state = await self._read_state()
-            if state.folder == self._checked_folder:
-                return state
-            return await self.stalls.wait(self._check_generation())
+            for _ in range(_MAX_CHECKS):
+                if state.folder != self.generations.checked:
+                    await self._check(state.folder)
+                    state = await self._read_state()
         except EtcdUnavailable as error:
             raise NotReady(str(error)) from None
         except (EtcdError, StoreError) as error:
             raise SnapshotFailed(str(error)) from None
-
-    async def _check_generation(self) -> ClusterState:
-        """See Note [Restored by hand]."""
-        catalogue = await catalogue_in(self._store)
-        state = await self._read_state()
-        folder = state.folder
-        generation = catalogue.generation_of(folder, state.revision)
-        if generation != folder.generation:
-            await self.begin_generation(folder, generation)
-            state = await self._read_state()
-        self._checked_folder = state.folder
+        if state.folder != self.generations.checked:
+            raise NotReady("the cluster is beginning a new generation")
         return state
 
-    async def begin_generation(self, folder: ClusterFolder, generation: int) -> None:
-        """
-        Give a cluster that was restored by hand another folder, unless it has one.
-
-        :raises EtcdError: etcd failed.
-        """
-        before, after = (
-            encode_lineage(folder.lineage, each)
-            for each in (folder.generation, generation)
-        )
-        as_read = Compare(LINEAGE, CompareTarget.VALUE, CompareResult.EQUAL, before)
-        await self._client.transact([as_read], [Put(LINEAGE, after)], [])
+    async def _check(self, folder: ClusterFolder) -> None:
+        if not await self._run_in_pool(lambda: self._is_own(folder)):
+            raise NotReady(
+                "a client has overwritten /.e2d/lineage: let e2d run for a moment,"
+                " which writes it again, then try again"
+            )
+        await self.stalls.wait(self.generations.check(folder))
 
     async def _read_state(self) -> ClusterState:
         """See Note [What a snapshot holds at least]."""
@@ -253,6 +254,7 @@ class SnapshotTaker:
                 "e2d has not yet given this cluster a lineage, the ID under which its"
                 " snapshots are stored: let e2d run for a moment, then try again"
             )
+        auth = await self._users.read(folder)
         return ClusterState(
             folder=folder,
             status=status,
@@ -261,8 +263,15 @@ class SnapshotTaker:
             revision=page.revision,
             recorded_at=recorded_at,
             unfound=unfound,
-            members_digest=await self._users.digest(members),
+            auth=auth,
+            auth_was_on=self._auth_was_on(folder),
         )
+
+    def _auth_was_on(self, folder: ClusterFolder) -> int:
+        """The heartbeat has what other nodes, and an earlier e2d, have seen."""
+        beat = self.generations.heartbeat
+        stored = beat.auth_was_on if beat and beat.folder == folder else 0
+        return max(stored, self._users.enabled_at)
 
     async def with_hash(self, state: ClusterState) -> ClusterState:
         """
@@ -293,14 +302,11 @@ class SnapshotTaker:
         :raises SnapshotFailed: the store did not answer.
         """
         try:
-            listing = backups_after(self._store, state.folder, last.name, _FEW_OBJECTS)
-            catalogue, _ = await self.stalls.wait(listing)
+            listing = listed_as(self._store, state.folder, last.name)
+            found = await self.stalls.wait(listing)
         except StoreError as error:
             raise SnapshotFailed(str(error)) from None
-        wanted = (last.name, last.stored_bytes)
-        return wanted in [
-            (str(each.name), each.stored_bytes) for each in catalogue.snapshots
-        ]
+        return found is not None and found.stored_bytes == last.stored_bytes
 
     async def last_good(self, state: ClusterState) -> SnapshotName | None:
         """
@@ -311,10 +317,12 @@ class SnapshotTaker:
         """
         if (last := state.last_snapshot) is None:
             return None
-        # The change log may have passed the state since that was read.
-        catalogue, folder = evolve(await self._search(), log=()), state.folder
-        if catalogue.generation_of(folder, state.revision) != folder.generation:
-            return None
+        catalogue, folder = await self._search(), state.folder
+        try:
+            if not await self.stalls.wait(self.generations.owns(folder, catalogue)):
+                return None
+        except (EtcdError, StoreError) as error:
+            raise SnapshotFailed(str(error)) from None
         good = (
             each.name
             for each in catalogue.snapshots
@@ -343,7 +351,7 @@ class SnapshotTaker:
                 " it, so a restore would not find it: check snapshot.file and the store"
             )
         if newest != name:
-            self._checked_folder = None
+            self.generations.checked = None
         return newest == name
 
     async def take(
@@ -380,6 +388,8 @@ class SnapshotTaker:
             packing, wrapped = await self._upload(name, state, keys, progress)
         finally:
             self.stalls.reset()
+        auth = packing.auth
+        was_on = auth.revision if auth and auth.enabled else 0
         manifest = Manifest(
             name=str(name),
             cluster_name=self._settings.cluster_name,
@@ -387,7 +397,8 @@ class SnapshotTaker:
             revision=packing.revision,
             taken_at=name.taken_at,
             ended_at=self._wall_clock(),
-            auth=packing.auth,
+            auth=auth,
+            auth_was_on=max(was_on, self._auth_was_on(name.folder)),
             etcd_version=status.version,
             e2d_version=self._settings.e2d_version,
             snapshot_bytes=packing.snapshot_bytes,
@@ -398,6 +409,7 @@ class SnapshotTaker:
             key_hash=await self._final_hash(state.key_hash, packing.revision),
         )
         await self._finish(name, encode_manifest(manifest, keys.signing_key))
+        self.unlogged.sealed = str(name), keys.identity
         record = LastSnapshot(
             name=str(name),
             revision=manifest.revision,

@@ -13,15 +13,18 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError
-from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.archive.history import History
+from e2d.archive.names import ClusterFolder
+from e2d.archive.refusals import LogBroken, NotListed, Refusal
 from e2d.cluster.peers import own_lineage
 from e2d.interfaces import ILoop, ISnapshotStore, StoreError
 from e2d.snapshots.changes.runs import LogRuns
 from e2d.snapshots.cluster_state import folder_of
+from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import revision_of
-from e2d.snapshots.listing import PAGE, all_catalogues, heartbeat_in
+from e2d.snapshots.listing import PAGE, all_catalogues
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
 
 REST_SECONDS = 5.0
@@ -36,6 +39,11 @@ PENDING_SECONDS = 1.0
 
 HANG_SECONDS = 30.0
 """A listing that lasts so long is reported. No other one is begun beside it."""
+
+_ADVICE = (
+    "Run e2d snapshot save -c CONFIG on this node, and check whether something else"
+    " deletes files in the store"
+)
 
 
 @define(eq=False, kw_only=True)
@@ -68,12 +76,10 @@ class TimelineReader:
 
     async def _update(self) -> None:
         runs, pages, objects = LogRuns(), 0, 0
-        # What the store should have is read first, so the listing cannot be too early.
         situation = self._loop.last_situation()
         seen = None if situation is None else situation.observation
         folder = None if seen is None else folder_of(seen.keys, seen.status)
         try:
-            beat = None if folder is None else await heartbeat_in(self._store, folder)
             async for catalogue in all_catalogues(self._store):
                 runs.add(catalogue)
                 objects += (
@@ -88,10 +94,8 @@ class TimelineReader:
                     )
             lineage = None if seen is None else own_lineage(seen)
             timeline = await self._timeline_of(runs, _history(runs, lineage, folder))
-            if seen and seen.keys and folder:
-                ends = [each.last for each in runs.runs if each.folder == folder]
-                logged = max([*ends, (beat.logged if beat else None) or 0])
-                missing = _missing(timeline, folder, seen.keys.snapshot, logged)
+            if seen and seen.keys and seen.keys.snapshot and folder:
+                missing = await self._missing(runs, folder, seen.keys.snapshot.name)
                 timeline = evolve(timeline, missing=missing)
             self._timeline = timeline
         except (StoreError, ArchiveError) as error:
@@ -127,6 +131,26 @@ class TimelineReader:
             listed_at=self._wall_clock(), spans=tuple(spans), snapshots=tuple(snapshots)
         )
 
+    async def _missing(
+        self, runs: LogRuns, folder: ClusterFolder, last: str
+    ) -> str | None:
+        """:param last: the newest snapshot by the record in etcd."""
+        stored = (StoredSnapshot(name=each, stored_bytes=0) for each in runs.snapshots)
+        catalogue = Catalogue(snapshots=tuple(stored), unfinished=(), unknown=())
+        history = History(folder, contents_of(self._store, catalogue))
+        try:
+            await answer(partial(history.newest, last))
+        except NotListed:
+            return f"the snapshot store does not have the newest snapshot. {_ADVICE}"
+        except LogBroken as error:
+            return (
+                f"the change log has reached revision {history.last_revision}, but the"
+                f" snapshot store can restore only {error.reached}. {_ADVICE}"
+            )
+        except Refusal:
+            pass  # a restored cluster has none yet
+        return None
+
     def _log_defect(self, failure: Failure) -> None:
         self._timeline = evolve(self._timeline, problem="a bug in e2d: see its log")
         self._log.failure("Could not list the snapshot store", failure=failure)
@@ -146,34 +170,3 @@ def _history(
     if own is None:
         return set(chosen.values())
     return {own, *(e for e in chosen.values() if e.generation < own.generation)}
-
-
-def _missing(
-    timeline: Timeline,
-    folder: ClusterFolder,
-    last: LastSnapshot | None,
-    logged: int,
-) -> str | None:
-    """:param logged: the revision that the change log has reached, beyond any hole."""
-    name = None if last is None else SnapshotName.parse(last.name)
-    if last is None or name is None or name.folder != folder:
-        return None
-    taken = [
-        e.revision for e in timeline.snapshots if e.generation == folder.generation
-    ]
-    ends = [
-        e.last_revision for e in timeline.spans if e.generation == folder.generation
-    ]
-    advice = (
-        "Run e2d snapshot save -c CONFIG on this node, and check whether something else"
-        " deletes files in the store"
-    )
-    if max(taken, default=-1) < name.revision:
-        return f"the snapshot store does not have the newest snapshot. {advice}"
-    reached = max(last.revision, *taken, *ends)
-    if reached < logged:
-        return (
-            f"the change log has reached revision {logged}, but the snapshot store can"
-            f" restore only {reached}. {advice}"
-        )
-    return None

@@ -19,7 +19,6 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import (
     IChangeSource,
     IDaemonReactor,
-    IEtcdClient,
     ILoop,
     ISnapshotStore,
 )
@@ -80,6 +79,7 @@ def backup_parts(
         writer=HeartbeatWriter(
             instances=duties.instances,
             observe=taker.observe,
+            generations=taker.generations,
             store=store,
             keys=keys,
             run_in_pool=pool.run,
@@ -237,7 +237,7 @@ def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:
 
 def make_taker(
     configuration: Configuration,
-    client: IEtcdClient,
+    client: EtcdClient,
     store: ISnapshotStore,
     pool: SnapshotThreads,
 ) -> SnapshotTaker:
@@ -251,6 +251,7 @@ def make_taker(
     return SnapshotTaker(
         clock=pool.reactor,
         client=client,
+        changes=client,
         store=store,
         settings=settings,
         keys=lambda: load_keys(configuration, secrets.token_bytes),

@@ -10,13 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import partial
 
 from attrs import define, field
 
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.history import mark_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.client.changes import REVISIONS_A_WATCH
@@ -37,8 +38,6 @@ _FIRST = 1
 _ATTEMPTS = 3
 """A merge may remove an object between a listing and its reading."""
 
-_SECOND = timedelta(seconds=1)
-
 _TOO_LARGE = "some revisions in etcd's history are too large to be read together"
 
 
@@ -49,15 +48,19 @@ class HistoryReader:
 
     :param cluster: None if it does not serve.
     :param backups: None if no store is configured.
+    :param generation: the only one to read; None for the latest line of them.
+    :ivar earlier: the generations that have used the same revisions, and were not read.
     :ivar span: the revisions that were asked for.
     :ivar sources: the revisions that each source has contributed, from first to last.
     :ivar problems: why some were not read.
     """
 
-    _history: History
+    history: History
     _cluster: ServingCluster | None
     _backups: Backups | None
     _wall_clock: Callable[[], datetime]
+    generation: int | None = None
+    earlier: list[int] = field(factory=list, init=False)
     span: Span = field(default=(_FIRST, _FIRST), init=False)
     sources: dict[str, Span] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
@@ -78,10 +81,17 @@ class HistoryReader:
             )
         if cluster is not None and oldest is not None:
             if self._snapshots:
-                self._history.add_mark(Mark(now_at, now_at, cluster.revision))
+                self.history.add_mark(Mark(now_at, now_at, cluster.revision))
             await self._from_cluster(cluster, oldest)
         if self._backups is not None:
             await self._unless_it_fails(self._fill(self._backups))
+
+    def generation_at(self, revision: int) -> int | None:
+        """The one to name with a revision; None where there is no other."""
+        if not (self.earlier or self.generation) or not self._snapshots:
+            return self.generation
+        begun = [each for each in self._snapshots if each.revision <= revision]
+        return (begun or self._snapshots[:1])[-1].folder.generation
 
     async def _unless_it_fails(self, reading: Awaitable[None]) -> None:
         """Go on without the store, if the cluster has something to tell."""
@@ -99,19 +109,20 @@ class HistoryReader:
         self, backups: Backups, since: int | datetime, oldest: int | None
     ) -> None:
         """Find the first revision, all times, and the changes before the cluster's."""
-        self._snapshots = await backups.snapshots()
-        for each in self._snapshots:  # the time of a snapshot is rounded down
-            self._history.add_mark(
-                Mark(each.taken_at, each.taken_at + _SECOND, each.revision)
-            )
+        *earlier, own = await backups.ask(lambda h: h.lines(self.generation)) or [[]]
+        self.earlier = sorted({e.folder.generation for line in earlier for e in line})
+        self._snapshots = sorted(own, key=lambda each: each.revision)
+        marks = [mark_of(each) for each in self._snapshots]
+        for each in marks:
+            self.history.add_mark(each)
         if isinstance(since, datetime):
-            try:
-                after = (await backups.point(since))[1].revision
-            except KeyMissing:
-                raise
-            except ArchiveError:  # before the oldest snapshot, or in a damaged part
-                taken = (e for e in self._snapshots if e.taken_at + _SECOND < since)
-                after = max((each.revision for each in taken), default=_FIRST)
+            after = max(
+                (e.revision for e in marks if e.ended_at < since), default=_FIRST
+            )
+            # It may be before the oldest snapshot, or in a damaged part.
+            with suppress(ArchiveError):
+                point = await backups.ask(lambda h: h.at(since, self.generation))
+                after = point.revision if point.base in own else after
             self.span = after, max(after, self.span[1])
         if oldest is None:
             newest = max((each.revision for each in self._snapshots), default=_FIRST)
@@ -124,13 +135,13 @@ class HistoryReader:
     async def _fill(self, backups: Backups) -> None:
         """Read what is still missing, also if etcd has compacted it meanwhile."""
         self._opens = lambda _span: True
-        if self._history.missing(self.span):
+        if self.history.missing(self.span):
             await self._from_log(backups, only_missing=True)
-        for gap in self._history.missing(self.span):
+        for gap in self.history.missing(self.span):
             await self._from_snapshots(backups, gap)
 
     async def _from_cluster(self, cluster: ServingCluster, oldest: int) -> None:
-        for after, last in self._history.missing(
+        for after, last in self.history.missing(
             (max(oldest, self.span[0]), self.span[1])
         ):
             at = after
@@ -155,8 +166,8 @@ class HistoryReader:
             if _TOO_LARGE not in self.problems:
                 self.problems.append(_TOO_LARGE)
             return at + max(1, min(last - at, REVISIONS_A_WATCH) // 4)
-        self._history.next_source()
-        self._history.add(found.changes)
+        self.history.next_source()
+        self.history.add(found.changes)
         self._covered(CLUSTER, (at, found.changes[-1].revision))
         return found.changes[-1].revision
 
@@ -186,7 +197,7 @@ class HistoryReader:
             if each not in done
             and (
                 not only_missing
-                or self._history.missing((each.name.first - 1, each.name.last))
+                or self.history.missing((each.name.first - 1, each.name.last))
             )
         ]
         reader, size = backups.fetcher.log, 0
@@ -208,13 +219,13 @@ class HistoryReader:
     def _take(self, reader: LogReader, segment: Segment) -> None:
         """Called in a thread, while nothing else uses the history."""
         start, end = segment.header.start, segment.header.end
-        self._history.add_mark(start.mark)
-        self._history.add_mark(end.mark)
+        self.history.add_mark(start.mark)
+        self.history.add_mark(end.mark)
         span = max(start.revision, self.span[0]), min(end.revision, self.span[1])
-        if self._opens(span) and self._history.missing(span):
-            changes = segment.open(reader.data_key(segment.header)).changes
-            self._history.next_source()
-            self._history.add(e for e in changes if e.revision <= span[1])
+        if self._opens(span) and self.history.missing(span):
+            changes = reader.open(segment).changes
+            self.history.next_source()
+            self.history.add(e for e in changes if e.revision <= span[1])
             self._covered(LOG, span)
 
     async def _from_snapshots(self, backups: Backups, gap: Span) -> None:
@@ -224,14 +235,14 @@ class HistoryReader:
         while left and top > after:
             name = next((each for each in left if each.revision >= top), left[-1])
             left = left[: left.index(name)]
-            self._history.next_source()
+            self.history.next_source()
             try:
                 backup = await backups.fetcher.named(str(name))
                 compacted = await backups.read(
-                    backup, self._history.selection, self._history.add
+                    backup, self.history.selection, self.history.add
                 )
             except (ArchiveError, StoreError, UndoError) as error:
-                self._history.discard((0, 1 << 62))
+                self.history.discard((0, 1 << 62))
                 if not isinstance(error, ArchiveError | ObjectMissing) or isinstance(
                     error, KeyMissing
                 ):
@@ -239,7 +250,7 @@ class HistoryReader:
                 self.problems.append(str(error))
                 continue
             assert backup.manifest is not None
-            self._history.discard((0, compacted))
+            self.history.discard((0, compacted))
             self._covered(
                 SNAPSHOTS, (max(after, compacted), min(top, backup.manifest.revision))
             )
@@ -247,6 +258,6 @@ class HistoryReader:
 
     def _covered(self, source: str, span: Span) -> None:
         if span[0] < span[1]:
-            self._history.cover(span)
+            self.history.cover(span)
             known = self.sources.get(source, span)
             self.sources[source] = min(known[0], span[0]), max(known[1], span[1])

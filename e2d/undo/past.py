@@ -8,14 +8,13 @@ from datetime import datetime
 from attrs import evolve, frozen
 
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.history import Point
 from e2d.archive.rows import Selection, split_row
-from e2d.interfaces import EtcdRefused
+from e2d.interfaces import EtcdRefused, StoreError
 from e2d.model import LeaseID
 from e2d.model.changes import Change
 from e2d.rpc.errors import is_compacted
 from e2d.services import for_each
-from e2d.snapshots.changes.points import Point
-from e2d.snapshots.changes.reading import LogBroken
 from e2d.snapshots.fetching import Backup
 from e2d.undo.comparison import Comparison, PastRow
 from e2d.undo.scratch import UndoError
@@ -32,12 +31,23 @@ class Past:
     :param backup: None if the cluster still had it.
     :param point: what the store says of it; None unless a time was asked for.
     :param may_be_early: whether writes from well before that time may be missing.
+    :param unchecked: why it is not known whether other generations have that revision.
+    :param is_own: whether the generation is that of the cluster now.
     """
 
     revision: int
+    generation: int
     backup: Backup | None = None
     point: Point | None = None
     may_be_early: bool = False
+    unchecked: str | None = None
+    is_own: bool = True
+
+    @property
+    def title(self) -> str:
+        """What messages call it."""
+        of = "" if self.is_own else f" of generation {self.generation}"
+        return f"revision {self.revision}{of}"
 
 
 @frozen(kw_only=True)
@@ -53,55 +63,76 @@ class Comparer:
     _selection: Selection
     _comparison: Comparison
 
-    async def compare_with(self, wanted: int | datetime) -> Past:
+    async def compare_with(
+        self, wanted: int | datetime, generation: int | None = None
+    ) -> Past:
         """
         Read the past, and then the present.
 
         :raises UndoError: that past is not known; and what the two sources raise.
         """
         if isinstance(wanted, int):
-            past = await self._at_revision(wanted)
+            past = await self._at_revision(wanted, generation)
         else:
-            past = await self._at_time(wanted)
+            past = await self._at_time(wanted, generation)
         # A fetch takes long, and a member that was cut off meanwhile would not say so.
         await self._cluster.client.revision()
         async for items in self._cluster.keys(self._selection, None):
             self._comparison.add_present(items)
         await for_each(self._comparison.leases(), self._check_lease, _LEASES_AT_ONCE)
-        return past
+        return evolve(past, is_own=past.generation == self._cluster.generation)
 
     async def _check_lease(self, lease: int) -> None:
         if await self._cluster.client.granted_ttl(LeaseID(lease)) <= 0:
             self._comparison.note_gone(lease)
 
-    async def _at_revision(self, revision: int) -> Past:
-        if revision > self._cluster.revision:
+    async def _at_revision(self, revision: int, generation: int | None) -> Past:
+        own, backups, unchecked = self._cluster.generation, self._backups, None
+        is_future = revision > self._cluster.revision
+        is_own = generation in (None, own)
+        in_cluster = is_own and not is_future and await self._from_cluster(revision)
+        if backups is not None and generation is None and own > 1:
+            # After a disk was set back, the generation before has the same numbers.
+            try:
+                await backups.ask(
+                    lambda h: h.require_one(revision, own_has_it=in_cluster)
+                )
+            except (StoreError, UndoError) as error:
+                unchecked = str(error)
+            is_future = False  # for that generation
+        if in_cluster:
+            return Past(revision, own, unchecked=unchecked)
+        if is_future and is_own:
             raise UndoError(
                 f"revision {revision} is in the future: the cluster is at revision"
                 f" {self._cluster.revision}"
             )
-        if await self._from_cluster(revision):
-            return Past(revision)
-        if self._backups is None:
+        if backups is None:
             raise UndoError(
                 f"etcd has compacted revision {revision}, and there are no backups,"
                 " since snapshot.file is not set; e2d keys history shows what etcd has"
             )
-        return Past(revision, await self._from_store(self._backups, revision))
+        return await self._from_store(backups, revision, generation)
 
-    async def _at_time(self, moment: datetime) -> Past:
+    async def _at_time(self, moment: datetime, generation: int | None) -> Past:
         if self._backups is None:
             raise UndoError(
                 "only the backups know the times of revisions, and snapshot.file is not"
                 " set: give --revision, which e2d keys history shows"
             )
-        backup, point = await self._backups.point(moment)
+        point = await self._backups.ask(lambda found: found.at(moment, generation))
         is_own = point.base.folder == self._cluster.folder
         is_present = is_own and point.revision == self._cluster.revision
         may_be_early = point.may_be_early(moment) and not is_present
-        past = Past(point.revision, point=point, may_be_early=may_be_early)
+        past = Past(
+            point.revision,
+            point.base.folder.generation,
+            point=point,
+            may_be_early=may_be_early,
+        )
         if is_own and await self._from_cluster(point.revision):
             return past
+        backup = await self._backups.fetcher.up_to(point)
         await self._read(self._backups, backup, point.revision)
         return evolve(past, backup=backup)
 
@@ -118,21 +149,24 @@ class Comparer:
             return False
         return True
 
-    async def _from_store(self, backups: Backups, revision: int) -> Backup:
+    async def _from_store(
+        self, backups: Backups, revision: int, generation: int | None
+    ) -> Past:
         """By the change log; or else from the history inside the next snapshot."""
         try:
-            backup, _ = await backups.point(revision)
+            point = await backups.ask(lambda found: found.at(revision, generation))
+            name, backup = point.base, await backups.fetcher.up_to(point)
             await self._read(backups, backup, revision)
         except KeyMissing:
             raise
         except ArchiveError as error:
-            later = (e for e in await backups.snapshots() if e.revision >= revision)
-            if (name := next(later, None)) is None:
+            later = await backups.ask(lambda h: h.containing(revision, generation))
+            if later is None:
                 raise
-            backup = await backups.fetcher.named(str(name))
+            name, backup = later, await backups.fetcher.named(str(later))
             if await self._read(backups, backup, revision) > revision:
                 raise error from None
-        return backup
+        return Past(revision, name.folder.generation, backup)
 
     async def _read(self, backups: Backups, backup: Backup, revision: int) -> int:
         """Returns as `Backups.read` does."""
@@ -144,14 +178,6 @@ class Comparer:
                     yield key, lease, at, None if is_delete else value
 
         self._comparison.forget_past()
-        try:
-            return await backups.read(
-                backup,
-                self._selection,
-                lambda some: self._comparison.add_past(rows(some)),
-            )
-        except LogBroken as error:  # its own advice is to roll the whole cluster back
-            raise ArchiveError(
-                f"the change log can be read only up to revision {error.reached}:"
-                f" {error.reason}; try --revision {error.reached}"
-            ) from None
+        return await backups.read(
+            backup, self._selection, lambda some: self._comparison.add_past(rows(some))
+        )

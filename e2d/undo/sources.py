@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager
-from datetime import datetime
+from functools import partial
 from itertools import islice
+from typing import TypeVar
 
 from attrs import define, field, frozen
 
@@ -14,9 +15,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.archive.bbolt import BboltError, open_database
-from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
-from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.histories import Histories
+from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import Selection, changes_in, compacted_revision
 from e2d.cluster.etcd_keys import LINEAGE, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -24,12 +25,13 @@ from e2d.etcd.key_scan import KeyScan
 from e2d.interfaces import ISnapshotStore, KeyValue
 from e2d.model import ClusterID, Revision
 from e2d.model.changes import Change
-from e2d.snapshots.changes.points import Point
-from e2d.snapshots.changes.upkeep import snapshots_in
 from e2d.snapshots.cluster_state import folder_of
+from e2d.snapshots.contents import answer
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.listing import catalogue_in
 from e2d.undo.scratch import UndoError, require_space, scratch_file
+
+_T = TypeVar("_T")
 
 Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 """Shows a bar, given its label, the total, and the unit: empty for bytes."""
@@ -58,17 +60,10 @@ class ServingCluster:
     cluster_id: ClusterID
     folder: ClusterFolder | None
 
-    def descends_from(self, folders: Sequence[ClusterFolder]) -> bool:
-        """Whether all are its own backups, or those of its earlier generations."""
-        # A delete of all keys has removed the lineage, too.
-        own = [each for each in folders if each.cluster_id == self.cluster_id]
-        known = [self.folder, *own] if self.folder else own
-        lineage = known[-1].lineage if known else None
-        generation = max((each.generation for each in known), default=1)
-        return all(
-            each.lineage == lineage and (each in own or each.generation < generation)
-            for each in folders
-        )
+    @property
+    def generation(self) -> int:
+        """As etcd has it."""
+        return 1 if self.folder is None else self.folder.generation
 
     async def keys(
         self, selection: Selection, revision: int | None
@@ -122,29 +117,20 @@ class Backups:
     fetcher: SnapshotFetcher
     progress: Progress
     cluster: ServingCluster | None
-    _listed: Catalogue | None = field(default=None, init=False)
+    _histories: Histories | None = field(default=None, init=False)
 
-    async def _catalogue(self) -> Catalogue:
-        """The store is searched once for a command."""
-        if self._listed is None:
-            self._listed = await catalogue_in(self.store)
-        if self.cluster and not self.cluster.descends_from(self._listed.folders):
+    async def ask(self, question: Callable[[Histories], _T]) -> _T:
+        """Answer a question about the store, which is searched once for a command."""
+        cluster = self.cluster
+        if self._histories is None:
+            contents = self.fetcher.contents(await catalogue_in(self.store))
+            self._histories = Histories(contents, cluster.folder if cluster else None)
+        if cluster and not self._histories.belong_to(cluster.cluster_id):
             raise UndoError(
                 f"{self.store.url} has backups of another cluster: give this cluster's"
                 " configuration with -c, or a revision that etcd still has"
             )
-        return self._listed
-
-    async def snapshots(self) -> list[SnapshotName]:
-        """Those of all generations, by their revisions."""
-        found: list[SnapshotName] = []
-        for folder in (await self._catalogue()).folders:
-            found += await snapshots_in(self.store, folder)
-        return sorted(found, key=lambda each: each.revision)
-
-    async def point(self, wanted: int | datetime) -> tuple[Backup, Point]:
-        """The snapshot and the part of the change log that lead to a point."""
-        return await self.fetcher.point_in(await self._catalogue(), wanted)
+        return await answer(partial(question, self._histories))
 
     async def read(
         self,

@@ -96,6 +96,7 @@ def make_backups(
         clock=clock,
         writer=HeartbeatWriter(
             observe=taker.observe,
+            generations=taker.generations,
             store=store,
             keys=SnapshotKeys,
             run_in_pool=_at_once,

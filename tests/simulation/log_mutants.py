@@ -10,7 +10,7 @@ from tests.simulation.recovery_mutants import RecoveryMutant
 __all__ = ["LOG_MUTANTS"]
 
 _CHAIN = "archive.change_log"
-_POINTS = "snapshots.changes.points"
+_HISTORY = "archive.history"
 _READING = "snapshots.changes.reading"
 _SERVICE = "snapshots.changes.service"
 _UPKEEP = "snapshots.changes.upkeep"
@@ -31,24 +31,24 @@ LOG_MUTANTS = (
     _mutant(
         "the restore ends at a hole, and says nothing",
         ("log_damaged", 0, "short restore"),
-        (_POINTS, "if beyond:", "if False:"),
+        (_HISTORY, "if beyond:", "if False:"),
         (
-            _POINTS,
-            "revision < (logged or 0)",
-            "revision < (logged or 0) and not beyond",
+            _HISTORY,
+            "reached < logged",
+            "reached < logged and not beyond",
         ),
     ),
     _mutant(
         "the heartbeat's logged is ignored",
         ("log_damaged", 1, "short restore"),
-        (_POINTS, "revision < (logged or 0)", "False"),
+        (_HISTORY, "reached < logged", "False"),
     ),
     _mutant(
         "the replay ends at a damaged object, and says nothing",
         ("log_damaged", 2, "short restore"),
         (
             _READING,
-            "raise LogBroken(replay.revision, str(error)) from None",
+            "raise LogBroken(folder, replay.revision, str(error)) from None",
             "replay.target = replay.revision",
         ),
     ),
@@ -70,17 +70,18 @@ LOG_MUTANTS = (
     _mutant(
         "a survivor is preferred to a log with a hole",
         ("log_survivor_damage", 0, "short restore"),
-        (_SURVEY, ", *ends)", ")"),
+        (_HISTORY, "self.last_object.last if self.last_object else 0", "0"),
     ),
     _mutant(
         "a survivor is preferred to a log with a hole, in a large store",
         ("log_survivor_damage", 3, "short restore"),
-        (_SURVEY, "log=tuple(rest)", "log=catalogue.log"),
+        (_SURVEY, "if outline.is_whole else None", "if True else None"),
+        (_SURVEY, "except LogBroken:", "except ():"),
     ),
     _mutant(
         "a survivor is preferred to a log whose end is gone",
         ("log_survivor_damage", 2, "short restore"),
-        (_SURVEY, "(beat and beat.logged) or 0", "0"),
+        (_HISTORY, "name.revision, (beat and beat.logged) or 0]", "name.revision]"),
     ),
     # -- writing
     _mutant(

@@ -48,7 +48,11 @@ _COPIED = (
     _CLAIMS,
     _SURVEY,
     "archive.change_log",
-    "snapshots.changes.points",
+    "archive.history",
+    "archive.histories",
+    "archive.retention",
+    "snapshots.contents",
+    "snapshots.fetching",
     _READING,
     _RECORDING,
     _LOG,
@@ -135,7 +139,7 @@ MUTANTS = (
     _mutant(
         "a listing is believed against the heartbeat",
         ("lying_store", 2, "older cluster"),
-        (_SURVEY, "self._check_listed(catalogue, folder, content)", "pass"),
+        ("archive.history", "raise NotListed(named, listed)", "return listed"),
     ),
     _mutant(
         "a founding needs no claim",

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from random import Random
 from typing import TypeVar
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
@@ -20,7 +20,7 @@ from e2d.archive.retention import RetentionPolicy
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import EtcdUnavailable, IByteSource
-from e2d.model import EtcdStart, InitialState, MemberID, NodeName
+from e2d.model import EtcdStart, EtcdStatus, InitialState, MemberID, NodeName
 from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.maintenance import Pruner
@@ -55,6 +55,7 @@ class SavedEtcd(FakeEtcdClient):
     A member that sends databases of etcd's form, and has users.
 
     :ivar users: the revision of users and roles.
+    :ivar skipped: entries of Raft's log, for revisions that a test has skipped.
     :ivar lasts: seconds for which it sends one.
     :ivar sent: how many were asked for.
     :ivar piece_bytes: the size of the pieces that it sends.
@@ -62,10 +63,17 @@ class SavedEtcd(FakeEtcdClient):
     """
 
     users: int = 1
+    skipped: int = 0
     lasts: float = 0.0
     sent: int = 0
     piece_bytes: int = 1 << 20
     open_streams: int = 0
+
+    async def status(self) -> EtcdStatus:
+        """As if each change of `users` had been an entry of Raft's log."""
+        status = await super().status()
+        index = status.raft_index + self.users + self.skipped
+        return evolve(status, raft_index=index, raft_applied_index=index)
 
     async def auth_revision(self) -> int | None:
         """See `users`."""
@@ -169,6 +177,7 @@ class Saving:
             clock=self.clock,
             writer=HeartbeatWriter(
                 observe=self.taker.observe,
+                generations=self.taker.generations,
                 store=self.store,
                 keys=SnapshotKeys,
                 run_in_pool=at_once,

@@ -41,7 +41,7 @@ def advance(saving: Saving) -> ClusterFolder:
     saving.founded()
     (cluster,) = saving.world.clusters.values()
     (node,) = cluster.nodes.values()
-    node.replica.store.revision = 3 * MILLION
+    node.replica.store.revision = saving.etcd.skipped = 3 * MILLION
     return evolve(FOLDER, lineage=OURS, generation=1, cluster_id=cluster.cluster_id)
 
 
@@ -135,7 +135,7 @@ class SearchTests(CrowdedCase):
         """Search the store."""
         self.store.calls.clear()
         found = self.successResultOf(catalogue_in(self.store))
-        self.assertEqual(found.newest().name, self.newest)
+        self.assertEqual(max(found.snapshots).name, self.newest)
         self.assertLessEqual(len(self.store.calls), most_requests)
 
     def test_no_heartbeat(self):

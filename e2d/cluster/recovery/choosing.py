@@ -122,29 +122,31 @@ def log_advice(problem: str) -> str | None:
 
     Other nodes' reports and stored orders carry a problem only as text.
     """
-    command = re.search(r"e2d snapshot restore --revision \d+", problem)
+    command = re.search(
+        r"later changes, run (e2d snapshot restore( --\w+ \d+)+)", problem
+    )
     return command and (
         "put the missing or damaged object back if you have a copy, or accept the loss"
-        f" of the later changes and run {command[0]}"
+        f" of the later changes and run {command[1]}"
     )
 
 
 def key_advice(situation: Situation) -> str | None:
-    """How to restore the newest backup if a key for it is missing; otherwise None."""
-    advice, unheard = situation.recovery.store.advice, unaccounted(fences(situation))
-    if advice is None or not unheard:
-        return advice
-    return (
-        f"make sure that {list_names(unheard)} will never run again; then,"
-        f" {advice} --gone {','.join(unheard)}"
-    )
+    """The commands that restore what e2d does not restore by itself, if any."""
+    store, unheard = situation.recovery.store, unaccounted(fences(situation))
+    ways = [f"for {what}, run {command}" for what, command in store.choices]
+    ways += filter(None, [store.advice])
+    if not ways or not unheard:
+        return "; ".join(ways) or None
+    gone = "; ".join(f"{each} --gone {','.join(unheard)}" for each in ways)
+    return f"make sure that {list_names(unheard)} will never run again; then, {gone}"
 
 
 def _needs_a_person(situation: Situation) -> Halt | None:
     view, policy = situation.recovery, situation.policy
     order, newest = view.order, view.store.newest
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
-        advice = key_advice(situation) or log_advice(view.store.doubt) or _NAME_ONE
+        advice = key_advice(situation) or _NAME_ONE
         return not_by_itself(view, view.store.doubt, advice)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"

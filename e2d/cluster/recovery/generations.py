@@ -6,7 +6,7 @@ from attrs import frozen
 
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
-from e2d.model import ClusterID, format_id
+from e2d.model import ClusterID, StoredCluster, format_id
 
 
 @frozen(kw_only=True)
@@ -39,19 +39,13 @@ class Generation:
 
 def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
     """Describe a cluster by its heartbeat, or else by the restore that has made it."""
-    view, observation = situation.recovery, situation.observation
-    # Restores by etcd's own tool may give several generations one id.
-    newest_first = reversed(view.store.clusters)
-    stored = next((c for c in newest_first if c.cluster_id == cluster_id), None)
-    if stored is not None:
-        written_at, now_at = stored.last_write_at, observation.now_at
-        return Generation(
-            cluster_id=cluster_id,
-            names=tuple(sorted(each.name for each in stored.voters)),
-            number=stored.generation,
-            revision=stored.revision,
-            idle_seconds=(now_at - written_at).total_seconds() if written_at else None,
-        )
+    view, keys = situation.recovery, situation.observation.keys
+    # A clone, or a restore by etcd's own tool, may give several generations one id.
+    same = [c for c in reversed(view.store.clusters) if c.cluster_id == cluster_id]
+    if keys is not None and cluster_id == view.local.holds:
+        same.sort(key=lambda each: each.generation != keys.generation)
+    if same:
+        return stored_generation(situation, same[0])
     restores = (*view.proposals, *view.claimed)
     made = next((each for each in restores if each.cluster_id == cluster_id), None)
     nodes = view.holders(cluster_id) if made is None else made.nodes
@@ -60,4 +54,16 @@ def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
         names=tuple(sorted(each.name for each in nodes)),
         number=None if made is None else made.generation,
         revision=None if made is None else made.first_revision,
+    )
+
+
+def stored_generation(situation: Situation, stored: StoredCluster) -> Generation:
+    """Describe a cluster by what the store has of it."""
+    written_at, now_at = stored.last_write_at, situation.observation.now_at
+    return Generation(
+        cluster_id=stored.cluster_id,
+        names=tuple(sorted(each.name for each in stored.voters)),
+        number=stored.generation,
+        revision=stored.revision,
+        idle_seconds=(now_at - written_at).total_seconds() if written_at else None,
     )

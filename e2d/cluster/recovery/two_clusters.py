@@ -6,7 +6,8 @@ Note [Two clusters in one store]
 A claim stops no member if it cannot be verified, or if its fence was proved (see Note
 [Whose word stops a member] in `e2d.cluster.recovery.old_members`). The two rings may
 never meet. Then the store is all that tells either side of the other: the older one
-sees a later generation, and the newer one sees a heartbeat that goes on.
+sees a later generation, and the newer one sees a heartbeat that goes on. A clone has
+the same cluster ID, and another generation: see `e2d.archive.histories`.
 
 Whoever can write to the store can make that up. So both sides only say it and stop
 pruning. They go on serving, replacing members and taking snapshots.
@@ -20,7 +21,11 @@ from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
 from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
-from e2d.cluster.recovery.generations import Generation, generation_of
+from e2d.cluster.recovery.generations import (
+    Generation,
+    generation_of,
+    stored_generation,
+)
 from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
@@ -30,30 +35,48 @@ from e2d.model import ClusterID, Serving, StoredCluster, format_id
 LATE_SECONDS = 10.0
 """The last heartbeat of a cluster that was stopped for a restore may arrive so late."""
 
-RESTING_SECONDS = 60.0
-"""The longest time between two looks at the store."""
+RESTING_SECONDS = 30.0
+"""The longest time between two looks at the store. A clone is noticed after one."""
 
 _LESSER_HALTS = frozenset({Code.NOT_ENOUGH, Code.APART})
 """Their advice is to make this cluster serve."""
 
 
 def other_cluster(situation: Situation) -> ClusterID | None:
+    """The ID of `other_generation`. That of a clone is this cluster's own."""
+    found = other_generation(situation)
+    return None if found is None else found.cluster_id
+
+
+def other_generation(situation: Situation) -> Generation | None:
     """The second cluster; None if there is none, or if this node's does not run."""
     view, own = situation.recovery, situation.recovery.local.holds
     if view.is_idle or own is None or must_not_run(situation, own):
         return None
-    others = [each for each in reversed(view.store.clusters) if each.cluster_id != own]
-    if not others and not view.claimed:
-        return None
     number = generation_of(situation, own).number or 0
-    claimed = (p for p in view.claimed if own in p.replaces and p.generation > number)
-    stored = (each for each in others if _is_rival(situation, each, number))
-    found = next(claimed, None) or next(stored, None)
-    return None if found is None else found.cluster_id
+    for proposal in view.claimed:
+        if own in proposal.replaces and proposal.generation > number:
+            return generation_of(situation, proposal.cluster_id)
+    for each in reversed(view.store.clusters):
+        if _is_rival(situation, each, number):
+            return stored_generation(situation, each)
+    return None
 
 
 def _is_rival(situation: Situation, other: StoredCluster, number: int) -> bool:
     """:param number: the generation of this node's cluster; 0 if it is not known."""
+    view, keys = situation.recovery, situation.observation.keys
+    claimed = [each.generation for each in view.store.claims]
+    is_unfenced = number in view.store.rivals and number not in claimed
+    is_fork = is_unfenced and other.generation in view.store.rivals
+    if other.cluster_id == view.local.holds:
+        # Only etcd tells which of them this is. The earlier ones may be its own past.
+        if keys is None or other.lineage != keys.lineage:
+            return False
+        is_earlier = other.generation < keys.generation == number
+        return other.generation > keys.generation or (is_earlier and is_fork)
+    if is_fork:
+        return True
     if other.lineage == situation.recovery.lineage:
         return 0 < number < other.generation or _goes_on(situation, other)
     # A plain file that is restored while the store is down begins a new lineage.
@@ -75,7 +98,7 @@ def _goes_on(situation: Situation, other: StoredCluster) -> bool:
 
 def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
     """Put the second cluster first, in a plan that does nothing or only waits."""
-    view, other = situation.recovery, other_cluster(situation)
+    view, other = situation.recovery, other_generation(situation)
     last = decided.steps[-1] if decided.steps else None
     is_lesser = isinstance(last, Halt) and last.code in _LESSER_HALTS
     if other is None or not (is_lesser or isinstance(last, Wait | None)):
@@ -83,15 +106,15 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
     if view.has_work or needs_quarantine(situation) or two_clusters(situation):
         return decided
     assert view.local.holds is not None
-    own, theirs = (generation_of(situation, c) for c in (view.local.holds, other))
+    own = generation_of(situation, view.local.holds)
     also = ""
     if isinstance(last, Wait | Halt):
         also = f"; also {last.code.value}: {last.reason}"
     halt = Halt(
         code=Code.TWO_IN_STORE,
         reason="two clusters use the snapshot store, so no snapshots are pruned: this"
-        f" node is in {own}, the other is {theirs}{also}",
-        remedy=_remedy(situation, own, theirs),
+        f" node is in {own}, the other is {other}{also}",
+        remedy=_remedy(situation, own, other),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)
 
@@ -101,7 +124,13 @@ def _remedy(situation: Situation, *both: Generation) -> str:
     old_id, new_id = format_id(old.cluster_id), format_id(new.cluster_id)
     claims = (p for p in situation.recovery.claimed if p.cluster_id == new.cluster_id)
     if not any(old.cluster_id in each.replaces for each in claims):
-        return "choose one cluster, and stop e2d permanently on all nodes of the other"
+        stop = "choose one cluster, and stop e2d permanently on all nodes of the other"
+        if not situation.recovery.store.rivals:
+            return stop
+        return (
+            f"{stop}. Then run e2d recover --keep NODE on a node of the cluster that"
+            " stays, with that node's name"
+        )
     return (
         f"choose one cluster. To keep {new_id}, run e2d recover --keep {new_id} on a"
         f" node of {old_id} ({list_names(old.names)}). To keep {old_id}, first stop e2d"

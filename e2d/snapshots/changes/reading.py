@@ -15,8 +15,9 @@ from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import check_signature
 from e2d.archive.names import ClusterFolder
+from e2d.archive.refusals import LogBroken
 from e2d.archive.replay import Replay
-from e2d.archive.segments import Header, Segment, read_segments
+from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import PAGE
@@ -28,18 +29,6 @@ _PIECE_BYTES = 1024 * 1024
 
 _ATTEMPTS = 3
 """A merge may remove an object between a listing and its reading."""
-
-
-class LogBroken(ArchiveError):
-    """The change log cannot be applied beyond a revision."""
-
-    def __init__(self, reached: int, reason: str) -> None:
-        super().__init__(
-            f"the change log can be restored only up to revision {reached}: {reason};"
-            " to accept the loss of later changes, run e2d snapshot restore --revision"
-            f" {reached}"
-        )
-        self.reached, self.reason = reached, reason
 
 
 async def list_log(
@@ -147,6 +136,10 @@ class LogReader:
             self._data_key = wrapped, self._keys.opening_keys.unwrap(header.keys)
         return self._data_key[1]
 
+    def open(self, segment: Segment) -> Records:
+        """The content of a segment. Blocks, and raises as `data_key` does."""
+        return segment.open(self.data_key(segment.header))
+
     async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
         """
         Apply a cluster's log, up to the target.
@@ -160,7 +153,7 @@ class LogReader:
             if replay.revision == replay.target:
                 return
         missing = f"revision {replay.revision + 1} is not in the store"
-        raise LogBroken(replay.revision, missing)
+        raise LogBroken(folder, replay.revision, missing)
 
     async def _follow(self, replay: Replay, folder: ClusterFolder) -> None:
         """Apply what is listed now, as far as it goes."""
@@ -179,7 +172,7 @@ class LogReader:
                 raise
             except ArchiveError as error:
                 if replay.revision < replay.target:
-                    raise LogBroken(replay.revision, str(error)) from None
+                    raise LogBroken(folder, replay.revision, str(error)) from None
             if replay.revision == replay.target:
                 return
 

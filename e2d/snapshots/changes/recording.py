@@ -10,6 +10,12 @@ and watches from the last recorded one until that has arrived.
 etcd before 3.4.36 and 3.5.18 silently leaves out the deletes of a revision at which it
 has compacted (etcd#18089, etcd#19179). So the watch begins at the revision that is
 recorded already, and counts only if that is still not compacted afterwards.
+
+Note [Other keys]
+-----------------
+The key files are read before each segment, and after its mark. So a snapshot that has
+new keys never needs a segment that lacks them. Until there is such a snapshot, segments
+are sealed for the old keys too, which so open all that follows the old snapshot.
 """
 
 from __future__ import annotations
@@ -23,6 +29,7 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
+from e2d.archive.recipients import Key
 from e2d.archive.sealing import KEY_BYTES
 from e2d.archive.segments import (
     NONCE_BYTES,
@@ -49,14 +56,8 @@ need. So to catch up costs it their square."""
 SEGMENT_BYTES = 4 * 1024 * 1024
 """A segment ends with the message of etcd's that makes it larger than this."""
 
-KEY_FILE_SECONDS = 30.0
-"""For how long the key files are not read again."""
-
 DATA_KEY_SECONDS = 600.0
 """For how long one data key is used. A passphrase takes 0.3 s to unwrap each."""
-
-_KNOWN_LEASES = 50_000
-"""So many ids are remembered, which takes 5 MB. Then all are asked for again."""
 
 _LEASES_AT_ONCE = 16
 
@@ -85,10 +86,9 @@ class Recorder:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
-    _known_leases: dict[int, int] = field(factory=dict, init=False)
     _key: DataKey | None = field(default=None, init=False)
-    _signing_key: bytes | None = field(default=None, init=False, repr=False)
-    _read_at: float = field(default=-inf, init=False)
+    _first_keys: SnapshotKeys | None = field(default=None, init=False, repr=False)
+    _made_for: object = field(default=None, init=False, repr=False)
     _made_at: float = field(default=-inf, init=False)
 
     async def mark(self) -> Mark:
@@ -102,11 +102,12 @@ class Recorder:
         return Mark(began_at, self._wall_clock(), revision)
 
     async def record(
-        self, folder: ClusterFolder, start: Position, mark: Mark
+        self, folder: ClusterFolder, start: Position, mark: Mark, saved_keys: object
     ) -> Spooled:
         """
         Record the changes up to a mark, or the first of them if they are large.
 
+        :param saved_keys: the identity of the keys that the last snapshot has.
         :raises Gap: see there; likewise `Diverged`.
         :raises EtcdError: etcd failed. The next attempt may succeed.
         :raises StoreError: a key file cannot be read.
@@ -114,13 +115,10 @@ class Recorder:
         """
         found = await self._read(start, mark.revision)
         changes = [each for each in found.changes if each.revision > start.revision]
-        if len(self._known_leases) > _KNOWN_LEASES:
-            self._known_leases.clear()
-        unknown = sorted(e for e in found.leases if e not in self._known_leases)
-        self._known_leases |= await self._ttls(unknown)
-        leases = {each: self._known_leases[each] for each in sorted(found.leases)}
+        # No TTL is remembered: a client may grant the ID of an ended lease again.
+        leases = await self._ttls(sorted(found.leases))
         records = Records(changes, leases, fingerprint(found.changes, start.revision))
-        key, signing_key = await self._current_keys()
+        key, signing_key = await self._current_keys(saved_keys)
         last = mark if changes[-1].revision == mark.revision else start.mark
 
         def write() -> Spooled:
@@ -152,7 +150,7 @@ class Recorder:
         return found
 
     async def _ttls(self, leases: Sequence[int]) -> dict[int, int]:
-        ttls = {}
+        ttls = dict.fromkeys(leases, 0)
 
         async def ask(lease: int) -> None:
             ttls[lease] = await self._source.granted_ttl(LeaseID(lease))
@@ -160,26 +158,23 @@ class Recorder:
         await for_each(leases, ask, _LEASES_AT_ONCE)
         return ttls
 
-    def forget_keys(self) -> None:
-        """Read the key files again before the next segment."""
-        self._read_at = -inf
+    async def _current_keys(self, saved: object) -> tuple[DataKey | None, bytes | None]:
+        """The data key and the signing key: see Note [Other keys]."""
+        now, keys = self._clock.seconds(), await self._run_in_pool(self._keys)
+        if self._first_keys is None or keys.identity == saved:
+            self._first_keys = keys
+        made_for = keys.identity, self._first_keys.identity
+        if made_for != self._made_for or now >= self._made_at + DATA_KEY_SECONDS:
+            is_changed = made_for[0] != made_for[1] and keys.recipients
+            old = self._first_keys.recipients if is_changed else ()
+            recipients = (*keys.recipients, *old)
+            self._key = await self._run_in_pool(lambda: self._new_key(recipients))
+            self._made_for, self._made_at = made_for, now
+        return self._key, keys.signing_key
 
-    async def _current_keys(self) -> tuple[DataKey | None, bytes | None]:
-        """The data key and the signing key."""
-        now = self._clock.seconds()
-        if now >= self._read_at + KEY_FILE_SECONDS:
-            keys = await self._run_in_pool(self._keys)
-            names = [each.name for each in keys.recipients]
-            known = [each["for"] for each in self._key.wrapped] if self._key else []
-            if names != known or now >= self._made_at + DATA_KEY_SECONDS:
-                self._key = await self._run_in_pool(lambda: self._new_key(keys))
-                self._made_at = now
-            self._signing_key, self._read_at = keys.signing_key, now
-        return self._key, self._signing_key
-
-    def _new_key(self, keys: SnapshotKeys) -> DataKey | None:
+    def _new_key(self, recipients: Sequence[Key]) -> DataKey | None:
         key = self._nonce(KEY_BYTES)
-        wrapped = tuple(each.wrap(key) for each in keys.recipients)
+        wrapped = tuple(each.wrap(key) for each in recipients)
         return DataKey(key, wrapped) if wrapped else None
 
 

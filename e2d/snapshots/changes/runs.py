@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 
 from attrs import define, evolve, field
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.change_log import LogName, LogObject, bases_of
+from e2d.archive.change_log import LogName
+from e2d.archive.history import Table, first_base
 from e2d.archive.names import SnapshotName
 from e2d.model import Revision
+from e2d.snapshots.contents import answer
 
 RevisionOf = Callable[[SnapshotName], Awaitable[Revision]]
 """Reads the revision of a snapshot, which may be higher than its name says."""
@@ -36,13 +39,11 @@ class LogRuns:
         self, revision_of: RevisionOf
     ) -> AsyncIterator[tuple[SnapshotName, LogName]]:
         """Each with its first snapshot: a part before that cannot be restored."""
+        revisions = Table(revision_of)
         for run in self.runs:
-            own = [s for s in self.snapshots if s.folder == run.folder]
-            for base in sorted(bases_of([[LogObject(run, 0)]], own)):
-                revision = await revision_of(base)
-                if run.first - 1 <= revision <= run.last:
-                    yield evolve(base, revision=revision), run
-                    break
+            own = [each for each in self.snapshots if each.folder == run.folder]
+            if base := await answer(partial(first_base, run, own, revisions)):
+                yield evolve(base, revision=revisions[base]), run
 
 
 def _touches(before: LogName, run: LogName) -> bool:

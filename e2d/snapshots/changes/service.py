@@ -10,6 +10,9 @@ If changes cannot be read any more, the log begins again at the present revision
 first segment then has no hash to follow. It stays in the spool, with all behind it,
 until the store has a snapshot that reaches it. So a hole behind the newest snapshot is
 never e2d's own doing, and a restore may refuse it.
+
+Another node may still have the missing changes in its spool. So the gap is reported
+only once the store shows it.
 """
 
 from __future__ import annotations
@@ -108,6 +111,7 @@ class ChangeLogService(Service):
     _stored_at: float = field(default=0.0, init=False)
     _idle: Mark | None = field(default=None, init=False)
     _gap: Position | None = field(default=None, init=False)
+    _unreported: tuple[int, str] | None = field(default=None, init=False)
     _tidyings_left: int = field(default=_TIDYINGS, init=False)
     _upload_seconds: float = field(default=UPLOAD_SECONDS, init=False)
     _snapshot_due: float = field(default=0.0, init=False)
@@ -159,6 +163,7 @@ class ChangeLogService(Service):
             lag_seconds=lag,
             problem=failing or "the snapshot store does not answer" if late else None,
             merge_problem=self._problems.get("merge"),
+            gaps=self._upkeep.recent_gaps(),
         )
 
     def state(self) -> ChangeLogState:
@@ -245,12 +250,13 @@ class ChangeLogService(Service):
                 self._idle = mark
             return True
         try:
-            spooled = await self._recorder.record(folder, start, mark)
+            _, keys = self._taker.unlogged.sealed
+            spooled = await self._recorder.record(folder, start, mark, keys)
         except Gap as gap:
             self._position = await self._after_gap(folder, start, mark, str(gap))
             return False
         except Diverged:
-            await self._taker.begin_generation(folder, folder.generation + 1)
+            await self._taker.generations.move(folder)
             self._position = self._stored = None
             raise NotReady("the cluster was restored with etcd's own tools") from None
         waiting.append(spooled)
@@ -265,6 +271,10 @@ class ChangeLogService(Service):
             is_done = gap is None or folder is None or await self._reach(folder, gap)
             return UPKEEP_SECONDS if is_done else RETRY_SECONDS  # a segment wakes it
         first = waiting[0].header
+        if self._writing == first.folder != self._taker.generations.checked:
+            # They were recorded without the store, which may show another history.
+            await self._state_of(first.folder)
+            return 0.0
         if first.start.hash is None and not await self._reach(
             first.folder, first.start
         ):
@@ -303,7 +313,7 @@ class ChangeLogService(Service):
         state = None if folder is None else await self._taker.observe()
         if state is None or (last := state.last_snapshot) is None:
             return UPKEEP_SECONDS
-        # Users and roles change without a revision, so only a snapshot has them.
+        # Members change without a revision, so only a snapshot has them.
         if last.state != state.members_digest:
             await self._snapshots.save()
         elif self._tidyings_left:
@@ -312,6 +322,7 @@ class ChangeLogService(Service):
                 await self._upkeep.tidy(state.folder, last.revision)
             except StoreError as error:  # the log must be examined all the same
                 failure = error
+            self._log_gaps()
             if why := await self._why_not_restorable(state, last):
                 self._log.warn("Taking a new snapshot, because {why}", why=why)
                 await self._snapshots.save()
@@ -320,14 +331,25 @@ class ChangeLogService(Service):
             self._tidyings_left -= 1
         return UPKEEP_SECONDS
 
+    def _log_gaps(self) -> None:
+        """See Note [After a gap]."""
+        if self._unreported is None:
+            return
+        since, why = self._unreported
+        for revision in (each for each in self._upkeep.gaps if each >= since):
+            self._unreported = None
+            self._log.warn(
+                "The change log has a gap after revision {revision}, and continues with"
+                " a new snapshot: {reason}",
+                revision=revision,
+                reason=why,
+            )
+
     async def _why_not_restorable(
         self, state: ClusterState, last: LastSnapshot
     ) -> str | None:
         if state.unfound is None and not await self._taker.is_stored(last, state):
             return "the last snapshot is missing from the store"
-        if state.unfound is None and await self._upkeep.keys_differ(last.name):
-            self._recorder.forget_keys()
-            return "the keys that encrypt or sign backups have changed"
         broken = await self._upkeep.examine(state.folder, last.revision)
         return broken and f"the change log in the store is broken: {broken}"
 
@@ -356,16 +378,15 @@ class ChangeLogService(Service):
         self, folder: ClusterFolder, start: Position, mark: Mark, why: str
     ) -> Position:
         """See Note [After a gap]."""
-        with suppress(SnapshotFailed):
+        self._unreported = (self._unreported or (start.revision,))[0], why
+        with suppress(SnapshotFailed, StoreError):
+            await self._taker.generations.confirm(folder)  # a bump looks like a gap
             snapshot = _position_of(await self._last_snapshot(folder))
+            end = await self._upkeep.end_of(folder, start.revision)
+            if end is not None and end.revision >= snapshot.revision:
+                return end  # another node has written it
             if snapshot.revision > start.revision:
                 return snapshot
-        self._log.warn(
-            "The change log has a gap after revision {revision}, and continues with a"
-            " new snapshot: {reason}",
-            revision=start.revision,
-            reason=why,
-        )
         self._gap = Position(revision=mark.revision, hash=None, mark=mark)
         self._repeaters["upload"].wake()
         return self._gap
@@ -396,9 +417,8 @@ class ChangeLogService(Service):
 
     async def _reach(self, folder: ClusterFolder, start: Position) -> bool:
         """Have a snapshot stored that reaches a position. False if it is too early."""
-        state = await self._taker.observe()
-        if state.folder != folder:
-            await self._discard()  # no snapshot of that cluster will ever come
+        state = await self._state_of(folder)
+        if state is None:
             return False
         last = state.last_snapshot
         lacks = last is None or last.revision < start.revision or state.unfound
@@ -407,6 +427,13 @@ class ChangeLogService(Service):
         if self._gap is not None and self._gap.revision <= start.revision:
             self._gap = None
         return True
+
+    async def _state_of(self, folder: ClusterFolder) -> ClusterState | None:
+        """None if the cluster has left the folder. Then the spool is dropped."""
+        state = await self._taker.observe()
+        if state.folder != folder:
+            await self._discard()
+        return state if state.folder == folder else None
 
     async def _discard(self) -> None:
         assert self._waiting is not None

@@ -11,7 +11,8 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
-from math import ceil
+from functools import partial
+from itertools import pairwise
 
 from attrs import define, field
 
@@ -19,21 +20,27 @@ from e2d.archive.change_log import (
     LogName,
     LogObject,
     Span,
-    bases_of,
     chain_from,
     merges,
     spans_of,
 )
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.manifest import decode_manifest
-from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
+from e2d.archive.history import Table
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.retention import (
+    expired_revision,
+    kept_hours,
+    logged_hours,
+    needed_by_log,
+)
 from e2d.archive.segments import Position, Segment
 from e2d.files import RunInPool
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, RemovalDenied
 from e2d.snapshots.changes.reading import LogReader, list_log, reaching
-from e2d.snapshots.documents import read_document
+from e2d.snapshots.contents import answer
+from e2d.snapshots.documents import revision_of
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import backups_after
+from e2d.snapshots.listing import catalogue_in, snapshots_in
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -50,6 +57,7 @@ class LogUpkeep:
     :param keep: seconds for which each revision can be restored.
     :ivar weight: the revision of a snapshot, and the stored bytes of the log after it,
         as of the last `examine`.
+    :ivar gaps: the revision before each gap, and a time after it; as of `tidy`.
     """
 
     _store: ISnapshotStore
@@ -60,8 +68,9 @@ class LogUpkeep:
     _keep: float
     weight: tuple[int, int] = field(default=(0, 0), init=False)
     _denied_at: int | None = field(default=None, init=False)
-    _known_keys: object = field(default=None, init=False, repr=False)
-    _compared: str | None = field(default=None, init=False)
+    gaps: dict[int, datetime] = field(factory=dict, init=False)
+    _swept_at: int | None = field(default=None, init=False)
+    _other_keys_until: int = field(default=0, init=False)
     _damaged: dict[LogName, str] = field(factory=dict, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
@@ -70,31 +79,23 @@ class LogUpkeep:
         if not listed:
             return None
         name, last = max(listed).name, deque[Segment](maxlen=1)
+        keys = await self._run_in_pool(self._keys)
+        reader = LogReader(self._store, keys)
         try:
-            await (await self._reader()).read(name, last.append)
+            await reader.read(name, last.append)
         except ArchiveError as error:
             self._damaged[name] = str(error)
             return None
+        try:  # the node before may have had other keys
+            await self._run_in_pool(partial(reader.data_key, last[0].header))
+        except ArchiveError:
+            self._other_keys_until = 0 if keys.only_seals else name.last
         return last[0].header.end
 
-    async def keys_differ(self, snapshot: str) -> bool:
-        """Whether the configured keys are others than before, or than a snapshot's."""
-        keys = await self._run_in_pool(self._keys)
-        names = [each.name for each in keys.recipients]
-        before, self._known_keys = self._known_keys, (names, keys.signing_key)
-        if before not in (None, self._known_keys):
-            self._compared = None
-            return True
-        if self._compared != snapshot:
-            content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
-            try:
-                manifest = decode_manifest(content, keys.signing_keys[:1])
-            except ArchiveError:
-                return True
-            if names != [each.get("for") for each in manifest.keys]:
-                return True
-            self._compared = snapshot
-        return False
+    def recent_gaps(self) -> int:
+        """How many of the `gaps` are within the time that is kept."""
+        ages = (self._wall_clock() - each for each in self.gaps.values())
+        return sum(each.total_seconds() <= self._keep for each in ages)
 
     async def tidy(self, folder: ClusterFolder, snapshot: int) -> None:
         """
@@ -103,11 +104,33 @@ class LogUpkeep:
         :param snapshot: the revision of the newest one.
         """
         # Where nothing may be deleted, a merge would only add objects.
-        if self._denied_at != snapshot:
-            try:
-                await self._reduce(folder, await _oldest(self._store, folder))
-            except RemovalDenied:  # until the next snapshot
-                self._denied_at = snapshot
+        if self._denied_at == snapshot:
+            return
+        listed = await _oldest(self._store, folder)
+        self.gaps = {
+            before[-1].name.last: after[0].name.ended_at
+            for before, after in pairwise(spans_of(listed))
+        }
+        try:
+            await self._reduce(folder, listed)
+            if (
+                folder.generation > 1
+                and self._swept_at != snapshot
+                and self._may_prune()
+            ):
+                await self._remove_earlier_logs(folder, len(logged_hours(listed)))
+                self._swept_at = snapshot
+        except RemovalDenied:  # until the next snapshot
+            self._denied_at = snapshot
+
+    async def _remove_earlier_logs(self, folder: ClusterFolder, hours: int) -> None:
+        """That of a generation goes once the later ones cover the time that is kept."""
+        for each in reversed((await catalogue_in(self._store)).folders):
+            if each.lineage == folder.lineage and each.generation < folder.generation:
+                listed = await _oldest(self._store, each)
+                if hours >= kept_hours(self._keep):
+                    await self._remove(listed)
+                hours += len(logged_hours(listed))
 
     async def examine(self, folder: ClusterFolder, snapshot: int) -> str | None:
         """Why the log after a snapshot's revision cannot be restored, or None."""
@@ -117,6 +140,8 @@ class LogUpkeep:
         end = chain[-1].name.last if chain else snapshot
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"
+        if snapshot < self._other_keys_until <= end:
+            return "a part of it is encrypted for other keys"
         return next(filter(None, (self._damaged.get(e.name) for e in chain)), None)
 
     async def _reduce(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> None:
@@ -158,18 +183,11 @@ class LogUpkeep:
 
     async def _expired(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> int:
         """The revision of the newest snapshot from before the time that is kept."""
-        # Only hours that have changes count. So neither downtime nor a clock that was
-        # wrong for a while removes what is to be kept.
-        ends = (each.name.ended_at for each in listed)
-        hours = sorted({each.replace(minute=0, second=0) for each in ends})
-        count = ceil(self._keep / 3600) + 2
+        hours, count = logged_hours(listed), kept_hours(self._keep)
         if len(hours) <= count:
             return 0
-        horizon = hours[-count]
-        first = min(each.name.first for each in listed if each.name.ended_at >= horizon)
         snapshots = await snapshots_in(self._store, folder)
-        old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
-        return max((each.revision for each in old), default=0)
+        return expired_revision(listed, snapshots, hours[-count])
 
     async def _merge(self, reader: LogReader, parts: Span) -> LogName | None:
         if any(each.name in self._damaged for each in parts):
@@ -230,29 +248,15 @@ class LogUpkeep:
 
 async def log_bases(store: ISnapshotStore, folder: ClusterFolder) -> set[SnapshotName]:
     """The snapshots that a cluster's log needs, whatever the retention says."""
-    spans = spans_of(await _oldest(store, folder))
-    return bases_of(spans, await snapshots_in(store, folder)) if spans else set()
+    log = await _oldest(store, folder)
+    snapshots = await snapshots_in(store, folder) if log else []
+    revisions = Table(partial(revision_of, store, ignored=ObjectMissing))
+    return await answer(partial(needed_by_log, log, snapshots, revisions))
 
 
 async def _oldest(store: ISnapshotStore, folder: ClusterFolder) -> list[LogObject]:
     """All objects of a log, unless it could not be merged for hours."""
     return await list_log(store, folder, 0, lambda found: len(found) >= _AT_ONCE)
-
-
-async def snapshots_in(
-    store: ISnapshotStore, folder: ClusterFolder
-) -> list[SnapshotName]:
-    """
-    All complete snapshots of a cluster, the oldest first.
-
-    :raises StoreError: the store did not answer.
-    """
-    names: list[SnapshotName] = []
-    after: str | None = ""
-    while after is not None:
-        page, after = await backups_after(store, folder, after)
-        names += [each.name for each in page.snapshots]
-    return names
 
 
 def _covers(whole: LogName, part: LogName) -> bool:

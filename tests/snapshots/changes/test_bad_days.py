@@ -6,7 +6,6 @@ from pathlib import Path
 
 from attrs import evolve
 
-from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError
 from e2d.interfaces import EtcdUnavailable, RemovalDenied, StoreError
 from e2d.snapshots.fetching import SnapshotFetcher
@@ -102,6 +101,5 @@ class BadDayTests(LogCase):
         old = self.saving.names()[0]
         later = old.taken_at + timedelta(seconds=60)
         new = evolve(old, folder=evolve(old.folder, generation=2), taken_at=later)
-        objects = [*self.store.content, new.snapshot, new.manifest]
-        with self.assertRaisesRegex(ArchiveError, "the old cluster kept"):
-            catalogue_of((name, 1) for name in objects).newest()
+        self.store.content |= {new.snapshot: b"", new.manifest: b""}
+        self.assertRaisesRegex(ArchiveError, "side by side", self.log.restorable)

@@ -11,7 +11,6 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Secret
 from e2d.archive.retention import RetentionPolicy
-from e2d.cluster.recovery.choosing import log_advice
 from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.fetching import SnapshotFetcher
@@ -144,7 +143,7 @@ class RecordingTests(LogCase):
         self.saving.forget_history()
         self.saving.pass_seconds(3)
         self.assertEqual(self.log.restorable(), self.revision)
-        with self.assertRaisesRegex(ArchiveError, f"{before} and {before + 5}$"):
+        with self.assertRaisesRegex(ArchiveError, f"{before} and {before + 5};"):
             self.log.restorable(before + 2)
 
     def test_users(self) -> None:
@@ -178,7 +177,7 @@ class RecordingTests(LogCase):
         self.begin()
         self.log.kill(0)
         self.store.content.update(old)
-        self.saving.taker._checked_folder = None
+        self.saving.taker.generations.checked = None
         self.assertEqual(result(self.saving.service.save()).name.folder.generation, 2)
 
     def test_time_during_snapshot(self) -> None:
@@ -345,7 +344,8 @@ class DamageTests(LogCase):
         self.assertRaisesRegex(ArchiveError, f"{self.good}$", self.log.restorable)
         answer = self.log.survey()
         self.assertIsNone(answer.newest)
-        self.assertRegex(log_advice(answer.doubt), f"--revision {self.good}$")
+        [(_, command)] = answer.choices
+        self.assertEqual(command, f"e2d snapshot restore --revision {self.good}")
 
 
 def disturb(log, random) -> None:

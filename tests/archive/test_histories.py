@@ -1,4 +1,4 @@
-"""Tests of `e2d.archive.catalogue`: which backup is the newest."""
+"""Tests of `e2d.archive.histories`: which cluster is meant."""
 
 from __future__ import annotations
 
@@ -8,28 +8,34 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.catalogue import Catalogue, catalogue_of
+from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError
+from e2d.archive.histories import Histories
 from e2d.archive.names import SnapshotName
 from e2d.model import ClusterID
+from e2d.snapshots.contents import answer, contents_of
+from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER, taken
+from tests.snapshots.changes.logged import result
 
 RESTORED = evolve(FOLDER, generation=2, cluster_id=ClusterID(2))
 
 
-def holding(names: Iterable[SnapshotName]) -> Catalogue:
-    """The catalogue of a store that holds these complete backups."""
-    return catalogue_of(
+def newest_of(names: Iterable[SnapshotName]) -> SnapshotName:
+    """In a store that holds these complete backups, and no heartbeats."""
+    catalogue = catalogue_of(
         (name, 1) for each in names for name in (each.snapshot, each.manifest)
     )
+    histories = Histories(contents_of(MemorySnapshotStore(), catalogue))
+    return result(answer(histories.newest_snapshot))
 
 
 class NewestTests(SynchronousTestCase):
-    """`Catalogue.newest`."""
+    """`Histories.newest_snapshot`."""
 
     def refused(self, *names: SnapshotName) -> None:
         """`newest` refuses to decide, and asks a person to name a backup."""
-        error = self.assertRaises(ArchiveError, holding(names).newest)
+        error = self.assertRaises(ArchiveError, newest_of, names)
         self.assertIn("name one", str(error))
 
     def test_restored(self) -> None:
@@ -38,7 +44,7 @@ class NewestTests(SynchronousTestCase):
             taken(10),
             evolve(taken(20, RESTORED), revision=taken(0).revision),
         )
-        self.assertEqual(holding([before, after]).newest().name, after)
+        self.assertEqual(newest_of([before, after]), after)
 
     def test_several(self) -> None:
         """It is not clear which backup is meant with two independent clusters."""

@@ -1,0 +1,340 @@
+"""
+Chooses among the clusters that have written to a store: see `e2d.archive.history`.
+
+Note [Successors and forks]
+---------------------------
+A revision names a state only within one generation. A restore by e2d claims the next
+generation, fences the one before, and skips a billion revisions. A disk image that is
+set back, a clone and etcd's own tools do none of that. Such a cluster begins the next
+generation once it finds that the store is ahead of it, and its heartbeat notes the
+heartbeats of the earlier ones. It is their successor only while those stay the same.
+If one changes, two clusters are alive, and no rule can choose between them.
+
+Where that is not noted, clocks have to do. They never decide which backup is the
+newest: they only show that an operator has to decide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+
+from attrs import evolve, frozen
+
+from e2d.archive.history import Contents, History, Point, too_old
+from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.refusals import Choice, Refusal
+from e2d.model import GIVEN_FILE, ClusterID, SnapshotSource
+
+MAX_WATCHED = 8
+"""The heartbeats of so many of the latest generations are read."""
+
+_CLOCK_SKEW = timedelta(minutes=1)
+"""The last write of a lost cluster may be only seconds before its restore."""
+
+
+@frozen(kw_only=True)
+class Progress:
+    """
+    How far a running cluster is, as read after its heartbeat in the store.
+
+    :param raft_index: read after the revision.
+    :param recorded_at: the revision of its record of the last snapshot; 0 without one.
+    """
+
+    revision: int
+    raft_term: int
+    raft_index: int
+    recorded_at: int
+
+    def may_follow(self, revision: int, raft_index: int = 0) -> bool:
+        """
+        Whether it can have grown from an earlier state.
+
+        Each revision takes an entry of Raft's log, so more revisions than entries show
+        a restore with ``--bump-revision``.
+        """
+        return 0 <= self.revision - revision <= self.raft_index - raft_index
+
+    def is_behind(self, beat: ClusterHeartbeat | None) -> bool:
+        """Whether the last heartbeat in its folder cannot be from its own past."""
+        return beat is not None and (
+            not self.may_follow(beat.revision, beat.raft_index)
+            or self.raft_term < beat.raft_term
+            or 0 < self.recorded_at < beat.recorded_at
+        )
+
+
+@frozen
+class Histories:
+    """
+    All backups in a store. The methods raise as those of `History` do.
+
+    :param own: the running cluster that asks; it never means a later generation.
+    """
+
+    _contents: Contents
+    _own: ClusterFolder | None = None
+
+    def of(self, folder: ClusterFolder) -> History:
+        """The backups of one cluster."""
+        return History(folder, self._contents)
+
+    @property
+    def all(self) -> list[History]:
+        """The clusters that have snapshots, the latest generation last."""
+        return [self.of(each) for each in self._contents.catalogue.folders]
+
+    # -- which cluster ---------------------------------------------------------------
+
+    def rivals(self) -> list[ClusterFolder]:
+        """
+        The clusters of which any may be the right one; none if one is the newest.
+
+        See Note [Successors and forks]. Several lineages are no rivals.
+        """
+        found = self.all[-MAX_WATCHED:]
+        if len({each.folder.lineage for each in self.all}) != 1:
+            return []
+        others = [each.folder for each in found[:-1] if self._outlives(each, found[-1])]
+        return [*others, found[-1].folder] if others else []
+
+    def _outlives(self, old: History, new: History) -> bool:
+        if old.folder.generation == new.folder.generation:
+            return True
+        times = new.backup_times() + new.logged_times()
+        follows = None if new.heartbeat is None else new.heartbeat.follows
+        if new.folder.generation in self._contents.catalogue.claimed:
+            began = max(times)
+        elif follows is not None:
+            beat = old.heartbeat
+            return beat is not None and beat.beat != follows.get(str(old.folder))
+        else:
+            began = min(times)
+        logged = [each - _CLOCK_SKEW for each in old.logged_times()]
+        return any(each > began for each in old.backup_times() + logged)
+
+    def beats_before(self, folder: ClusterFolder) -> dict[str, object]:
+        """What the first heartbeat of a cluster notes of the earlier generations."""
+        earlier = [each for each in self.all if each.folder < folder][-MAX_WATCHED:]
+        return {str(e.folder): e.heartbeat.beat for e in earlier if e.heartbeat}
+
+    def must_move(self, folder: ClusterFolder, progress: Progress) -> bool:
+        """Whether a running cluster is not the one whose backups are in its folder."""
+        history = self.of(folder)
+        if self._contents.catalogue.newest_in(folder) is None:
+            same = [e.folder for e in self.all if e.folder.lineage == folder.lineage]
+            if any(each.generation >= folder.generation for each in same):
+                return True
+        elif not progress.may_follow(history.last_revision):
+            return True
+        return progress.is_behind(history.heartbeat)
+
+    def next_generation(self, folder: ClusterFolder) -> int:
+        """One that nothing in the store has used."""
+        catalogue = self._contents.catalogue
+        known = (folder, *catalogue.folders, *catalogue.with_heartbeat)
+        used = [each.generation for each in known if each.lineage == folder.lineage]
+        return 1 + max([*used, *catalogue.claimed])
+
+    def belong_to(self, cluster_id: ClusterID) -> bool:
+        """Whether all are of the cluster that asks, or of earlier generations."""
+        folders = self._contents.catalogue.folders
+        # A delete of all keys has removed the lineage, too.
+        own = [each for each in folders if each.cluster_id == cluster_id]
+        known = [self._own, *own] if self._own else own
+        lineage = known[-1].lineage if known else None
+        generation = max((each.generation for each in known), default=1)
+        return all(
+            each.lineage == lineage and (each in own or each.generation < generation)
+            for each in folders
+        )
+
+    def lines(self, generation: int | None = None) -> list[list[SnapshotName]]:
+        """All snapshots, in groups of generations that use no revision twice."""
+        groups: list[list[SnapshotName]] = []
+        found = self._meant(generation) if self.all else []
+        own = self._own
+        if own and not generation and all(each.folder != own for each in found):
+            found.append(self.of(own))  # it has no snapshot yet
+        for each in found:
+            is_claimed = each.folder.generation in self._contents.catalogue.claimed
+            if not groups or not is_claimed:
+                groups.append([])
+            groups[-1] += each.snapshots
+        return groups
+
+    def _meant(self, generation: int | None) -> list[History]:
+        """The clusters that a question may be about; never none."""
+        found = self.all
+        lineages = {each.folder.lineage for each in found}
+        if len(lineages) > 1:
+            raise Refusal(
+                f"there are snapshots of {len(lineages)} different clusters: name one"
+                " snapshot (e2d snapshot list shows them; e2d snapshot show VERSION"
+                " shows the cluster's name)"
+            )
+        if generation is not None:
+            found = [each for each in found if each.folder.generation == generation]
+            if len(found) > 1:
+                raise self._ambiguous(f"{len(found)} clusters are of it", found)
+        elif (own := self._own) is not None:
+            found = [e for e in found if e.folder.generation <= own.generation]
+        elif rivals := self.rivals():
+            raise self._ambiguous(
+                "two or more clusters have written to the snapshot store side by side,"
+                " after a restore or from a copy of a disk",
+                map(self.of, rivals),
+            )
+        if not found:
+            of = f" of generation {generation}: see e2d snapshot list"
+            raise Refusal(f"there are no snapshots{of if generation else ''}")
+        return found
+
+    def _ambiguous(self, why: str, found: Iterable[History]) -> Refusal:
+        generations, choices = [each.folder.generation for each in self.all], []
+        for each in found:
+            number, beat = each.folder.generation, each.heartbeat
+            urls = [u for m in (beat.members if beat else ()) for u in m.peer_urls]
+            where = f" at {min(urls)}" if urls else ""
+            seen = f", seen {beat.written_at:%Y-%m-%d %H:%M:%S} UTC" if beat else ""
+            what = f"generation {number}{where} (revision {each.last_revision}{seen})"
+            name = self._contents.catalogue.newest_in(each.folder)
+            if name and generations.count(number) > 1:
+                choices.append(Choice(what, name.version))
+            else:
+                choices.append(Choice(what, generation=number))
+        return Refusal(f"{why}, so you have to name one", choices)
+
+    # -- which state -----------------------------------------------------------------
+
+    def newest_snapshot(self) -> SnapshotName:
+        """The last one of the cluster that is the newest."""
+        name = self._contents.catalogue.newest_in(self._meant(None)[-1].folder)
+        assert name is not None
+        return name
+
+    def to_restore(
+        self, wanted: int | datetime | None, generation: int | None
+    ) -> Point:
+        """The state at a revision or a time, or else the newest; with its users."""
+        if wanted is None:
+            return self.newest(generation)
+        point = self.at(wanted, generation)
+        return self.of(point.base.folder).with_users(point)
+
+    def at(self, wanted: int | datetime, generation: int | None = None) -> Point:
+        """The keys at a revision or a time. The users may be older."""
+        if isinstance(wanted, datetime):
+            return self._placed(self._at_time(wanted, generation))
+        return self._placed(self._nearest(wanted, generation).at_revision(wanted))
+
+    def newest(self, generation: int | None = None) -> Point:
+        """The newest state, with its users."""
+        later = self._without_snapshots() if generation is None else []
+        for each in later:
+            each.newest_snapshot()
+        history = self._meant(generation)[-1]
+        point = history.newest()
+        history.require_auth(point)
+        for each in later:
+            self._require_same_source(each.folder, point)
+        return self._placed(point)
+
+    def _without_snapshots(self) -> list[History]:
+        """The latest clusters, if the store lists only their heartbeats."""
+        catalogue = self._contents.catalogue
+        last = max((each.generation for each in catalogue.folders), default=0)
+        later = [each for each in catalogue.with_heartbeat if each.generation > last]
+        return [self.of(each) for each in sorted(later, reverse=True)[:MAX_WATCHED]]
+
+    def _require_same_source(self, folder: ClusterFolder, newest: Point) -> None:
+        """A rollback is not undone unasked if its cluster is lost at once."""
+        restore = self._contents.restores[folder]
+        source = restore.source if restore and restore.ordered else None
+        if not isinstance(source, SnapshotSource):
+            return
+        if source.snapshot == str(newest.base) and (
+            (source.revision or newest.base.revision) >= newest.revision
+        ):
+            return
+        before = newest.base.folder.generation
+        choices = [Choice("the data from before that restore", generation=before)]
+        if SnapshotName.parse(source.snapshot):
+            choices.append(Choice("the same again", source.version, source.revision))
+        what = "a file" if source.name == GIVEN_FILE else source.title
+        raise Refusal(
+            f"the cluster was restored from {what} as generation {folder.generation},"
+            " which has no snapshot yet",
+            choices,
+        )
+
+    def require_one(
+        self, revision: int, generation: int | None = None, *, own_has_it: bool = False
+    ) -> History | None:
+        """
+        The one cluster that had a revision; None if none is known to have had it.
+
+        :param own_has_it: whether the cluster that asks has it in etcd's history.
+        """
+        found = self._meant(generation) if self.all else []
+        having = {
+            each.folder: each
+            for each in found
+            if each.snapshots[0].revision <= revision <= each.last_revision
+        }
+        if own_has_it and self._own is not None:
+            having[self._own] = self.of(self._own)
+        if len(having) > 1:
+            why = f"{len(having)} generations of the cluster have a revision {revision}"
+            raise self._ambiguous(why, having.values())
+        return next(iter(having.values()), None)
+
+    def _nearest(self, revision: int, generation: int | None) -> History:
+        """Its manifest may have the revision, and else its refusal says most."""
+        found = self._meant(generation)
+        begun = [each for each in found if each.snapshots[0].revision <= revision]
+        return self.require_one(revision, generation) or (begun or found[:1])[-1]
+
+    def containing(self, revision: int, generation: int | None) -> SnapshotName | None:
+        """The first snapshot that may have a revision in etcd's own history."""
+        one = self.require_one(revision, generation)
+        names = (
+            n for e in ([one] if one else self._meant(generation)) for n in e.snapshots
+        )
+        later = (each for each in names if each.revision >= revision)
+        return min(later, key=lambda each: each.revision, default=None)
+
+    def _at_time(self, moment: datetime, generation: int | None) -> Point:
+        """The last state that is proved to have been reached by then."""
+        found = self._meant(generation)
+        for index, history in reversed(list(enumerate(found))):
+            point = history.at_time(moment)
+            if point is not None:
+                self._require_ended(found[:index], history, point)
+                return point
+        raise too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}", found[0].snapshots[0])
+
+    def _require_ended(
+        self, earlier: Sequence[History], history: History, point: Point
+    ) -> None:
+        """An earlier generation may have gone on beside the one that has a time."""
+        at = point.reached_at or point.base.taken_at
+        alive = [
+            each
+            for each in earlier[-MAX_WATCHED:]
+            if max(each.backup_times() + each.logged_times()) > at
+        ]
+        if alive:
+            why = "two or more generations of the cluster may have served at that time"
+            raise self._ambiguous(why, [*alive, history])
+
+    def _placed(self, point: Point) -> Point:
+        """Add what the store has after a state."""
+        folder = point.base.folder
+        return evolve(
+            point,
+            newest=max(point.revision, self.of(folder).last_revision),
+            is_replaced=folder != self.all[-1].folder,
+        )

@@ -1,0 +1,444 @@
+"""
+Which states of one cluster the backups hold. `e2d.archive.histories` has all clusters.
+
+Note [Reading on demand]
+------------------------
+A store may have a million objects, and an answer depends on a few of them. So the
+answers come from `Contents`, whose tables begin empty. A missing entry raises `Unread`:
+`e2d.snapshots.contents` reads that entry from the store, and asks again.
+
+Note [Times are bounds]
+-----------------------
+"Revision R had been reached by time T" holds only for a time after R was read. That is
+so for the revision and the time in a snapshot's name, and for a mark and its end. The
+content of a snapshot may be much later than its name, if the store has hung. So the
+revision in its manifest, and its users, count only from the time at which it ended.
+
+Note [Users]
+------------
+Users, roles and authentication change without a revision, and only snapshots have
+them. So a state has the users of the snapshot that it is made from.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
+from itertools import takewhile
+from typing import Any, TypeVar
+
+from attrs import evolve, frozen
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogName, LogObject, chain_from, spans_of
+from e2d.archive.database import AuthState
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import ClusterHeartbeat, Manifest
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.refusals import Choice, LogBroken, NotListed, Refusal
+from e2d.archive.segments import EXACT, Mark
+from e2d.model import RestoreProposal
+
+_K = TypeVar("_K")
+_V = TypeVar("_V")
+
+_SECOND = timedelta(seconds=1)
+"""The times in names are rounded down to this."""
+
+_OVERLAPPING = 3
+"""So many snapshots may be under way at once, and end in another order."""
+
+
+class Table(dict[_K, _V]):
+    """What has been read of one kind, and the function that reads more."""
+
+    def __init__(self, read: Callable[[_K], Awaitable[_V]]) -> None:
+        self.read = read
+
+    def __missing__(self, key: _K) -> _V:
+        raise Unread(self, key)
+
+
+class Unread(Exception):
+    """An answer needs this entry: see Note [Reading on demand]."""
+
+    def __init__(self, table: Table[Any, Any], key: object) -> None:
+        self.table, self.key = table, key
+
+
+@frozen
+class LogPart:
+    """The objects of a log after a revision, at least until a revision or a time."""
+
+    folder: ClusterFolder
+    after: int
+    until: int | datetime | None = None
+
+
+@frozen(kw_only=True)
+class Contents:
+    """
+    What is known of a store.
+
+    :param catalogue: has each cluster and its newest backup, and may lack the rest.
+    :param restores: the claim by which e2d has made a cluster, if any.
+    :param snapshots: all of a cluster, the oldest first.
+    :param is_listed: whether a second look finds a snapshot that the catalogue lacks.
+    :param manifests: each checked, or else what is wrong with it.
+    :param auth: from the snapshot itself, which is read for that.
+    """
+
+    catalogue: Catalogue
+    heartbeats: Table[ClusterFolder, ClusterHeartbeat | None]
+    restores: Table[ClusterFolder, RestoreProposal | None]
+    snapshots: Table[ClusterFolder, Sequence[SnapshotName]]
+    is_listed: Table[SnapshotName, bool]
+    manifests: Table[SnapshotName, Manifest | ArchiveError]
+    auth: Table[SnapshotName, AuthState | None]
+    logs: Table[LogPart, Sequence[LogObject]]
+    marks: Table[LogName, Sequence[Mark]]
+
+
+@frozen(kw_only=True)
+class Point:
+    """
+    A state that can be restored: a snapshot, and the change log up to a revision.
+
+    :param newest: the last revision that the store has of this cluster.
+    :param reached_at: when the cluster had this revision; None if that is not known.
+    :param following: for a time that was asked for, the next mark with later changes;
+        None if the revision is known to have lasted until that time.
+    :param was_idle: whether the revision is known to have lasted until that time.
+    :param is_replaced: whether the store has a later generation.
+    :param other_users: the next snapshot, if its users or roles differ.
+    """
+
+    base: SnapshotName
+    revision: int
+    newest: int
+    reached_at: datetime | None = None
+    following: Mark | None = None
+    was_idle: bool = False
+    is_replaced: bool = False
+    other_users: SnapshotName | None = None
+
+    @property
+    def after_hole(self) -> Mark | None:
+        """``following``, if the times of the changes up to it are not known."""
+        mark, at = self.following, self.reached_at
+        return mark if mark and at and mark.began_at - at > EXACT else None
+
+    def may_be_early(self, moment: datetime) -> bool:
+        """Whether it may lack writes from well before the time that was asked for."""
+        at = self.reached_at
+        return not self.was_idle and (at is None or moment - at > EXACT)
+
+
+@frozen
+class History:
+    """One cluster's backups. The methods raise `Unread`, and `ArchiveError`."""
+
+    folder: ClusterFolder
+    _contents: Contents
+
+    @property
+    def heartbeat(self) -> ClusterHeartbeat | None:
+        """Its last one, whose signature is not checked."""
+        return self._contents.heartbeats[self.folder]
+
+    @property
+    def snapshots(self) -> Sequence[SnapshotName]:
+        """All of them, the oldest first."""
+        return self._contents.snapshots[self.folder]
+
+    @property
+    def last_revision(self) -> int:
+        """How far its backups are known to have come, restorable or not; or 0."""
+        name, beat = self._contents.catalogue.newest_in(self.folder), self.heartbeat
+        known = [0 if name is None else name.revision, (beat and beat.logged) or 0]
+        return max(*known, self.last_object.last if self.last_object else 0)
+
+    def backup_times(self) -> list[datetime]:
+        """When its snapshots were taken, as far as the catalogue has them."""
+        names = (each.name for each in self._contents.catalogue.snapshots)
+        return [each.taken_at for each in names if each.folder == self.folder]
+
+    def logged_times(self) -> list[datetime]:
+        """When the objects of its log ended, as far as the catalogue has them."""
+        names = (each.name for each in self._contents.catalogue.log)
+        return [each.ended_at for each in names if each.folder == self.folder]
+
+    @property
+    def last_object(self) -> LogName | None:
+        """That of its log, if it reaches beyond the last snapshot."""
+        return max((each.name for each in self._end_of_log()), default=None)
+
+    def _end_of_log(self) -> Sequence[LogObject]:
+        name = self._contents.catalogue.newest_in(self.folder)
+        return self._contents.logs[LogPart(self.folder, name.revision if name else 0)]
+
+    # -- the newest state ------------------------------------------------------------
+
+    def newest_snapshot(self, expected: str | None = None) -> SnapshotName | None:
+        """
+        The snapshot with the most data; None if there is none.
+
+        :param expected: one that the cluster has taken; by default its heartbeat tells.
+        :raises NotListed: the store has lost that one, or its listing is old.
+        """
+        listed, beat = self._contents.catalogue.newest_in(self.folder), self.heartbeat
+        named = SnapshotName.parse(expected or (beat and beat.snapshot) or "")
+        if named is None or named.folder != self.folder or named == listed:
+            return listed
+        if listed is None or listed < named:
+            if not self._contents.is_listed[named]:
+                raise NotListed(named, listed)
+            return named
+        other = self._manifest_if_valid(named)  # the two may have overlapped
+        is_later = other and other.revision > self.manifest(listed).revision
+        return named if is_later and self._contents.is_listed[named] else listed
+
+    def newest(self, expected: str | None = None) -> Point:
+        """
+        The newest state; see `newest_snapshot`.
+
+        :raises Refusal: the store is known to have held more than can be restored.
+        """
+        base, beat = self.newest_snapshot(expected), self.heartbeat
+        if base is None:
+            raise Refusal("there are no snapshots")
+        point = self._continued(base, self._end_of_log())
+        reached, logged = point.revision, (beat and beat.logged) or 0
+        beyond = [e.name.first for e in self._end_of_log() if e.name.last > reached]
+        if beyond:
+            missing = _revisions(reached + 1, min(beyond) - 1)
+            why = f"the store has later changes, but not {missing}"
+            raise LogBroken(self.folder, reached, why)
+        if reached < logged:
+            why = f"it had reached revision {logged}, but the rest is gone"
+            raise LogBroken(self.folder, reached, why)
+        return point
+
+    def from_snapshot(self, base: SnapshotName, until: int | None = None) -> Point:
+        """As far as the log continues a snapshot, but not beyond a revision."""
+        part = LogPart(self.folder, self.manifest(base).revision, until)
+        point = self._continued(base, self._contents.logs[part])
+        if until is not None and until < point.revision:
+            return evolve(point, revision=until, reached_at=None)
+        return point
+
+    def _continued(self, base: SnapshotName, log: Iterable[LogObject]) -> Point:
+        manifest = self.manifest(base)
+        revision, at = int(manifest.revision), manifest.taken_at
+        if chain := chain_from(log, revision):
+            revision, at = chain[-1].name.last, chain[-1].name.ended_at
+        return Point(base=base, revision=revision, newest=revision, reached_at=at)
+
+    # -- a revision ------------------------------------------------------------------
+
+    def at_revision(self, revision: int) -> Point:
+        """Exactly this revision. :raises Refusal: it cannot be restored."""
+        point = self._up_to(revision, self.snapshots)
+        if point is None or point.revision < revision:
+            raise self._not_held(revision, point)
+        # A change of users may have followed the revision, and then a snapshot.
+        last = self.manifest(point.base)
+        before = [each for each in self.snapshots if each < point.base]
+        if last.revision == revision and last.auth and last.auth.revision > 1:
+            first = self._up_to(revision, before)
+            auth = first and self.manifest(first.base).auth
+            is_other = auth and auth != last.auth and not _lacks(auth, last.auth_was_on)
+            if first and first.revision == revision and is_other:
+                point = first
+        return evolve(point, reached_at=None)
+
+    def _up_to(self, revision: int, bases: Iterable[SnapshotName]) -> Point | None:
+        """The last state that is not after a revision, from the latest snapshot."""
+        points: list[Point] = []
+        for name in sorted(bases, reverse=True):
+            if name.revision <= revision and self.manifest(name).revision <= revision:
+                points.append(self.from_snapshot(name, revision))
+                if points[-1].revision == revision or len(points) == _OVERLAPPING:
+                    break
+        return max(points, key=lambda each: each.revision, default=None)
+
+    def _not_held(self, revision: int, before: Point | None) -> Refusal:
+        if before is None and self.snapshots[0].revision > revision:
+            return too_old(f"revision {revision}", self.snapshots[0])
+        nearest = [] if before is None else [before.revision]
+        around = _around(self.snapshots, revision)
+        later = [e.revision for e in map(self._manifest_if_valid, around) if e]
+        nearest += sorted(each for each in later if each > revision)[:1]
+        choices = [Choice.at(f"revision {e}", self.folder, e) for e in nearest]
+        if nearest[-1] < revision:
+            return Refusal(
+                f"revision {revision} cannot be restored: the change log ends at"
+                f" revision {nearest[0]}",
+                choices,
+            )
+        listed = " and ".join(map(str, nearest))
+        return Refusal(
+            f"revision {revision} is in a hole of the change log: the nearest that the"
+            f" store has {'are' if len(nearest) > 1 else 'is'} {listed}",
+            choices,
+        )
+
+    # -- a time ----------------------------------------------------------------------
+
+    def at_time(self, moment: datetime) -> Point | None:
+        """
+        The last state that is proved to have been reached by then, if there is any.
+
+        See Note [Times are bounds].
+        """
+        begun = [each for each in self.snapshots if each.taken_at <= moment]
+        known = self._marks(begun[-_OVERLAPPING:], moment) if begun else []
+        before = [each for each in known if each.ended_at <= moment]
+        if not before:
+            return None
+        mark = max(before, key=lambda each: (each.revision, each.ended_at))
+        running = {e for e in begun[-_OVERLAPPING:] if self._ended_at(e) > moment}
+        point = self._up_to(mark.revision, set(begun) - running)
+        if point is None:
+            return None
+        if point.revision == mark.revision:
+            point = evolve(point, reached_at=mark.ended_at)
+        if any(e.revision == point.revision and e.began_at >= moment for e in known):
+            return evolve(point, was_idle=True)
+        known += map(mark_of, self.snapshots)
+        later = [each for each in known if each.revision > point.revision]
+        following = min(later, key=lambda each: each.revision, default=None)
+        return evolve(point, following=following)
+
+    def _marks(self, snapshots: Sequence[SnapshotName], moment: datetime) -> list[Mark]:
+        """Those of the last snapshots before a time, and of the log around it."""
+        marks = []
+        for name in snapshots:
+            marks.append(mark_of(name))
+            manifest = self._manifest_if_valid(name)
+            if manifest is not None and manifest.ended_at is not None:
+                marks.append(Mark(name.taken_at, manifest.ended_at, manifest.revision))
+        after = snapshots[-2:][0].revision - 1  # the one before the last has a mark
+        for span in spans_of(self._contents.logs[LogPart(self.folder, after, moment)]):
+            ended = list(takewhile(lambda e: e.name.ended_at + _SECOND <= moment, span))
+            for each in span[max(0, len(ended) - 1) :]:
+                marks += self._contents.marks[each.name]
+                if marks[-1].ended_at > moment:
+                    break
+        return marks
+
+    def _ended_at(self, name: SnapshotName) -> datetime:
+        """An older manifest does not tell. Then only its revision is held to a time."""
+        manifest = self._manifest_if_valid(name)
+        return (manifest and manifest.ended_at) or mark_of(name).ended_at
+
+    # -- users -----------------------------------------------------------------------
+
+    def with_users(self, point: Point) -> Point:
+        """
+        Compare the users of a state with those that followed: see Note [Users].
+
+        :raises Refusal: it lacks authentication, which may have been on by then.
+        """
+        base = point.base
+        later = (e for e in self.snapshots if e > base and e.revision >= point.revision)
+        after = next(filter(self._manifest_if_valid, later), None)
+        if after is None:
+            self.require_auth(point)
+            return point
+        own, manifest = self._auth(base), self.manifest(after)
+        was_on = manifest.auth_was_on
+        if own and not own.enabled and manifest.ended_at is None:
+            theirs = self._auth(after)
+            was_on = theirs.revision if theirs and theirs.enabled else 0
+        if own and _lacks(own, was_on):
+            raise Refusal(
+                f"authentication may have been on at revision {point.revision}: it was"
+                f" switched on between the snapshots {_title(base)} and"
+                f" {_title(after)}, and the earlier one would be restored",
+                [Choice("the later snapshot", after.version), _unprotected(point)],
+            )
+        differ = own and manifest.auth and own != manifest.auth
+        return evolve(point, other_users=after if differ else None)
+
+    def require_auth(self, point: Point) -> None:
+        """As `with_users`, for a state that no snapshot follows."""
+        was_on = self.heartbeat.auth_was_on if self.heartbeat else 0
+        auth = self.manifest(point.base).auth
+        if auth and _lacks(auth, was_on):
+            raise Refusal(
+                "authentication was switched on after the newest snapshot,"
+                f" {_title(point.base)}, and no snapshot has it yet",
+                [_unprotected(point)],
+            )
+
+    def _auth(self, name: SnapshotName) -> AuthState | None:
+        manifest = self.manifest(name)
+        is_old = manifest.ended_at is None
+        return self._contents.auth[name] if is_old else manifest.auth
+
+    def manifest(self, name: SnapshotName) -> Manifest:
+        """That of one of its snapshots."""
+        found = self._contents.manifests[name]
+        if isinstance(found, ArchiveError):
+            raise found
+        return found
+
+    def _manifest_if_valid(self, name: SnapshotName) -> Manifest | None:
+        found = self._contents.manifests[name]
+        return None if isinstance(found, ArchiveError) else found
+
+
+def first_base(
+    run: LogName,
+    snapshots: Sequence[SnapshotName],
+    revisions: Mapping[SnapshotName, int],
+) -> SnapshotName | None:
+    """
+    The snapshot from which most of a log without holes can be restored, if any.
+
+    :param snapshots: those of its cluster, the oldest first.
+    :param revisions: as their manifests have them.
+    """
+    near = (e for e in _around(snapshots, run.first - 1) if e.revision <= run.last)
+    inside = [each for each in near if run.first - 1 <= revisions[each] <= run.last]
+    return min(inside, key=revisions.__getitem__, default=None)
+
+
+def mark_of(name: SnapshotName) -> Mark:
+    """What the name of a snapshot proves."""
+    return Mark(name.taken_at, name.taken_at + _SECOND, name.revision)
+
+
+def too_old(what: str, oldest: SnapshotName) -> Refusal:
+    """The refusal of a revision or a time that is before all backups."""
+    return Refusal(
+        f"{what} is before the oldest snapshot, which has revision {oldest.revision}"
+        f" and was taken at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
+        [Choice("that snapshot", oldest.version)],
+    )
+
+
+def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[SnapshotName]:
+    """The snapshots among which is the first one that has a revision."""
+    earlier = bisect_right(snapshots, revision, key=lambda each: each.revision)
+    return snapshots[max(0, earlier - _OVERLAPPING) : earlier + _OVERLAPPING - 1]
+
+
+def _lacks(auth: AuthState, was_on: int) -> bool:
+    """Whether authentication is off in a snapshot, and was on after it."""
+    return not auth.enabled and 0 < was_on >= auth.revision
+
+
+def _unprotected(point: Point) -> Choice:
+    what = "that revision WITHOUT authentication"
+    return Choice(what, point.base.version, point.revision)
+
+
+def _title(name: SnapshotName) -> str:
+    return f"{name.version} ({name.taken_at:%Y-%m-%d %H:%M:%S} UTC)"
+
+
+def _revisions(first: int, last: int) -> str:
+    return f"revision {first}" if first == last else f"the revisions {first} to {last}"

@@ -1,0 +1,82 @@
+"""Why the backups do not give a state that was asked for, and what they can give."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from attrs import frozen
+
+from e2d.archive.errors import ArchiveError
+from e2d.archive.names import ClusterFolder, SnapshotName
+
+
+@frozen
+class Choice:
+    """
+    A state that can be asked for instead.
+
+    :param what: describes it, after the word "for".
+    :param version: of a snapshot.
+    """
+
+    what: str
+    version: str | None = None
+    revision: int | None = None
+    generation: int | None = None
+
+    @classmethod
+    def at(cls, what: str, folder: ClusterFolder, revision: int) -> Choice:
+        """A revision. After a restore, several generations may have that number."""
+        generation = folder.generation if folder.generation > 1 else None
+        return cls(what, revision=revision, generation=generation)
+
+    @property
+    def arguments(self) -> list[str]:
+        """What a command is given for it."""
+        words = [self.version] if self.version else []
+        if self.revision is not None:
+            words += ["--revision", str(self.revision)]
+        if self.generation is not None:
+            words += ["--generation", str(self.generation)]
+        return words
+
+    @property
+    def restore_command(self) -> str:
+        """The command that restores it."""
+        return " ".join(["e2d snapshot restore", *self.arguments])
+
+
+class Refusal(ArchiveError):
+    """The store does not have a state, or it is not clear which one is meant."""
+
+    def __init__(self, reason: str, choices: Sequence[Choice] = ()) -> None:
+        self.reason, self.choices = reason, tuple(choices)
+        super().__init__(self.with_advice(lambda each: each.restore_command))
+
+    def with_advice(self, command: Callable[[Choice], str]) -> str:
+        """The reason, and a command for each choice."""
+        advice = (f"for {each.what}, run {command(each)}" for each in self.choices)
+        return "; ".join([self.reason, *advice])
+
+
+class LogBroken(Refusal):
+    """The change log cannot be applied beyond a revision."""
+
+    def __init__(self, folder: ClusterFolder, reached: int, why: str) -> None:
+        super().__init__(
+            f"the change log can be restored only up to revision {reached}: {why}",
+            [Choice.at("that revision, without the later changes", folder, reached)],
+        )
+        self.reached = reached
+
+
+class NotListed(Refusal):
+    """A cluster is known to have had a newer snapshot than any that is listed."""
+
+    def __init__(self, name: SnapshotName, listed: SnapshotName | None) -> None:
+        super().__init__(
+            f"the cluster's newest snapshot was {name.version}, but the snapshot store"
+            " does not list it",
+            [Choice("the newest one that it lists", listed.version)] if listed else [],
+        )
+        self.name = name

@@ -1,0 +1,110 @@
+"""Reads from a store what the answers of `e2d.archive.histories` depend on."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import datetime
+from functools import partial
+from typing import TypeVar
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogName, LogObject
+from e2d.archive.database import AuthState
+from e2d.archive.errors import ArchiveError
+from e2d.archive.history import Contents, LogPart, Table, Unread
+from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.names import SnapshotName
+from e2d.archive.segments import Mark
+from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.snapshots.changes.reading import LogReader, list_log, reaching
+from e2d.snapshots.claims import read_restore
+from e2d.snapshots.documents import read_document
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import heartbeat_in, listed_as, snapshots_in
+
+_T = TypeVar("_T")
+
+
+async def answer(question: Callable[[], _T]) -> _T:
+    """
+    Ask until all is read: see Note [Reading on demand] in `e2d.archive.history`.
+
+    :raises ArchiveError: the answer is a refusal, or an object is not valid.
+    :raises StoreError: the store did not answer.
+    """
+    while True:
+        try:
+            return question()
+        except Unread as unread:
+            table, key = unread.table, unread.key
+        table[key] = await table.read(key)
+
+
+async def _not_read(_name: SnapshotName) -> None:
+    """For questions that are not about users."""
+
+
+def contents_of(
+    store: ISnapshotStore,
+    catalogue: Catalogue,
+    *,
+    log: Sequence[LogObject] | None = None,
+    reader: LogReader | None = None,
+    manifest: Callable[[SnapshotName], Awaitable[Manifest]] | None = None,
+    auth: Callable[[SnapshotName], Awaitable[AuthState | None]] = _not_read,
+) -> Contents:
+    """
+    Tables that read from a store. By default they check no signatures.
+
+    :param catalogue: the result of a search of the store.
+    :param log: the objects of all change logs, if they are listed already.
+    """
+
+    async def read_manifest(name: SnapshotName) -> Manifest | ArchiveError:
+        try:
+            if manifest is not None:
+                return await manifest(name)
+            return decode_manifest(await read_document(store, name.manifest), ())
+        except ObjectMissing as error:
+            return ArchiveError(str(error))
+        except ArchiveError as error:
+            return error
+
+    async def is_listed(name: SnapshotName) -> bool:
+        return await listed_as(store, name.folder, str(name)) is not None
+
+    return Contents(
+        catalogue=catalogue,
+        heartbeats=Table(partial(heartbeat_in, store)),
+        restores=Table(partial(read_restore, store)),
+        snapshots=Table(partial(snapshots_in, store)),
+        is_listed=Table(is_listed),
+        manifests=Table(read_manifest),
+        auth=Table(auth),
+        logs=Table(partial(_log_part, store, log)),
+        marks=Table(partial(_marks, reader or LogReader(store, SnapshotKeys()))),
+    )
+
+
+async def _log_part(
+    store: ISnapshotStore, log: Sequence[LogObject] | None, part: LogPart
+) -> Sequence[LogObject]:
+    folder, after, until = part.folder, part.after, part.until
+    if log is not None:
+        own = (each for each in log if each.name.folder == folder)
+        return [each for each in own if each.name.last > after]
+    if isinstance(until, datetime):
+        return await list_log(
+            store, folder, after, lambda found: found[-1].name.ended_at > until
+        )
+    if until is None:
+        return await list_log(store, folder, after)
+    return await list_log(store, folder, after, reaching(until))
+
+
+async def _marks(reader: LogReader, name: LogName) -> list[Mark]:
+    marks: list[Mark] = []
+    await reader.read(
+        name, lambda each: marks.extend((each.header.start.mark, each.header.end.mark))
+    )
+    return marks

@@ -1,0 +1,149 @@
+"""
+Keeps a cluster from writing into the backups of another history.
+
+See Note [Successors and forks] in `e2d.archive.histories`. A cluster that was restored
+by hand, set back or cloned has the folder of its origin. So before its first write to
+a folder a node compares the store with its etcd, and again before each heartbeat. If
+they do not fit, it gives the cluster the next generation.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+
+from attrs import define, evolve, field
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.errors import ArchiveError
+from e2d.archive.histories import Histories, Progress
+from e2d.archive.history import History, Table
+from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.names import ClusterFolder
+from e2d.archive.segments import Segment
+from e2d.cluster.etcd_keys import LINEAGE, SNAPSHOT, encode_lineage
+from e2d.files import RunInPool
+from e2d.interfaces import (
+    Compare,
+    CompareResult,
+    CompareTarget,
+    EtcdRefused,
+    IChangeSource,
+    IEtcdClient,
+    ISnapshotStore,
+    Put,
+    StoreError,
+)
+from e2d.snapshots.changes.reading import LogReader
+from e2d.snapshots.changes.recording import SEGMENT_BYTES
+from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import catalogue_in, heartbeat_in
+
+
+@define(eq=False, kw_only=True)
+class GenerationCheck:
+    """
+    Its methods raise `EtcdError` and `StoreError`.
+
+    :param changes: of the same member; None to compare no changes with the log.
+    :ivar checked: the folder that is known to be this cluster's.
+    :ivar heartbeat: the last one that was read there.
+    """
+
+    _client: IEtcdClient
+    _changes: IChangeSource | None
+    _store: ISnapshotStore
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    checked: ClusterFolder | None = field(default=None, init=False)
+    heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
+
+    async def check(self, folder: ClusterFolder) -> None:
+        """Accept a folder, or begin the next generation."""
+        histories = await self._histories()
+        history = histories.of(folder)
+        if await self._must_move(histories, folder) or await self._differs(history):
+            await self.move(folder)
+        else:
+            self.checked, self.heartbeat = folder, history.heartbeat
+
+    async def confirm(self, folder: ClusterFolder) -> bool:
+        """A short `check` for a folder that has passed one. True if it still does."""
+        if folder != self.checked:
+            return False
+        beat = await self._readable_heartbeat(folder) or self.heartbeat
+        if (await self._progress()).is_behind(beat):
+            await self.move(folder)
+            return False
+        self.heartbeat = beat
+        return True
+
+    async def owns(self, folder: ClusterFolder, catalogue: Catalogue) -> bool:
+        """Whether nothing in a listing shows that `check` would leave the folder."""
+        return not await self._must_move(await self._histories(catalogue), folder)
+
+    async def move(self, folder: ClusterFolder) -> None:
+        """Give the cluster another folder, unless another node has done so."""
+        self.checked = None
+        generation = (await self._histories()).next_generation(folder)
+        before = encode_lineage(folder.lineage, folder.generation)
+        as_read = Compare(LINEAGE, CompareTarget.VALUE, CompareResult.EQUAL, before)
+        put = Put(LINEAGE, encode_lineage(folder.lineage, generation))
+        await self._client.transact([as_read], [put], [])
+
+    async def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
+        """That field for the next heartbeat in a folder that was just confirmed."""
+        if self.heartbeat is not None:
+            return self.heartbeat.follows
+        if folder.generation == 1:
+            return None
+        return await answer(partial((await self._histories()).beats_before, folder))
+
+    async def _histories(self, catalogue: Catalogue | None = None) -> Histories:
+        contents = contents_of(
+            self._store, catalogue or await catalogue_in(self._store)
+        )
+        return Histories(evolve(contents, heartbeats=Table(self._readable_heartbeat)))
+
+    async def _readable_heartbeat(
+        self, folder: ClusterFolder
+    ) -> ClusterHeartbeat | None:
+        """Backups go on in a store that can be listed and written, and not read."""
+        with suppress(StoreError):
+            return await heartbeat_in(self._store, folder)
+        return None
+
+    async def _must_move(self, histories: Histories, folder: ClusterFolder) -> bool:
+        # The store is read first: another node of this cluster may be writing to it.
+        await answer(lambda: histories.of(folder).last_revision)
+        return histories.must_move(folder, await self._progress())
+
+    async def _progress(self) -> Progress:
+        page = await self._client.page(SNAPSHOT, b"", 1, None)
+        status = await self._client.status()
+        return Progress(
+            revision=page.revision,
+            raft_term=status.raft_term,
+            raft_index=status.raft_index,
+            recorded_at=page.items[0].mod_revision if page.items else 0,
+        )
+
+    async def _differs(self, history: History) -> bool:
+        """Whether etcd has other changes than the log's last, if both can be read."""
+        source, name = self._changes, history.last_object
+        if source is None or name is None:
+            return False
+        reader = LogReader(self._store, await self._run_in_pool(self._keys))
+        last = deque[Segment](maxlen=1)
+        with suppress(ArchiveError, StoreError, EtcdRefused):
+            await reader.read(name, last.append)
+            stored = await self._run_in_pool(partial(reader.open, last[0]))
+            after = last[0].header.start.revision
+            found = await source.changes(after + 1, name.last, SEGMENT_BYTES)
+            # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
+            if await source.has_history(after):
+                return found.changes != stored.changes[: len(found.changes)]
+        return False

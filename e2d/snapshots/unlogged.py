@@ -1,0 +1,135 @@
+"""Notices within seconds the changes that only a new snapshot saves."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime
+
+from attrs import define, field
+
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.archive.database import AuthState
+from e2d.archive.errors import ArchiveError
+from e2d.archive.manifest import decode_manifest
+from e2d.archive.names import MANIFEST_SUFFIX
+from e2d.archive.recipients import Passphrase, unwrap_key
+from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.files import RunInPool
+from e2d.interfaces import IEtcdClient, ISnapshotStore
+from e2d.snapshots.cluster_state import ClusterState
+from e2d.snapshots.documents import read_document
+from e2d.snapshots.keys import SnapshotKeys
+
+
+@define(eq=False, kw_only=True)
+class UnloggedChanges:
+    """
+    Those are changes of users, roles and authentication, and of the keys for backups.
+
+    :ivar sealed: the last snapshot that has all configured keys, and their identity.
+    :ivar keys_differ: whether the last snapshot was sealed or signed with other keys.
+    :ivar unrestorable: why the configured keys do not even open it.
+    """
+
+    _clock: IReactorTime
+    _wall_clock: Callable[[], datetime]
+    _client: IEtcdClient
+    _store: ISnapshotStore
+    _keys: Callable[[], SnapshotKeys]
+    _run_in_pool: RunInPool
+    _observe: Callable[[], Awaitable[ClusterState]]
+    sealed: tuple[str, object] = field(default=("", None), init=False, repr=False)
+    keys_differ: bool = field(default=False, init=False)
+    unrestorable: str | None = field(default=None, init=False)
+    _compared: tuple[str, object] = field(default=("", None), init=False, repr=False)
+    _raft_index: int | None = field(default=None, init=False)
+    _last: LastSnapshot | None = field(default=None, init=False)
+    _saved_auth: AuthState | None = field(default=None, init=False)
+    _saved_at: float | None = field(default=None, init=False)
+    _users_differ: bool = field(default=False, init=False)
+
+    @property
+    def users_unsaved_seconds(self) -> float | None:
+        """For how long a change of users may have been unsaved; None without one."""
+        if not self._users_differ or self._saved_at is None:
+            return None
+        return self._clock.seconds() - self._saved_at
+
+    @property
+    def needs_snapshot(self) -> bool:
+        """As of the last `look`."""
+        return self._users_differ or self.keys_differ
+
+    def forget(self) -> None:
+        """Another node has the duty now."""
+        self._users_differ = self.keys_differ = False
+        self._raft_index = self._saved_at = self.unrestorable = None
+        self._compared = "", None
+
+    async def look(self) -> None:
+        """:raises SnapshotFailed: and `EtcdError` and `StoreError`."""
+        began = self._clock.seconds()
+        # Each change of users is an entry in Raft's log, so an idle etcd costs little.
+        index = (await self._client.status()).raft_index
+        if index != self._raft_index or self.needs_snapshot:
+            state = await self._observe()
+            self._last = state.last_snapshot
+            self._compare_users(state)
+            self._raft_index = None if state.auth is None else index
+        if not self._users_differ:
+            self._saved_at = began
+        if self._last is not None:
+            await self._compare_keys(self._last.name)
+
+    def _compare_users(self, state: ClusterState) -> None:
+        last, auth = state.last_snapshot, state.auth
+        if last is None or last.state == state.members_digest:
+            self._saved_auth, self._users_differ = auth, False
+        elif auth is not None:
+            # The digest also covers the members, which can wait.
+            self._users_differ = auth.revision > 1 and auth != self._saved_auth
+            if self._saved_at is None:
+                age = (self._wall_clock() - last.taken_at).total_seconds()
+                self._saved_at = self._clock.seconds() - max(0.0, age)
+
+    async def _compare_keys(self, snapshot: str) -> None:
+        keys = await self._run_in_pool(self._keys)
+        pair = snapshot, keys.identity
+        if pair == self._compared:
+            return
+        # Keys that were changed and changed back may have sealed a part of the log.
+        self.keys_differ, self.unrestorable = self._compared[0] == snapshot, None
+        if pair != self.sealed:
+            content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
+            if await self._run_in_pool(lambda: _is_for(content, keys)):
+                self.sealed = pair
+            else:
+                self.keys_differ = True
+                self.unrestorable = await self._run_in_pool(
+                    lambda: _why_not_opened(content, keys)
+                )
+        self._compared = pair
+
+
+def _is_for(content: bytes, keys: SnapshotKeys) -> bool:
+    """Whether a manifest was signed and sealed with just these keys. Blocks."""
+    try:
+        wrapped = decode_manifest(content, keys.signing_keys[:1]).keys
+        for each in keys.recipients:
+            if isinstance(each, Passphrase):  # all have the same name
+                unwrap_key(wrapped, [each])
+    except ArchiveError:
+        return False
+    return [e.name for e in keys.recipients] == [e.get("for") for e in wrapped]
+
+
+def _why_not_opened(content: bytes, keys: SnapshotKeys) -> str | None:
+    try:
+        trusted = keys.trusted_keys if keys.signing_keys else ()
+        wrapped = decode_manifest(content, trusted).keys
+        if wrapped and not keys.only_seals:
+            keys.opening_keys.unwrap(wrapped)
+    except ArchiveError:
+        return "the keys for backups have changed, and no snapshot has the new ones yet"
+    return None
