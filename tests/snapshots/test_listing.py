@@ -98,10 +98,10 @@ class CostTests(CrowdedCase):
         self.assertLess(listed, 2100)
 
     def test_idle(self):
-        """The check that the last snapshot is still there."""
+        """The check that the last snapshot is there; a heartbeat read and written."""
         requests, listed = self.costs(lambda _: self.saving.pass_seconds(INTERVAL))
         self.assertEqual(self.saving.service.report().taken, 2)
-        self.assertEqual((requests, listed), (2, 4))
+        self.assertEqual((requests, listed), (3, 4))
 
     def test_survey(self):
         """The look of the loop, which finds the backup for an automatic restore."""

@@ -49,10 +49,15 @@ def beside(*clusters, claims=(), seen=HEALTHY):
 OLDER = beside(OWN, OTHER, claims=(UNVERIFIED,))
 
 
+def of_generation(number):
+    """A healthy node, whose etcd has recorded this."""
+    return evolve(HEALTHY, keys=evolve(HEALTHY.keys, generation=number))
+
+
 def newer(written_after):
     """This node's cluster is the later one, and the other's heartbeat has changed."""
     other = evolve(OTHER, generation=1, written_after=written_after)
-    return beside(other, evolve(OWN, generation=2))
+    return beside(other, evolve(OWN, generation=2), seen=of_generation(2))
 
 
 class ReportTests(SynchronousTestCase):
@@ -92,8 +97,22 @@ class ReportTests(SynchronousTestCase):
 
     def test_same_id_again(self):
         """A cluster whose id was used before counts as its latest generation."""
-        seen = beside(OWN, OTHER, evolve(OWN, generation=3), claims=(UNVERIFIED,))
+        stored = OWN, OTHER, evolve(OWN, generation=3)
+        seen = beside(*stored, claims=(UNVERIFIED,), seen=of_generation(3))
         self.assertTrue(may_prune(Situation(seen, POLICY)))
+
+    def test_clone(self):
+        """Its origin sees a later generation, and the clone that the origin lives."""
+        both = OWN, evolve(OWN, generation=2)
+        self.assert_reported(beside(*both))
+        clone = beside(*both, seen=of_generation(2))
+        self.assertTrue(may_prune(Situation(clone, POLICY)))
+        forked = evolve(clone, store=evolve(clone.store, rivals=(1, 2)))
+        self.assert_reported(forked)
+        self.assertRegex(
+            step(forked, POLICY).reason, "generation 2.*other.*generation 1"
+        )
+        self.assertIn("--keep", step(forked, POLICY).remedy)
 
     def test_store_unread(self):
         """Pruning waits for the first look at the store, but not for its success."""
