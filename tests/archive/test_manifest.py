@@ -10,6 +10,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
     ClusterHeartbeat,
@@ -210,3 +211,32 @@ class DrilledTests(SynchronousTestCase):
         self.assertNotIn("signature", json.loads(marked))
         with self.assertRaises(ArchiveError):
             mark_drilled(encode_manifest(MANIFEST, b"other"), AT, [b"key"])
+
+
+WITH_USERS = evolve(
+    MANIFEST, ended_at=AT, auth=AuthState(5, enabled=False), auth_was_on=4
+)
+WITH_RAFT = evolve(
+    HEARTBEAT,
+    raft_term=3,
+    raft_index=60,
+    recorded_at=40,
+    auth_was_on=4,
+    follows={str(FOLDER): "0badf00d"},
+)
+
+
+class LaterFieldsTests(SynchronousTestCase):
+    """The fields that followed e2d 1.0 stay as they are stored."""
+
+    released = Path(__file__).parents[1] / "fixtures/released"
+
+    def test_manifest(self) -> None:
+        """Its end, and its users."""
+        stored = (self.released / "manifest-with-auth-1.json").read_bytes()
+        self.assertEqual(decode_manifest(stored, [b"key"]), WITH_USERS)
+
+    def test_heartbeat(self) -> None:
+        """Raft's position, and the generations before."""
+        stored = (self.released / "heartbeat-with-raft-1.json").read_bytes()
+        self.assertEqual(decode_heartbeat(stored, FOLDER, [b"key"]), WITH_RAFT)

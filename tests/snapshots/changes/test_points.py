@@ -1,0 +1,224 @@
+"""Which state a revision or a time gives, and what the store keeps for that."""
+
+from functools import partial
+
+from twisted.internet.defer import Deferred
+from twisted.logger import capturedLogs, formatEvent
+
+from e2d.archive.packing import OpeningKeys
+from e2d.archive.recipients import Passphrase
+from e2d.archive.refusals import Refusal
+from e2d.archive.retention import KEPT_SPANS, RetentionPolicy
+from e2d.model.changes import Changes
+from e2d.snapshots.changes.reading import LogReader
+from e2d.snapshots.changes.upkeep import log_bases
+from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.maintenance import Pruner
+from tests.snapshots.changes.logged import result
+from tests.snapshots.changes.test_service import AWAY, LogCase
+
+
+def phrase(words):
+    """A passphrase as the only key."""
+    key = Passphrase(words, bytes(16))
+    return SnapshotKeys(recipients=(key,), opening_keys=OpeningKeys(keys=(key,)))
+
+
+class PointCase(LogCase):
+    """Things that happen to the cluster."""
+
+    def gap(self):
+        """Something compacts changes before they are recorded."""
+        self.log.write(2)
+        self.saving.put()
+        self.saving.put()
+        self.saving.forget_history()
+        self.saving.pass_seconds(35)
+
+    def next_generation(self):
+        """The cluster finds that it is not the one in its folder."""
+        folder = result(self.saving.taker.observe()).folder
+        result(self.saving.taker.generations.move(folder))
+        self.log.write(5)
+
+    def chosen(self, wanted, generation=None):
+        """The point that a command would restore."""
+        fetcher = SnapshotFetcher(self.store, self.log.keys)
+        return result(fetcher.choose_point(wanted, generation))[1]
+
+
+class MomentTests(PointCase):
+    """Never later than asked for."""
+
+    def test_overlapping_snapshots(self) -> None:
+        """Two had begun by then, and hold what was written while the store hung."""
+        self.log.write(3)
+        self.store.delays["upload"] = lambda: self.saving.after(4.5)
+        for _ in range(2):
+            state = result(self.saving.taker.observe())
+            Deferred.fromCoroutine(self.saving.taker.take(state))
+            self.saving.pass_seconds(1)
+        moment, revision = self.saving.wall_clock(), self.revision
+        self.log.write(8)
+        self.assertEqual(self.log.restorable(moment), revision)
+
+    def test_same_revision_later(self) -> None:
+        """A snapshot of an idle cluster has the users of its own time."""
+        self.log.write(3)
+        [first], moment = self.saving.names(), self.saving.wall_clock()
+        self.saving.etcd.users += 1
+        self.saving.pass_seconds(5)
+        self.assertEqual(len(self.saving.names()), 2)
+        self.assertEqual(self.chosen(moment).base, first)
+
+    def test_users_unsaved(self) -> None:
+        """Their change counts as unsaved until a snapshot has it."""
+        self.saving.pass_seconds(10)
+        self.store.refusal = AWAY
+        self.saving.etcd.users += 1
+        self.saving.pass_seconds(30)
+        self.assertIn(self.saving.service.report().users_unsaved_seconds, range(30, 33))
+        self.store.refusal = None
+        self.saving.pass_seconds(65)
+        self.assertIsNone(self.saving.service.report().users_unsaved_seconds)
+
+    def test_users_never_rest(self) -> None:
+        """They do not keep etcd busy with snapshots."""
+        for _ in range(500):
+            self.saving.etcd.users += 1
+            self.saving.pass_seconds(1)
+        self.assertLess(self.saving.etcd.sent, 25)
+
+    def test_lease_granted_again(self) -> None:
+        """The log has the TTL of each time."""
+        history, ttl, plain = self.log.history, [], self.log.history.changes
+
+        async def changes(*arguments):
+            return Changes((await plain(*arguments)).changes, frozenset({7}))
+
+        async def granted_ttl(_lease):
+            return ttl[-1]
+
+        history.changes, history.granted_ttl = changes, granted_ttl
+        reader, logged = LogReader(self.store, SnapshotKeys()), []
+        for each in (100, 900):
+            ttl.append(each)
+            self.log.write(1)
+            result(reader.read(self.log.names()[-1], logged.append))
+        self.assertEqual([reader.open(e).leases for e in logged], [{7: 100}, {7: 900}])
+
+
+class GenerationTests(PointCase):
+    """A generation without a claim."""
+
+    def setUp(self) -> None:
+        """The first one has a heartbeat."""
+        super().setUp()
+        self.saving.heartbeats.startService()
+        self.log.write(5)
+        self.first = result(self.saving.taker.observe()).folder
+
+    def test_successor(self) -> None:
+        """Its clock may be behind, as that of a disk image is."""
+        self.saving.off = -3600.0
+        self.next_generation()
+        self.assertEqual(self.chosen(None).base.folder.generation, 2)
+
+    def test_parent_lives(self) -> None:
+        """One more heartbeat shows that, and then each has to be named."""
+        self.next_generation()
+        name = f"{self.first}/head.json"
+        self.store.content[name] = self.store.content[name].replace(
+            b'"beat": "', b'"beat": "x'
+        )
+        refusal = self.assertRaises(Refusal, self.chosen, None)
+        self.assertEqual([each.generation for each in refusal.choices], [1, 2])
+        self.assertEqual(self.chosen(None, 1).base.folder, self.first)
+        self.assertEqual(
+            (self.log.survey().newest, self.log.survey().rivals), (None, (1, 2))
+        )
+
+    def test_bump(self) -> None:
+        """More revisions than Raft has entries are no mere gap."""
+        self.log.history.store.revision += 1000
+        self.saving.forget_history()
+        self.log.write(5)
+        self.assertEqual(self.chosen(None).base.folder.generation, 2)
+
+    def test_old_log_expires(self) -> None:
+        """It stays until the next generation's log covers the time that is kept."""
+        self.begin(keep=3600.0)
+        self.log.write(3)
+        self.next_generation()
+        kept = []
+        for _ in range(4):
+            result(self.saving.service.save())
+            self.saving.pass_seconds(3600)
+            kept.append(self.log.names()[0].folder.generation)
+        self.assertEqual(kept, [1, 1, 2, 2])
+
+
+class PassphraseTests(PointCase):
+    """It is changed."""
+
+    def opens(self, words):
+        """Whether it alone restores the newest state."""
+        fetcher = SnapshotFetcher(self.store, phrase(words))
+        backup, _ = result(fetcher.choose_point(None))
+        return result(fetcher.verify(backup, bool)) == self.revision
+
+    def test_no_moment_without(self) -> None:
+        """The old one opens all until a snapshot has the new one, which is soon."""
+        self.log.keys = self.saving.keys = phrase("old")
+        self.log.write(5)
+        self.log.keys = self.saving.keys = phrase("new")
+        self.store.refused["upload"] = AWAY
+        self.log.write(5)
+        self.assertTrue(self.opens("old"))
+        self.assertIn("have changed", self.saving.service.report().unrestorable)
+        self.store.refused.clear()
+        result(self.saving.service.save())
+        self.log.write(1)
+        self.assertTrue(self.opens("new"))
+        self.assertIsNone(self.saving.service.report().unrestorable)
+
+
+class GapTests(PointCase):
+    """Gaps recur."""
+
+    def warnings(self, events):
+        """Those about gaps."""
+        return [each for each in map(formatEvent, events) if "has a gap" in each]
+
+    def test_bounded(self) -> None:
+        """Only the newest spans keep their snapshots, and the gaps are counted."""
+        policy = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
+        pruner = Pruner(self.store, policy, partial(log_bases, self.store))
+        self.saving.may_prune = False
+        with capturedLogs() as events:
+            for _ in range(6):
+                self.gap()
+                self.log.write(65)
+                result(pruner.prune(self.saving.names()[-1]))
+        self.assertEqual(len(self.saving.names()), KEPT_SPANS)
+        self.assertEqual(
+            (self.log.nodes[0].report().gaps, len(self.warnings(events))), (6, 6)
+        )
+
+    def test_in_another_spool(self) -> None:
+        """A second writer reports no gap where the first one has the changes."""
+        self.log.start(1)
+        self.log.writers = {0, 1}
+        self.log.write(3)
+        self.log.nodes[1]._repeaters["record"].stop()
+        self.store.refusal = AWAY
+        self.log.write(10)
+        self.saving.forget_history()
+        with capturedLogs() as events:
+            self.log.nodes[1]._repeaters["record"].start()
+            self.log.write(2)
+            self.store.refusal = None
+            self.log.write(130)
+        self.assertEqual(self.warnings(events), [])
+        self.assertEqual(self.log.nodes[1].report().gaps, 0)
