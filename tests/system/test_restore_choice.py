@@ -79,7 +79,7 @@ class SetBackTests(ChoiceCase):
     """A disk image is set back."""
 
     def test_lost_keys(self) -> None:
-        """Both generations have the revision, and the advised commands find the keys."""
+        """Both generations have the revision; the advised commands find the keys."""
         self.begin(newest())
         node, image = self.node, self.image()
         last = [self.write({key: b"old"}) for key in numbered(5)][-1]
