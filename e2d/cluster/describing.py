@@ -151,7 +151,7 @@ def _describe_record_keeping(
         case RecordLineage():
             line = (
                 "record in etcd that the cluster's lineage (the id it keeps across"
-                f" restores) is {step.lineage}"
+                f" restores) is {step.lineage}, in generation {step.generation}"
             )
         case ClearLeaving():
             line = (

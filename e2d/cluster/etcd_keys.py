@@ -5,8 +5,8 @@ Note [Keys of the cluster]
 
 The keys are read in one range request, which proves a quorum, and are written by
 transactions. A value that cannot be decoded has the cautious meaning: an unreadable
-size is no size, and an unreadable change is a change under way. An unreadable size or
-lineage is reported as well, since that is not the same as a missing one.
+size is no size, and an unreadable change is a change under way. An unreadable size is
+reported as well, since that is not the same as a missing one.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ RANGE_END = b"/.e2d0"
 """The end of the range that holds all of them."""
 
 LINEAGE = b"/.e2d/lineage"
+PUT_BACK = b"/.e2d/put-back"
 SIZE = b"/.e2d/size"
 CHANGE = b"/.e2d/change"
 JOINING = b"/.e2d/joining"
@@ -63,6 +64,9 @@ members.
 
 MAX_GENERATION = 999_999
 """Names of snapshots have six digits for it."""
+
+# A jump beyond both of these would use up the generations that restores need.
+_MAX_RAISE, _PLAUSIBLE_GENERATION = 1000, 100_000
 
 MAX_UNTAKEN = 64
 """Seats that were not taken are counted up to this number."""
@@ -183,6 +187,8 @@ class ClusterKeys:
     All keys of e2d in etcd, at one moment.
 
     :param generation: how many clusters this lineage has had, this one included.
+    :param overruled: the lineage and generation in etcd, if those above are the disk's.
+    :param put_back: the value of `PUT_BACK`.
     :param restored: the cluster whose volatile keys were last cleared; None if none.
     :param size: None if nobody has written it yet.
     :param change: the change under way and the node that makes it, in a line; None if
@@ -192,12 +198,14 @@ class ClusterKeys:
     :param snapshot: the newest backup; None if there is none, or it cannot be decoded.
     :param drill: None if this generation has had none.
     :param restart: the lock for restarts, and the last order for a rolling one.
-    :param undecodable: `SIZE` and `LINEAGE` if their values cannot be decoded; `PREFIX`
-        if there were too many keys to read.
+    :param undecodable: `SIZE` if its value cannot be decoded; `PREFIX` if there were
+        too many keys to read.
     """
 
     lineage: str | None = None
     generation: int = 1
+    overruled: tuple[str | None, int] | None = None
+    put_back: bytes | None = None
     restored: ClusterID | None = None
     size: SizeInForce | None = None
     change: str | None = None
@@ -217,6 +225,12 @@ class ClusterKeys:
         return int(
             drill is not None and last is not None and drill.after == last.version
         )
+
+
+def continues(own: tuple[str, int], found: tuple[str | None, int]) -> bool:
+    """Whether a lineage and generation are the own ones, or were raised from them."""
+    limit = max(own[1] + _MAX_RAISE, _PLAUSIBLE_GENERATION)
+    return found[0] == own[0] and own[1] <= found[1] <= limit
 
 
 def leaving_key(member_id: MemberID) -> bytes:
@@ -242,6 +256,11 @@ def encode_lineage(lineage: str, generation: int = 1) -> bytes:
     if generation > 1:
         record["generation"] = generation
     return _encode(record)
+
+
+def encode_put_back(cluster_id: ClusterID, lineage: str | None) -> bytes:
+    """The value of `PUT_BACK`: a node of this cluster has this lineage on its disk."""
+    return _encode({"cluster": format_id(cluster_id), "lineage": lineage})
 
 
 def encode_restored(proposal: RestoreProposal) -> bytes:
@@ -321,10 +340,10 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
     lineage = _fields(found.get(LINEAGE)).if_valid("lineage", _lineage)
     size = read_size(found.get(SIZE))
     generation = _generation(found.get(LINEAGE))
-    read = {LINEAGE: lineage, SIZE: size}
     return ClusterKeys(
         lineage=lineage,
         generation=generation,
+        put_back=found.get(PUT_BACK),
         restored=_restored(found.get(RESTORED)),
         size=size,
         change=_change(found.get(CHANGE)),
@@ -339,9 +358,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         snapshot=_snapshot(found.get(SNAPSHOT)),
         drill=_drill(found.get(DRILL), generation),
         restart=read_restart(found.get(RESTART), generation),
-        undecodable=frozenset(
-            key for key in read if key in found and read[key] is None
-        ),
+        undecodable=frozenset({SIZE} if SIZE in found and size is None else ()),
     )
 
 

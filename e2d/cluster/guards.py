@@ -14,7 +14,7 @@ Note [Keys that cannot be decoded]
 The keys below ``/.e2d/`` may have been written by a newer version, or by hand and with
 a mistake. They are not overwritten, since they may be right. Nor is the membership
 changed without them: e2d would have to make up the size from the configuration of one
-node, and no node could join with a lineage that cannot be stored on its disk.
+node. The lineage is the exception: see "Identity is on the disks" in docs/safety.rst.
 
 Note [Who may be paused]
 
@@ -42,7 +42,7 @@ from typing import assert_never
 
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
-from e2d.cluster.etcd_keys import LINEAGE, PREFIX, SIZE
+from e2d.cluster.etcd_keys import PREFIX, SIZE
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import is_local, undecodable_members
@@ -124,7 +124,7 @@ def forbidden(  # noqa: C901, PLR0911, PLR0912 - one case for each kind of step
         case UpdatePeerURL() if _changes_own_scheme(step, situation):
             return two_clusters(situation)
         case RecordLineage():
-            return two_clusters(situation)  # snapshots need it, also during a pause
+            return None  # snapshots need it, also in a pause or beside another cluster
         case UpdatePeerURL() | RecordCluster() | ForgetMembers():
             return _membership_forbidden(situation)
         case RecordRecovery(stops_etcd=True) | StartJob(RestoreRequest()):
@@ -453,15 +453,12 @@ def holder_of_other_data(situation: Situation) -> GossipMember | None:
 
 _WORDS = {
     SIZE: SIZE.decode(),
-    LINEAGE: LINEAGE.decode(),
     PREFIX: f"{PREFIX.decode()}: too many keys",
 }
 
 _REMEDIES = {
     SIZE: "run e2d scale N, with the intended number of members, to write the size"
     " again",
-    LINEAGE: f"run etcdctl del {LINEAGE.decode()}, and e2d writes the key again from"
-    " the members' disks",
     PREFIX: f"list the keys with etcdctl get --prefix --keys-only {PREFIX.decode()},"
     " then delete those that are not e2d's, and those under departed/ for machines that"
     " no longer exist",

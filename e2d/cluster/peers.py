@@ -262,9 +262,6 @@ def own_lineage(observation: Observation) -> str | None:
     """The lineage of this node; None while it has none."""
     if observation.keys is not None and observation.keys.lineage is not None:
         return observation.keys.lineage
-    record = observation.bootstrap_record
-    if record is not None and record.proposal is not None and record.started:
-        return record.proposal.lineage
     return observation.lineage
 
 

@@ -30,7 +30,15 @@ from e2d.cluster.recovery.learners import awaits_learner
 from e2d.cluster.recovery.quarantine import tell_quarantine
 from e2d.cluster.restarts.rules import restart_under_way, rolling_restart
 from e2d.cluster.situation import Situation
-from e2d.cluster.steps import ClearLeaving, Halt, Plan, RecordMember, Step, Wait
+from e2d.cluster.steps import (
+    ClearLeaving,
+    Halt,
+    Plan,
+    RecordLineage,
+    RecordMember,
+    Step,
+    Wait,
+)
 from e2d.model import Alarm, EtcdRole, EtcdStatus, Serving, format_id
 
 CLOSE_LOOK_SECONDS = 1.0
@@ -246,6 +254,14 @@ def requests_denied(situation: Situation) -> Wait | None:
 
 
 # -- the cluster ------------------------------------------------------------------
+
+
+def put_lineage_back(situation: Situation) -> RecordLineage | None:
+    """Undo a change of the lineage key. Any node does: others may lack the record."""
+    keys = situation.observation.keys
+    if keys is None or keys.lineage is None or keys.overruled is None:
+        return None
+    return RecordLineage(keys.lineage, keys.generation, before=keys.overruled)
 
 
 def clear_leaving(situation: Situation) -> ClearLeaving | None:

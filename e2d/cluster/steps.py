@@ -291,11 +291,17 @@ class RecordCluster:
     before: SizeInForce | None
 
 
-@frozen(kw_only=True)
+@frozen
 class RecordLineage:
-    """Write the lineage to etcd if there is none. Snapshots are stored under it."""
+    """
+    Write the lineage and generation to etcd. Snapshots are stored under them.
+
+    :param before: what the key must still say; no lineage if it is missing or invalid.
+    """
 
     lineage: str
+    generation: int = 1
+    before: tuple[str | None, int] = (None, 1)
 
 
 @frozen(kw_only=True)

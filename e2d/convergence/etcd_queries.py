@@ -16,13 +16,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping, Sequence
 from typing import TypeVar
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.cluster.etcd_keys import PREFIX, RANGE_END, ClusterKeys, read_keys
+from e2d.cluster.etcd_keys import LINEAGE, PREFIX, RANGE_END, ClusterKeys, read_keys
 from e2d.cluster.maintenance.history import NOBODY
 from e2d.interfaces import (
     EtcdDenied,
@@ -134,7 +134,9 @@ class EtcdQueries:
             if page.next_key is None:
                 return read_keys(found)
             start, revision = page.next_key, page.revision
-        return ClusterKeys(undecodable=frozenset({PREFIX}))
+        item = await self._client.get(LINEAGE)
+        keys = read_keys([(LINEAGE, item.value)] if item else [])
+        return evolve(keys, undecodable=frozenset({PREFIX}))
 
     async def received_bytes(
         self, leader: MemberID, members: Sequence[EtcdMember]

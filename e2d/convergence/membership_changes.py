@@ -39,14 +39,17 @@ from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import (
     JOINING,
     LINEAGE,
+    PUT_BACK,
     SIZE,
     JoiningRecord,
     SizeInForce,
     departed_key,
     encode_joining,
     encode_lineage,
+    encode_put_back,
     encode_size,
     leaving_key,
+    read_keys,
     read_size,
     removal_request_key,
 )
@@ -187,9 +190,17 @@ class MembershipChanger:
             raise StepRefused(_SIZE_CHANGED)
 
     async def record_lineage(self, step: RecordLineage) -> None:
-        """Record the lineage of the cluster, unless another node has."""
-        lineage = Put(LINEAGE, encode_lineage(step.lineage))
-        await self._client.transact([key_absent(LINEAGE)], [lineage], [])
+        """Record lineage and generation, unless the key has changed meanwhile."""
+        found = await self._client.get(LINEAGE)
+        keys = read_keys([(LINEAGE, found.value)] if found else [])
+        if (keys.lineage, keys.generation) != step.before:
+            return
+        then = [Put(LINEAGE, encode_lineage(step.lineage, step.generation))]
+        if keys.lineage not in {None, step.lineage}:
+            cluster_id = (await self._client.status()).cluster_id
+            then.append(Put(PUT_BACK, encode_put_back(cluster_id, step.lineage)))
+        as_read = key_equal(LINEAGE, found.value) if found else key_absent(LINEAGE)
+        await self._client.transact([as_read], then, [])
 
     async def forget(self, step: ForgetMembers) -> None:
         """

@@ -8,6 +8,7 @@ time limit of its own. An answer that did not come is None in the observation.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 from attrs import define, evolve, field
@@ -15,6 +16,7 @@ from attrs import define, evolve, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d.archive.names import ClusterFolder
 from e2d.cluster.bootstrap.proposal import withdrawn_bootstrap
 from e2d.cluster.bootstrap.rivals import withdrawal_check
 from e2d.cluster.diagnosis.quorum import OwnVoterList, seconds_without_quorum
@@ -42,6 +44,7 @@ from e2d.cluster.restarts.reported import ReportedRecord
 from e2d.cluster.restarts.rules import restart_reasons
 from e2d.cluster.situation import Membership, Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
+from e2d.convergence.identity import believed_keys
 from e2d.interfaces import (
     DataDirectoryError,
     IEtcdDataDirectory,
@@ -70,6 +73,7 @@ from e2d.model import (
     NodeName,
     Pause,
     RecoveryRecord,
+    RestorePhase,
     RingView,
     Serving,
     Starting,
@@ -135,6 +139,7 @@ class Observer:
     _log: Logger = field(factory=Logger)
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
+    _identity: ClusterFolder | None = field(default=None, init=False)
     _started_empty: bool = field(default=False, init=False)
     _last_node_id: NodeID | None = field(default=None, init=False)
     _timers: ConditionTimers = field(factory=ConditionTimers, init=False)
@@ -180,6 +185,10 @@ class Observer:
         ring = None if self._ring is None else self._ring.view()
         bootstrap_record = await self._bootstrap_record() if in_place else None
         recovery_record, recovery_problem = await self._recovery_record()
+        answers = await self._check_identity(answers, recovery_record)
+        if self._identity and answers.keys and in_place:
+            with suppress(DataDirectoryError):  # the next turn tries again
+                await self._directory.record_identity(self._identity)
         if self._restore_files is None:
             self._restore_files = await self._directory.has_restore_files()
         store = self._store(self._store_max_age)
@@ -268,6 +277,29 @@ class Observer:
         seen = await self._look_closer(self.reported.update(seen, peers))
         reasons = restart_reasons(Situation(seen, self._policy))
         return evolve(seen, restart_reasons=reasons, removed=await self._removed(seen))
+
+    async def _check_identity(
+        self, answers: Answers, record: RecoveryRecord
+    ) -> Answers:
+        """Correct the keys by what is known of this cluster, and learn from them."""
+        member, keys = answers.status or self._data_at_start, answers.keys
+        # Until its first write, a restored cluster has the keys of its snapshot.
+        if member is None or record.phase is RestorePhase.QUARANTINE:
+            self._identity = None
+            return answers
+        known = (self._identity or await self._directory.identity(), record.committed)
+        own = next((e for e in known if e and e.cluster_id == member.cluster_id), None)
+        if keys is not None and own is not None:
+            keys = believed_keys(keys, own)
+        source = keys if keys is not None and keys.lineage else own
+        self._identity = None
+        if source is not None and source.lineage is not None:
+            self._identity = ClusterFolder(
+                lineage=source.lineage,
+                generation=source.generation,
+                cluster_id=member.cluster_id,
+            )
+        return evolve(answers, keys=keys)
 
     async def _room(self) -> Space:
         if self._space is None:
@@ -438,6 +470,8 @@ class Observer:
             return None
 
     async def _lineage(self) -> str | None:
+        if self._identity is not None:
+            return self._identity.lineage
         try:
             return await self._directory.lineage()
         except DataDirectoryError:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from zope.interface import Attribute, Interface
 
+from e2d.archive.names import ClusterFolder
 from e2d.model import (
     BootstrapRecord,
     DataState,
@@ -88,6 +89,12 @@ class IEtcdDataDirectory(Interface):
 
         None if it belongs to none, or if its cluster has no lineage on record.
         """
+
+    async def identity() -> ClusterFolder | None:
+        """What `record_identity` wrote; None if nothing, or if it can't be read."""
+
+    async def record_identity(identity: ClusterFolder) -> None:
+        """Record the id, lineage and generation of the cluster, if they are new."""
 
     async def record_bootstrap(bootstrap: BootstrapRecord) -> None:
         """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from e2d.archive.names import ClusterFolder
 from e2d.model import (
     ClusterID,
     Empty,
@@ -58,6 +59,14 @@ class RestoredDataContract(EtcdStartsContract):
         self.assertEqual(lost(state), lost(RESTORED))
         self.assertEqual(self.done(self.directory.lineage()), PROPOSAL.lineage)
         self.assertEqual(self.done(self.directory.node_name()), "n1")
+
+    def test_identity(self) -> None:
+        """There is none until one is recorded, and the last one counts."""
+        self.assertIsNone(self.done(self.directory.identity()))
+        first = ClusterFolder(lineage="a" * 16, generation=1, cluster_id=ClusterID(7))
+        for each in (first, evolve(first, generation=2)):
+            self.done(self.directory.record_identity(each))
+            self.assertEqual(self.done(self.directory.identity()), each)
 
     def test_recovery_record(self) -> None:
         """The record is empty until one is written, which leaves the disk Empty."""

@@ -15,6 +15,8 @@ from attrs import define, evolve, field, frozen
 
 from zope.interface import implementer
 
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.etcd_keys import continues
 from e2d.cluster.recovery.documents import record_from_json, record_to_json
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
@@ -113,6 +115,7 @@ class FakeDisk:
     name: NodeName | None = field(default=None, init=False)
     agreement: BootstrapRecord = field(factory=BootstrapRecord, init=False)
     joining: Joining | None = field(default=None, init=False)
+    identity: ClusterFolder | None = field(default=None, init=False)
     pause: Pause | None = field(default=None, init=False)
     pending_start: BootstrapProposal | Joining | None = field(default=None, init=False)
     last_member: Lost | None = field(default=None, init=False)
@@ -130,6 +133,14 @@ class FakeDisk:
         node.extend(Logged(1, lambda _replica: None))
         cluster_id = holds.cluster_id or ClusterID(0)
         self.etcd = _DescribedData(cluster_id, node, described=holds)
+
+    def is_own_folder(self, folder: ClusterFolder) -> bool:
+        """As `e2d.etcd.data.records.is_own_folder`."""
+        own = self.identity
+        if self.failing or own is None or own.cluster_id != folder.cluster_id:
+            return True
+        found = (folder.lineage, folder.generation)
+        return continues((own.lineage, own.generation), found)
 
     def lose_member(self) -> None:
         """Lose ``member/``; the records of e2d beside it stay."""
@@ -239,6 +250,16 @@ class FakeDataDirectory:
         founding = disk.agreement.proposal
         started = disk.agreement.started
         return founding.lineage if founding is not None and started else None
+
+    async def identity(self) -> ClusterFolder | None:
+        """`IEtcdDataDirectory.identity`."""
+        disk = self._mount.disk
+        return disk.identity if disk.failing is None else None
+
+    async def record_identity(self, identity: ClusterFolder) -> None:
+        """`IEtcdDataDirectory.record_identity`."""
+        if self._readable().identity != identity:
+            self._writable().identity = identity
 
     async def record_bootstrap(self, bootstrap: BootstrapRecord) -> None:
         """`IEtcdDataDirectory.record_bootstrap`."""
@@ -427,6 +448,7 @@ _RECORDS = (
     "name",
     "agreement",
     "joining",
+    "identity",
     "pending_start",
     "last_member",
     "recovery",

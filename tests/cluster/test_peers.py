@@ -148,12 +148,12 @@ class LineageTests(SynchronousTestCase):
     """`own_lineage`, `two_clusters`."""
 
     def test_own(self) -> None:
-        """Etcd's own word, then the founding that was started, then the record."""
+        """The keys, then the disk, which may have left the cluster that it created."""
         of_trio = evolve(TRIO, lineage="0f")
         seen = evolve(LOOK, lineage="0d")
         self.assertEqual(own_lineage(seen), "0d")
         seen = evolve(seen, bootstrap_record=started(of_trio))
-        self.assertEqual(own_lineage(seen), "0f")
+        self.assertEqual(own_lineage(seen), "0d")
         seen = evolve(seen, keys=ClusterKeys(lineage="0e"))
         self.assertEqual(own_lineage(seen), "0e")
 

@@ -59,14 +59,14 @@ class RecordClusterTests(MembersCase):
         self.assertEqual(self.value(SIZE), encode_size(FIVE))
 
     def test_lineage_deleted(self) -> None:
-        """It is written where there is none, and never over another."""
+        """It is written where there is none, and not over one that came since."""
         self.put(SIZE, encode_size(THREE))
         self.done(self.changer().record_lineage(RecordLineage(lineage=MINE)))
         self.assertEqual(self.value(LINEAGE), encode_lineage(MINE))
-        self.put(LINEAGE, b"unclear")
+        self.put(LINEAGE, encode_lineage(MINE, 2))
         self.done(self.changer().record_lineage(RecordLineage(lineage=MINE)))
         self.done(self.changer().record(record(FIVE, THREE)))
-        self.assertEqual(self.value(LINEAGE), b"unclear")
+        self.assertEqual(self.value(LINEAGE), encode_lineage(MINE, 2))
 
     def test_spelled_by_hand(self) -> None:
         """What it says counts, and not how somebody has written it."""

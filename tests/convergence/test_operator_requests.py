@@ -326,19 +326,13 @@ class UnclearTests(RequestsCase):
         self.assertEqual(self.codes(), {None})
 
     def test_the_lineage(self) -> None:
-        """So it is of a lineage, until the key is deleted."""
+        """A lineage needs no person: it is put back, and members are replaced."""
         lineage = self.value(LINEAGE)
         self.garble(LINEAGE, encode_lineage("production"))
-        self.assertEqual(self.codes(), {"E2D-H20"})
-        gone = next(host for host in self.hosts if host != self.leader())
-        self.die(gone)
-        fresh = self.start()
-        self.run_for(100)
-        self.assertEqual(self.codes(), {"E2D-H20", "E2D-W19"})
-        deleting = self.world.client(self.leader()).delete(LINEAGE, None)
-        self.successResultOf(Deferred.fromCoroutine(deleting))
-        self.run_for(100)
         self.assertEqual(self.codes(), {None})
         self.assertEqual(self.value(LINEAGE), lineage)
         self.assertIsNotNone(lineage)
+        self.die(next(host for host in self.hosts if host != self.leader()))
+        fresh = self.start()
+        self.run_for(100)
         self.assertIn(fresh, self.voters())

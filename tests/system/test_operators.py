@@ -240,7 +240,6 @@ class WishTests(ClusterTestCase):
         first.ctl("put", "/.e2d/size", "one")
         first.ctl("put", "/.e2d/lineage", '{"lineage": "production"}')
         self.until_code(first, "E2D-H20")
-        first.ctl("del", "/.e2d/lineage")
         self.said(first, "scale", "1", "--yes")
         self.until_code(first, None)
         until("all is written", lambda: first.all("/.e2d/") == whole, FORMING, POLL)

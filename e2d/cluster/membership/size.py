@@ -56,8 +56,8 @@ def size_to_record(membership: Membership) -> RecordCluster | RecordLineage | No
     keys = membership.keys
     lineage = own_lineage(observation) or f"{format_id(membership.cluster_id):0>16}"
     if keys.lineage is None and (keys.size or paused_anywhere(membership.situation)):
-        # Somebody deleted the key, or a pause holds back the size but not snapshots.
-        return RecordLineage(lineage=lineage)
+        # The key and the record are lost, or a pause holds back only the size.
+        return RecordLineage(lineage, before=(None, keys.generation))
     if keys.size is None:
         # A cluster that e2d did not found keeps its size until somebody changes it.
         record = observation.bootstrap_record

@@ -20,6 +20,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.archive.names import ClusterFolder
 from e2d.etcd.data.breadcrumb import Breadcrumb, write_breadcrumb
 from e2d.etcd.data.disk import disk_error
 from e2d.etcd.data.examination import DirectoryExaminer
@@ -33,6 +34,7 @@ from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.member_files import START_MARK, WAL, published_in_snapshot
 from e2d.etcd.data.record_store import RecordStore, fields_of, read_record, write_record
 from e2d.etcd.data.records import (
+    IDENTITY,
     MEMBER,
     NAME,
     NODE,
@@ -41,6 +43,7 @@ from e2d.etcd.data.records import (
     pause_from_json,
     pause_to_json,
     read_bootstrap_record,
+    read_identity,
     read_lineage,
     read_node_id,
 )
@@ -244,6 +247,16 @@ class DataDirectory:
     async def lineage(self) -> str | None:
         """`IEtcdDataDirectory.lineage`."""
         return await self._run_in_pool(lambda: read_lineage(self._e2d_directory))
+
+    async def identity(self) -> ClusterFolder | None:
+        """`IEtcdDataDirectory.identity`."""
+        return await self._run_in_pool(lambda: read_identity(self._e2d_directory))
+
+    async def record_identity(self, identity: ClusterFolder) -> None:
+        """`IEtcdDataDirectory.record_identity`."""
+        record = {"folder": str(identity)}
+        async with self._write_lock:
+            await self._run_in_pool(lambda: self._write_if_changed(IDENTITY, record))
 
     async def record_bootstrap(self, bootstrap: BootstrapRecord) -> None:
         """`IEtcdDataDirectory.record_bootstrap`."""

@@ -21,6 +21,8 @@ from typing import TypeVar
 from attrs import frozen
 
 from e2d import fields as check
+from e2d.archive.names import ClusterFolder
+from e2d.cluster.etcd_keys import continues
 from e2d.etcd.data.record_store import fields_of, read_record
 from e2d.fields import Fields, InvalidDocument
 from e2d.interfaces import DataDirectoryError
@@ -47,6 +49,9 @@ from e2d.model import (
 
 BOOTSTRAP = "founding"
 """The name of the bootstrap record."""
+
+IDENTITY = "identity"
+"""The name of the record of the cluster's id, lineage and generation."""
 
 JOINING = "joining"
 """The name of the record of the last start that joined a cluster."""
@@ -134,6 +139,23 @@ def read_lineage(e2d_directory: str) -> str | None:
     if bootstrap.proposal is None or not bootstrap.started:
         return None
     return bootstrap.proposal.lineage
+
+
+def read_identity(e2d_directory: str) -> ClusterFolder | None:
+    """`IEtcdDataDirectory.identity`. Blocks."""
+    try:
+        record = read_record(e2d_directory, IDENTITY) or {}
+    except DataDirectoryError:
+        return None
+    return ClusterFolder.parse(str(record.get("folder")))
+
+
+def is_own_folder(data_directory: str, folder: ClusterFolder) -> bool:
+    """Whether the identity on record, if any, allows backups in a folder. Blocks."""
+    own = read_identity(os.path.join(data_directory, "e2d"))
+    if own is None or own.cluster_id != folder.cluster_id:
+        return True
+    return continues((own.lineage, own.generation), (folder.lineage, folder.generation))
 
 
 def read_bootstrap_record(e2d_directory: str) -> BootstrapRecord:

@@ -7,7 +7,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
-from e2d.cluster.etcd_keys import LINEAGE as LINEAGE_KEY
 from e2d.cluster.etcd_keys import PREFIX, SIZE, SizeInForce
 from e2d.cluster.membership.changes import (
     needs_closer_look,
@@ -321,7 +320,6 @@ class UndecodableKeysTests(MembershipTests):
             observation.keys,
             undecodable=frozenset(keys),
             size=None if SIZE in keys else observation.keys.size,
-            lineage=None if LINEAGE_KEY in keys else observation.keys.lineage,
         )
         step = decided(evolve(observation, keys=there))
         assert isinstance(step, Halt), step
@@ -336,18 +334,13 @@ class UndecodableKeysTests(MembershipTests):
         self.assertNotIn("etcdctl", step.remedy)
 
     def test_the_lineage(self) -> None:
-        """No node is invited that could not store the lineage."""
-        step = self.unclear(with_candidate(LACKING, 3), LINEAGE_KEY)
-        self.assertIn("(/.e2d/lineage)", step.reason)
-        self.assertIn("etcdctl del /.e2d/lineage", step.remedy)
-        self.assertNotIn("e2d scale", step.remedy)
-
-    def test_both(self) -> None:
-        """One message names both keys."""
-        step = self.unclear(cluster(3), LINEAGE_KEY, SIZE)
-        self.assertIn("(/.e2d/size, /.e2d/lineage)", step.reason)
-        self.assertIn("e2d scale N", step.remedy)
-        self.assertIn("etcdctl del", step.remedy)
+        """It is written from the disk before a node is invited."""
+        seen = with_candidate(LACKING, 3)
+        assert seen.keys is not None
+        keys = evolve(seen.keys, lineage=None, generation=4)
+        self.assertEqual(
+            decided(evolve(seen, keys=keys)), RecordLineage(LINEAGE, before=(None, 4))
+        )
 
     def test_too_many(self) -> None:
         """Too many keys count as unreadable: some would be missed."""

@@ -1,0 +1,262 @@
+"""Clients delete and overwrite the keys below ``/.e2d/`` of simulated clusters."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from datetime import UTC, datetime
+from typing import Any, TypeVar
+
+from attrs import define, evolve
+
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.names import ClusterFolder
+from e2d.cluster import etcd_keys as keys
+from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
+from e2d.cluster.peers import own_lineage
+from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
+from e2d.interfaces import IEtcdClient, Put
+from e2d.model import ClusterID, MemberID, NodeID, Pause
+from simulation.recovery.run import RecoveryRun
+from simulation.recovery.scenarios import RecoveryScenario
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation.recovery_mutants import changed_parts
+from tests.simulation.trying import some_seeds
+
+_T = TypeVar("_T")
+
+OTHER = "f" * 16
+SETTLED = 40.0
+"""Seconds in which every node has had several turns, and a snapshot was due."""
+
+
+@define
+class Damaged:
+    """A cluster, and the identity that it is to keep."""
+
+    run: RecoveryRun
+    own: ClusterFolder
+
+    @classmethod
+    def restored(cls, run: RecoveryRun) -> Damaged:
+        """A cluster in generation 2: one node has restored it, the others joined."""
+        run.replace(run.form())
+        run.until(lambda: len(run.checks.opened) > 1 and run.is_whole())
+        run.simulation.run(10.0)
+        assert run.store is not None
+        own = run.store.backups()[-1].folder
+        assert own.generation == 2
+        return cls(run, own)
+
+    @property
+    def client(self) -> IEtcdClient:
+        """A user's client."""
+        return self.run.simulation.world.client(self.run.hosts[0].name)
+
+    def done(self, call: Coroutine[Any, Any, _T]) -> _T:
+        """Wait for the answer of etcd."""
+        answers: list[_T] = []
+        Deferred.fromCoroutine(call).addCallback(answers.append)
+        self.run.until(lambda: answers, None)
+        return answers[0]
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Overwrite a key."""
+        self.done(self.client.put(key, value, None))
+
+    def delete_all(self) -> None:
+        """Delete all keys of e2d."""
+        self.done(self.client.delete(keys.PREFIX, keys.RANGE_END))
+
+    def expect(self, what: str, found: object, wanted: object) -> None:
+        """End the run unless they are equal."""
+        if found != wanted:
+            self.run.checks.violated("identity", f"{what}: {found!r}, not {wanted!r}")
+
+    def expect_kept(self) -> None:
+        """The key comes back and stays, all disks agree, and backups go on."""
+        run, own = self.run, self.own
+        assert run.store is not None
+        before = run.store.backups()
+        run.simulation.run(SETTLED)
+        found = self.done(self.client.get(LINEAGE))
+        wanted = encode_lineage(own.lineage, own.generation)
+        self.expect("the key", found and found.value, wanted)
+        self.put(b"user", b"written")
+        run.simulation.run(SETTLED)
+        self.expect("the key later", self.done(self.client.get(LINEAGE)), found)
+        for host in run.hosts:
+            self.expect(host.name, host.machine.mount.disk.identity, own)
+        new = {each.folder for each in run.store.backups() if each not in before}
+        self.expect("a new backup is in its folder", own in new, wanted=True)
+
+    def watch_announcements(self) -> None:
+        """From now on no node may take another lineage for its own."""
+
+        def look() -> None:
+            for host in self.run.hosts:
+                last = host.daemon and host.daemon.loop.last_situation()
+                if last:
+                    found = own_lineage(last.observation)
+                    self.expect(host.name, found, self.own.lineage)
+
+        self.run.simulation.watches.append(look)
+
+
+def overwritten(run: RecoveryRun) -> None:
+    """Each kind of wrong value is replaced, and never believed."""
+    cluster = Damaged.restored(run)
+    cluster.watch_announcements()
+    cluster.delete_all()
+    cluster.expect_kept()
+    for value in (
+        b"nonsense",
+        encode_lineage(OTHER, 7),
+        encode_lineage(cluster.own.lineage, 10**9),
+    ):
+        cluster.put(LINEAGE, value)
+        cluster.expect_kept()
+
+
+def raised(run: RecoveryRun) -> None:
+    """A higher generation is accepted, and is kept from then on."""
+    cluster = Damaged.restored(run)
+    cluster.own = evolve(cluster.own, generation=3)
+    cluster.put(LINEAGE, encode_lineage(cluster.own.lineage, 3))
+    cluster.expect_kept()
+    cluster.delete_all()
+    cluster.expect_kept()
+
+
+def while_stopped(run: RecoveryRun) -> None:
+    """The key changes while no e2d runs; they come back paused."""
+    cluster = Damaged.restored(run)
+    cluster.own = evolve(cluster.own, generation=3)
+    cluster.put(LINEAGE, encode_lineage(cluster.own.lineage, 3))
+    cluster.expect_kept()
+    pause = Pause(until_at=datetime.max.replace(tzinfo=UTC), by="uid 0")
+    for host in run.hosts:
+        run.simulation.kill(host)
+        host.machine.mount.disk.pause = pause
+    cluster.put(LINEAGE, encode_lineage(OTHER))
+    run.switch_on(run.hosts)
+    cluster.expect_kept()
+    for host in run.hosts:
+        host.machine.mount.disk.pause = None
+
+
+def without_records(run: RecoveryRun) -> None:
+    """The key is deleted before an upgrade: the generation is that of the restore."""
+    cluster = Damaged.restored(run)
+    for host in run.hosts:
+        run.simulation.kill(host)
+        host.machine.mount.disk.identity = None
+    cluster.delete_all()
+    run.switch_on(run.hosts)
+    cluster.expect_kept()
+
+
+def disks_disagree(run: RecoveryRun) -> None:
+    """A node that comes with another lineage on record starts no fight."""
+    cluster = Damaged.restored(run)
+    host = run.random.choice(run.hosts)
+    run.simulation.kill(host)
+    cluster.put(LINEAGE, encode_lineage(OTHER))
+    run.simulation.run(10.0)
+    host.machine.mount.disk.identity = evolve(cluster.own, lineage=OTHER)
+    run.switch_on([host])
+    cluster.expect_kept()
+
+
+def mirrored(run: RecoveryRun) -> None:
+    """All keys get the values of another cluster."""
+    cluster = Damaged.restored(run)
+    cluster.watch_announcements()
+    stranger = MemberID(0xABC)
+    snapshot = keys.LastSnapshot(
+        name=f"{OTHER}/000002-{1:016x}/x",
+        revision=10**12,
+        taken_at=datetime(2999, 1, 1, tzinfo=UTC),
+        stored_bytes=1,
+        state="x",
+        seconds=10**6,
+    )
+    values = {
+        LINEAGE: encode_lineage(OTHER, 2),
+        keys.PUT_BACK: keys.encode_put_back(ClusterID(1), OTHER),
+        keys.SIZE: keys.encode_size(keys.SizeInForce(size=5, configured=5)),
+        keys.RESTORED: b'{"cluster": "1", "from": "survivors"}',
+        keys.SNAPSHOT: keys.encode_snapshot(snapshot),
+        keys.CHANGE: keys.encode_change(NodeID("a" * 16), "add a member"),
+        RESTART: encode_restart(RestartRecord(generation=2, holder=stranger)),
+        keys.leaving_key(stranger): b"",
+        keys.removal_request_key(stranger): b"{}",
+        keys.departed_key(NodeID("a" * 16)): b"",
+    }
+    cluster.done(cluster.client.transact([], [Put(*e) for e in values.items()], []))
+    cluster.expect_kept()
+    cluster.delete_all()
+    cluster.expect_kept()
+
+
+class IdentityTests(SynchronousTestCase):
+    """A cluster keeps its lineage, its generation and its backups."""
+
+    def holds(self, story: Callable[[RecoveryRun], None]) -> None:
+        """No invariant is violated."""
+        for seed in some_seeds(1, 10):
+            RecoveryScenario(story).run(seed)
+
+    def test_overwritten(self) -> None:
+        """See `overwritten`."""
+        self.holds(overwritten)
+
+    def test_raised(self) -> None:
+        """See `raised`."""
+        self.holds(raised)
+
+    def test_while_stopped(self) -> None:
+        """See `while_stopped`."""
+        self.holds(while_stopped)
+
+    def test_without_records(self) -> None:
+        """See `without_records`."""
+        self.holds(without_records)
+
+    def test_disks_disagree(self) -> None:
+        """See `disks_disagree`."""
+        self.holds(disks_disagree)
+
+    def test_mirrored(self) -> None:
+        """See `mirrored`."""
+        self.holds(mirrored)
+
+
+class IdentityMutantTests(SynchronousTestCase):
+    """The stories notice a rule that is left out."""
+
+    def caught(
+        self, story: Callable[[RecoveryRun], None], module: str, old: str, new: str
+    ) -> None:
+        """The story fails with the edit."""
+        parts = changed_parts(old, ((module, old, new),))
+        scenario = RecoveryScenario(story, parts=parts)
+        violation = self.assertRaises(PropertyViolated, scenario.run, 1)
+        self.assertEqual(violation.property, "identity")
+
+    def test_key_is_believed(self) -> None:
+        """The disk does not count."""
+        self.caught(
+            overwritten, "convergence.observe", "believed_keys(keys, own)", "keys"
+        )
+
+    def test_record_is_not_read(self) -> None:
+        """Only the memory of the process counts."""
+        old = " or await self._directory.identity()"
+        self.caught(while_stopped, "convergence.observe", old, "")
+
+    def test_nobody_gives_way(self) -> None:
+        """Nodes whose disks disagree overwrite each other for ever."""
+        old = "keys.lineage not in {None, step.lineage}"
+        self.caught(disks_disagree, "convergence.membership_changes", old, "False")
