@@ -43,8 +43,11 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import PackingStage, SnapshotPacker, gzip, zstd
 from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
 from e2d.cluster.etcd_keys import (
+    DRILL,
+    LINEAGE,
     PREFIX,
     RANGE_END,
+    SIZE,
     SNAPSHOT,
     LastSnapshot,
     encode_snapshot,
@@ -244,8 +247,12 @@ class SnapshotTaker:
         page = await self._client.page(PREFIX, RANGE_END, _MAX_KEYS, None)
         # Read these after the linearizable read, when this member is up to date.
         members = await self._client.members_serializable()
-        recorded = [each for each in page.items if each.key == SNAPSHOT]
-        keys = read_keys((item.key, item.value) for item in page.items)
+        items = list(page.items)
+        if page.next_key is not None:  # other keys must not hide these
+            for key in (DRILL, LINEAGE, SIZE, SNAPSHOT):
+                items += (await self._client.page(key, b"", 1, page.revision)).items
+        recorded = [each for each in items if each.key == SNAPSHOT]
+        keys = read_keys((item.key, item.value) for item in items)
         recorded_at, unfound = recorded[0].mod_revision if recorded else 0, None
         if (own := self._unrecorded) is not None and recorded_at <= own.recorded_at:
             keys, unfound = evolve(keys, snapshot=own.taken.record), own.unfound

@@ -91,6 +91,7 @@ def make_backups(
         run_in_pool=_at_once,
         wall_clock=daemon.wall_clock,
         nonce=nonce,
+        is_own=lambda folder: machine.mount.disk.is_own_folder(folder),  # noqa: PLW0108 - the disk may change
     )
     heartbeats = HeartbeatService(
         clock=clock,

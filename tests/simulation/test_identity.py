@@ -21,6 +21,7 @@ from e2d.model import ClusterID, MemberID, NodeID, Pause
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
+from tests.harness.clusters import long
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import some_seeds
 
@@ -89,7 +90,11 @@ class Damaged:
         for host in run.hosts:
             self.expect(host.name, host.machine.mount.disk.identity, own)
         new = {each.folder for each in run.store.backups() if each not in before}
-        self.expect("a new backup is in its folder", own in new, wanted=True)
+        self.expect("the folders of new backups", new, {own})
+        lineages = {
+            name.partition("/")[0] for name in run.store.listing() if "/" in name
+        }
+        self.expect("the lineages in the store", lineages, {own.lineage})
 
     def watch_announcements(self) -> None:
         """From now on no node may take another lineage for its own."""
@@ -113,6 +118,7 @@ def overwritten(run: RecoveryRun) -> None:
     for value in (
         b"nonsense",
         encode_lineage(OTHER, 7),
+        encode_lineage(cluster.own.lineage, 1),
         encode_lineage(cluster.own.lineage, 10**9),
     ):
         cluster.put(LINEAGE, value)
@@ -200,6 +206,17 @@ def mirrored(run: RecoveryRun) -> None:
     cluster.expect_kept()
 
 
+def crowded(run: RecoveryRun) -> None:
+    """More keys than e2d reads come before the lineage."""
+    cluster = Damaged.restored(run)
+    puts = [Put(b"/.e2d/a%d" % number, b"") for number in range(8100)]
+    for first in range(0, len(puts), 100):
+        cluster.done(cluster.client.transact([], puts[first : first + 100], []))
+    cluster.put(LINEAGE, encode_lineage(OTHER))
+    cluster.expect_kept()
+    cluster.delete_all()
+
+
 class IdentityTests(SynchronousTestCase):
     """A cluster keeps its lineage, its generation and its backups."""
 
@@ -227,6 +244,11 @@ class IdentityTests(SynchronousTestCase):
     def test_disks_disagree(self) -> None:
         """See `disks_disagree`."""
         self.holds(disks_disagree)
+
+    @long
+    def test_crowded(self) -> None:
+        """See `crowded`."""
+        RecoveryScenario(crowded).run(0)
 
     def test_mirrored(self) -> None:
         """See `mirrored`."""

@@ -11,7 +11,14 @@ from e2d.etcd.data.records import read_identity
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, POLL, long
 from tests.harness.releases import install
-from tests.harness.restores import RestoreTestCase, await_code, lose, save, start
+from tests.harness.restores import (
+    RestoreTestCase,
+    await_code,
+    command,
+    lose,
+    save,
+    start,
+)
 from tests.harness.watching import until
 
 KEY = "/.e2d/lineage"
@@ -61,6 +68,8 @@ class IdentityTests(RestoreTestCase):
         for each in nodes:
             each.kill()
         first.ctl("put", KEY, FOREIGN)
+        refused = command(first, "snapshot", "save", code=1)
+        self.assertIn("overwritten", refused.err)
         start(*nodes[:2])
         self.assertEqual(await_identity(first, 2), own)
         old.start()
