@@ -196,7 +196,7 @@ def _snapshots(report: Report) -> Iterator[Metric]:
         if own.restore_seconds is not None:
             yield _gauge(
                 "e2d_restore_estimate_seconds",
-                "About how long a restore from the store would take.",
+                "About how long a restore from the store would take, with its waits.",
                 own.restore_seconds,
             )
     if last is not None:

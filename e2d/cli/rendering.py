@@ -8,14 +8,13 @@ the age of the backup. Details that an operator seldom needs come last.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from math import ceil
 
 from e2d.cli.database_rows import database_rows
 from e2d.cli.member_table import member_rows
 from e2d.cli.ring_summary import ring_lines
 from e2d.cli.text import Line, Tone, section
 from e2d.cluster.wording import duration_text
-from e2d.status.document import Cluster, Drill, Status
+from e2d.status.document import Cluster, Drill, Snapshots, Status
 from e2d.status.headline import (
     CHILD_WORDS,
     headline,
@@ -31,6 +30,7 @@ from e2d.status.sentences import (
     LOOP_REMEDY,
     TRANSIENT_STATES,
     job_row,
+    loss_phrases,
     member_remedies,
     pause_rows,
     recovery_rows,
@@ -140,8 +140,10 @@ def _snapshots(status: Status) -> list[str]:
     if snapshots is None:
         return ["this node takes none: snapshot.file is not set"]
     newest = snapshots.newest
-    words = "none yet" if status.ready else "age not known while etcd does not serve"
-    if newest is not None:
+    words = "none yet" if status.ready else "age not known on this node"
+    if not status.ready and (age := snapshots.stored_age_seconds) is not None:
+        words = f"the newest change in the store is {duration_text(age)} old"
+    elif newest is not None:
         words = (
             f"newest {duration_text(newest.age_seconds)} old, revision"
             f" {newest.revision}, {format_size(newest.stored_bytes)}"
@@ -156,16 +158,14 @@ def _snapshots(status: Status) -> list[str]:
         words,
         *_changes(snapshots.changes),
         *_drill(snapshots.drill),
-        *_total_loss(snapshots.loss_seconds, snapshots.restore_seconds),
+        *_total_loss(snapshots),
     ]
 
 
-def _total_loss(loss: float | None, restore: float | None) -> list[str]:
-    if loss is None or restore is None:
-        return []
-    lost = f"up to {duration_text(ceil(loss))} of writes" if loss else "no writes"
-    takes = duration_text(restore)
-    return [f"a total loss would cost {lost}; a restore would take about {takes}"]
+def _total_loss(snapshots: Snapshots) -> list[str]:
+    if (phrases := loss_phrases(snapshots)) is None:
+        return [snapshots.no_promise] if snapshots.no_promise else []
+    return ["a total loss would cost {}; a restore would take {}".format(*phrases)]
 
 
 def _changes(changes: ChangeLogReport | None) -> list[str]:

@@ -10,12 +10,20 @@ and through an election. Two writers at once do no harm.
 
 from __future__ import annotations
 
+from datetime import datetime
+
+from attrs import evolve
+
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.observation import Observation
+from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
 from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.recovery.restoring import CLAIM_SECONDS
+from e2d.cluster.recovery.two_clusters import other_cluster
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import should_take_snapshots, unsaved_for
-from e2d.model import Serving
+from e2d.cluster.snapshots import own_snapshot, should_take_snapshots, unsaved_for
+from e2d.model import GossipState, Serving
+from e2d.model.peer_state import LossCost
 
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log works."""
@@ -26,10 +34,18 @@ STUCK_SECONDS = 600.0
 ELECTION_SECONDS = 15.0
 """For how long a writer goes on without quorum."""
 
+NEWS_SECONDS = 10.0
+"""How long it may take to hear that another node has fallen behind, or has died."""
+
+HEARTBEAT_SECONDS = 60.0
+"""The longest time between two heartbeats."""
+
 RESTORE_START_SECONDS = 3.0
 _RESTORE_BYTES_PER_SECOND = 60e6
 _RESTORE_REVISIONS_PER_SECOND = 50_000
 """A restore from a directory on two cores: see docs/benchmarks.rst."""
+
+_NONE_YET = "this cluster has no snapshot yet"
 
 
 def snapshot_interval(situation: Situation) -> float:
@@ -43,7 +59,8 @@ def snapshot_interval(situation: Situation) -> float:
     lags = [_own_lag(situation.observation), *other_writers(situation).values()]
     is_stuck = min(filter(None, lags), default=0) > STUCK_SECONDS
     policy = situation.policy
-    is_rare = policy.rare_snapshots and None not in logs and not is_stuck
+    is_known = all(each and each.is_on for each in logs)
+    is_rare = policy.rare_snapshots and is_known and not is_stuck
     return RARE_INTERVAL if is_rare else policy.snapshot_interval
 
 
@@ -81,21 +98,53 @@ def _own_lag(observation: Observation) -> int | None:
     return None if log is None else log.lag_seconds
 
 
-def seconds_at_risk(situation: Situation, own_lag: float | None) -> float | None:
+def total_loss(
+    situation: Situation, own: LossCost, *, now_at: datetime, tick: float
+) -> LossCost:
     """
-    At most how many seconds of writes a total loss would cost; None without quorum.
+    What the loss of all machines would cost. All forms of the status show this.
 
-    :param own_lag: of the log; None unless this node writes it.
+    :param own: what this node knows at first hand. Its loss is the lag of its log.
+    :param tick: seconds between two segments. The lag of an idle log leaves one out.
     """
-    observation = situation.observation
-    if observation.keys is None or observation.status is None:
-        return None
-    lags = other_writers(situation).values() if own_lag is None else [own_lag]
-    # The loop's figures are seconds old, so only a writer can tell that all is stored.
-    unsaved = unsaved_for(observation)
-    if unsaved < 0:  # this node's clock is behind that of the snapshot
-        return min(lags, default=None)
-    return min([*lags, unsaved] if unsaved else lags, default=0.0)
+    seen = situation.observation
+    delay = NEWS_SECONDS + max(0.0, (now_at - seen.now_at).total_seconds())
+    lags, users = [own.loss_seconds], [own.users_unsaved_seconds]
+    reasons = [own.unrestorable]
+    for each in situation.peers:
+        if each.alive and each.state and (log := each.state.change_log):
+            users.append(log.users_seconds and log.users_seconds + delay)
+            reasons.append(log.unrestorable)
+            if each.gossip_state is GossipState.ALIVE:  # a suspect may have died
+                lags.append(log.lag_seconds and log.lag_seconds + delay)
+    users_seconds = max((each for each in users if each is not None), default=None)
+    unrestorable = next(filter(None, reasons), None)
+    cost = LossCost(users_unsaved_seconds=users_seconds, unrestorable=unrestorable)
+    no_promise = _no_promise(situation, unrestorable)
+    if no_promise or own_snapshot(seen) is None:
+        return evolve(cost, no_promise=no_promise)
+    bounds = [each + tick for each in lags if each is not None]
+    if (unsaved := unsaved_for(seen)) >= 0:  # else this node's clock is behind
+        bounds.append(unsaved + delay)
+    loss = max(min(bounds), users_seconds or 0) if bounds else None
+    return _with_wait(evolve(cost, loss_seconds=loss), situation)
+
+
+def _no_promise(situation: Situation, unrestorable: str | None) -> str | None:
+    seen, store = situation.observation, situation.recovery.store
+    last, doubt = own_snapshot(seen), store.doubt
+    if last is not None and store.unlisted is not None:
+        ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
+        if seen.now - store.asked_at > ended:
+            doubt = None  # the store was listed before it had that snapshot
+    if other_cluster(situation) is not None:
+        doubt = "two clusters use the snapshot store"
+    if last is None and seen.keys and seen.status and doubt is None:
+        if seen.keys.snapshot is not None:
+            return f"a total loss would cost all changes since the restore: {_NONE_YET}"
+        doubt = _NONE_YET
+    why = unrestorable or doubt
+    return why and f"a total loss would not be restored automatically: {why}"
 
 
 def expected_restore_seconds(database_bytes: int, revisions: int) -> float:
@@ -107,19 +156,20 @@ def expected_restore_seconds(database_bytes: int, revisions: int) -> float:
     )
 
 
-def restore_estimate(situation: Situation) -> float | None:
-    """
-    Seconds from the decision to restore until the first write, by the last drill.
-
-    :return: None without quorum, or without a snapshot.
-    """
-    keys, status = situation.observation.keys, situation.observation.status
-    if keys is None or keys.snapshot is None or status is None:
-        return None
-    last = keys.snapshot
-    # A restored cluster inherits the record, and has skipped a billion revisions.
-    is_own = last.name.startswith(f"{keys.lineage}/{keys.generation:06d}-")
-    logged = is_own and log_is_written(situation)
-    revisions = max(0, status.revision - last.revision) if logged else 0
-    percent = (keys.drill and keys.drill.time_percent) or 100
-    return expected_restore_seconds(status.db_size_bytes, revisions) * percent / 100
+def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
+    """Add the time until the first write on new machines, by the last drill."""
+    seen, policy = situation.observation, situation.policy
+    keys, status, last = seen.keys, seen.status, own_snapshot(seen)
+    assert keys and status and last
+    revisions = status.revision - last.revision if log_is_written(situation) else 0
+    work = expected_restore_seconds(status.db_size_bytes, max(0, revisions))
+    work *= ((keys.drill and keys.drill.time_percent) or 100) / 100
+    # These waits run side by side: see `e2d.cluster.recovery.fencing`.
+    watch = WATCHED_INTERVALS * min(policy.snapshot_interval, HEARTBEAT_SECONDS)
+    listening = policy.listen_patience if policy.discovery_keys else 0.0
+    silence = 0.0 if seen.instances.placements else policy.recovery_after or 0.0
+    here = listening if seen.unreached_seeds else 0.0
+    if situation.membership is None or len(situation.membership.voters) == 1:
+        here = max(here, watch) + CLAIM_SECONDS
+    moved = work + max(watch, listening, silence) + CLAIM_SECONDS
+    return evolve(cost, restore_seconds=work + here, restore_elsewhere_seconds=moved)

@@ -143,22 +143,27 @@ def snapshots_are_late(observation: Observation, interval: float) -> str | None:
     age = unsaved_for(observation)
     if age <= _patience(observation, interval):
         return None
-    if _last(observation) is None:
+    if own_snapshot(observation) is None:
         return f"there is no snapshot of this cluster yet: {_SEE}"
     old = f"the newest snapshot is {duration_text(age)} old"
     return f"{old}, and etcd has changed since: {_SEE}"
 
 
-def _last(observation: Observation) -> LastSnapshot | None:
-    return None if observation.keys is None else observation.keys.snapshot
+def own_snapshot(observation: Observation) -> LastSnapshot | None:
+    """The newest one, unless it is not known or a restore has inherited its record."""
+    keys, status = observation.keys, observation.status
+    if keys is None or keys.snapshot is None or status is None:
+        return None
+    folder = f"{keys.lineage}/{keys.generation:06d}-{status.cluster_id:016x}/"
+    return keys.snapshot if keys.snapshot.name.startswith(folder) else None
 
 
 def unsaved_for(observation: Observation) -> float:
     """For how many seconds at most there have been changes without a snapshot."""
-    status, child, last = observation.status, observation.child, _last(observation)
+    status, child = observation.status, observation.child
     if observation.keys is None or status is None:
         return 0.0
-    if last is None:
+    if (last := own_snapshot(observation)) is None:
         return observation.now - child.since if isinstance(child, Serving) else 0.0
     if status.revision <= last.revision + 1 + observation.keys.drill_writes:
         return 0.0  # the record of the snapshot is a write itself
@@ -167,6 +172,6 @@ def unsaved_for(observation: Observation) -> float:
 
 def _patience(observation: Observation, interval: float) -> float:
     """Seconds without a snapshot after which something is wrong."""
-    last = _last(observation)
+    last = own_snapshot(observation)
     lasts = 0 if last is None else last.seconds
     return max(_LATE_SECONDS, _LATE_INTERVALS * interval, _LATE_DURATIONS * lasts)

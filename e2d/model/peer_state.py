@@ -80,30 +80,62 @@ class VoterList:
     voters: tuple[Voter, ...]
 
 
+@frozen(kw_only=True)
+class LossCost:
+    """
+    What the loss of all machines would cost. A figure that is not known is None.
+
+    :param loss_seconds: at most how many seconds of changes it would cost.
+    :param users_unsaved_seconds: for how long a change of users, roles or
+        authentication may have been without a snapshot; None if there is none.
+    :param restore_seconds: about how long the restore would take, with its waits.
+    :param restore_elsewhere_seconds: the same if the new machines have other addresses.
+    :param unrestorable: why the configured keys do not open the newest backup.
+    :param no_promise: what would happen instead, and why; there are no figures then.
+    """
+
+    loss_seconds: float | None = None
+    users_unsaved_seconds: float | None = None
+    restore_seconds: float | None = None
+    restore_elsewhere_seconds: float | None = None
+    unrestorable: str | None = None
+    no_promise: str | None = None
+
+
 @frozen
 class ChangeLogState:
     """
-    What a node with the change log switched on tells the others.
+    What a node tells the others about the change log, and what the backups lack.
 
     :param lag_seconds: at most how far the log is behind, rounded up so that it changes
         rarely; None unless this node writes it.
+    :param users_seconds: as in `LossCost`; likewise ``unrestorable``.
+    :param is_on: False if the log is switched off. An older e2d ignores such a state.
     """
 
     lag_seconds: int | None = None
+    users_seconds: int | None = None
+    unrestorable: str | None = None
+    is_on: bool = True
 
     def values(self) -> list[object]:
         """The state as it is sent."""
-        return [self.lag_seconds]
+        lacks = [self.users_seconds, self.unrestorable and self.unrestorable[:200]]
+        first = self.lag_seconds if self.is_on else "off"
+        return [first, *(lacks if any(lacks) else ())]
 
     @classmethod
     def from_values(cls, values: object) -> ChangeLogState | None:
         """None if they are not understood: such a node counts as an older one."""
-        match values:
-            case [None, *_]:
-                return cls()
-            case [int(lag), *_] if 0 <= lag <= 2**32:
-                return cls(lag)
-        return None
+        if not isinstance(values, list) or not values:
+            return None
+        first, users, why = [*values, None, None][:3]
+        lag, users = (
+            each if isinstance(each, int) and 0 <= each <= 2**32 else None
+            for each in (first, users)
+        )
+        why = why if isinstance(why, str) and why.isprintable() else None
+        return cls(lag, users, why, first != "off") if first in (lag, "off") else None
 
 
 @frozen(kw_only=True)

@@ -28,6 +28,7 @@ from e2d.model import (
     Pause,
     Voter,
 )
+from e2d.model.peer_state import LossCost
 from e2d.model.summary import NodeSummary
 from e2d.status.events import Event
 from e2d.status.ring_report import RingReport
@@ -213,7 +214,7 @@ class ChangeLogReport:
 
 
 @frozen(kw_only=True)
-class SnapshotReport:
+class SnapshotReport(LossCost):
     """
     What this node does about the cluster's snapshots.
 
@@ -228,12 +229,8 @@ class SnapshotReport:
     :param prune_problem: why old ones were not removed; None also if the store is set
         up to keep them all.
     :param blind: whether they are encrypted with a key that this node doesn't have.
-    :param users_unsaved_seconds: for how long a change of users, roles or
-        authentication may have been without a snapshot; None if there is none.
-    :param unrestorable: why the configured keys do not open the newest backup.
     :param changes: None: the change log is switched off.
-    :param loss_seconds: at most how many seconds of writes a total loss would cost.
-    :param restore_seconds: about how long the restore would take.
+    :param stored_age_seconds: of the newest change that the store had at the last look.
     :param drill: None: drills are switched off.
     """
 
@@ -246,11 +243,8 @@ class SnapshotReport:
     last_seconds: float | None = None
     prune_problem: str | None = None
     blind: bool = False
-    users_unsaved_seconds: float | None = None
-    unrestorable: str | None = None
     changes: ChangeLogReport | None = None
-    loss_seconds: float | None = None
-    restore_seconds: float | None = None
+    stored_age_seconds: float | None = None
     drill: DrillReport | None = None
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from math import ceil
 
 from e2d.cluster.wording import duration_text
 from e2d.model import Alarm
-from e2d.status.document import Cluster, Paused, Status
+from e2d.status.document import Cluster, Paused, Snapshots, Status
 from e2d.status.headline import lacks_voters, voters_down
 from e2d.status.json_form import to_json
 from e2d.status.report import JobReport, RestartReport, SpaceReport
@@ -103,6 +104,20 @@ def _roughly(seconds: float) -> str:
         if seconds >= 2 * unit:
             return f"about {duration_text(round(seconds / unit) * unit)}"
     return "less than 2 m"
+
+
+def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
+    """What a total loss would cost, and how long the restore takes; None: not known."""
+    loss, restore = cost.loss_seconds, cost.restore_seconds
+    if loss is None or restore is None:
+        return None
+    lost = f"up to {duration_text(ceil(loss))} of writes" if loss else "no writes"
+    if cost.users_unsaved_seconds is not None:
+        lost += ", and changes of users, roles or authentication that are not saved yet"
+    takes = f"about {duration_text(restore)}"
+    if (elsewhere := cost.restore_elsewhere_seconds or 0) > restore:
+        takes += f" ({duration_text(elsewhere)} at other addresses)"
+    return lost, takes
 
 
 def recovery_rows(status: Status) -> list[str]:

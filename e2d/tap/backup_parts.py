@@ -3,30 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from datetime import datetime
 
-from attrs import evolve, frozen
+from attrs import asdict, evolve, frozen
 
-from e2d.cluster.change_log import (
-    other_writers,
-    restore_estimate,
-    seconds_at_risk,
-    snapshot_interval,
-)
+from e2d.cluster.change_log import other_writers, snapshot_interval, total_loss
 from e2d.cluster.drills import drill_warnings
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import snapshots_are_late, unsaved_for
-from e2d.interfaces import (
-    Command,
-    ILoop,
-)
+from e2d.cluster.snapshots import own_snapshot, snapshots_are_late, unsaved_for
+from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.waiting import LogWait
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
-from e2d.snapshots.heartbeats import (
-    HeartbeatService,
-)
+from e2d.snapshots.heartbeats import HeartbeatService
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.timeline import TimelineReader
@@ -39,6 +30,10 @@ _CANNOT_RESTORE = (
     "snapshots are encrypted to public keys only, so this node cannot read them: a"
     " restore needs the private key (--key)"
 )
+_GAPS = (
+    "the change log keeps having gaps ({} so far), probably because something compacts"
+    " etcd at its current revision: stop that job, or let it compact an older revision"
+)
 
 
 @frozen
@@ -47,6 +42,7 @@ class BackupParts(Feature):
     Snapshots, heartbeats, retention and drills.
 
     :param reconnect: has the store read its credentials again.
+    :param tick: seconds between two segments of the change log.
     """
 
     store_check: StoreCheck
@@ -60,14 +56,22 @@ class BackupParts(Feature):
     _drills: DrillService
     _changes: ChangeLogService | None = None
     _takes_snapshots: Callable[[], bool] = bool
+    _tick: float = 1.0
 
     def store_fails(self) -> bool:
         """Whether the last heartbeat could not be written."""
         return self._heartbeats.problem is not None
 
     def change_log(self) -> ChangeLogState | None:
-        """What the other nodes hear of it; None if it is switched off."""
-        return None if self._changes is None else self._changes.state()
+        """What the other nodes hear; None if there is no log, and nothing to tell."""
+        own, off = self.snapshots.report(), ChangeLogState(is_on=False)
+        users = own.users_unsaved_seconds
+        state = evolve(
+            off if self._changes is None else self._changes.state(),
+            users_seconds=None if users is None else int(users) + 1,
+            unrestorable=own.unrestorable,
+        )
+        return None if state == off else state
 
     def report(self, report: Report) -> Report:
         """Add snapshots and drills."""
@@ -76,34 +80,33 @@ class BackupParts(Feature):
             self.snapshots.report(), changes=changes, drill=self._drills.report()
         )
         if (situation := self._loop.last_situation()) is not None:
-            own = self._with_cluster(own, situation)
+            own = self._with_cluster(own, situation, report.at)
+            if (seen := situation.observation).keys and seen.status:
+                report = evolve(report, last_snapshot=own_snapshot(seen))
         return evolve(report, snapshots=own)
 
     def _with_cluster(
-        self, own: SnapshotReport, situation: Situation
+        self, own: SnapshotReport, situation: Situation, now_at: datetime
     ) -> SnapshotReport:
         """Add what depends on the other nodes, and on etcd."""
         changes, observation = own.changes, situation.observation
+        lag = None if changes is None else changes.lag_seconds
         if changes is not None and self._changes and self._changes.is_writing:
-            lag = changes.lag_seconds
-            changes = evolve(
-                changes,
-                writer=observation.local_name,
-                # Until the store has answered, only the last snapshot counts.
-                lag_seconds=unsaved_for(observation) if lag is None else lag,
-            )
+            # Until the store has answered, only the last snapshot counts.
+            behind = unsaved_for(observation) if lag is None else lag
+            changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
         elif changes is not None:
-            changes = evolve(
-                changes, writer=min(other_writers(situation), default=None)
-            )
+            writer = min(other_writers(situation), default=None)
+            changes = evolve(changes, writer=writer)
+        known = evolve(own, loss_seconds=lag)
+        newest = situation.recovery.store.newest
+        stored_at = None if newest is None else newest.taken_at
         return evolve(
             own,
             changes=changes,
             interval=snapshot_interval(situation),
-            loss_seconds=seconds_at_risk(
-                situation, changes.lag_seconds if changes else None
-            ),
-            restore_seconds=restore_estimate(situation),
+            stored_age_seconds=stored_at and (now_at - stored_at).total_seconds(),
+            **asdict(total_loss(situation, known, now_at=now_at, tick=self._tick)),
         )
 
     def warnings(self) -> Iterator[StatusWarning]:
@@ -119,6 +122,8 @@ class BackupParts(Feature):
         if (why := changes.merge_problem) is not None:
             text = f"the objects of the change log were not merged: {why}"
             yield StatusWarning(WarningCode.RETENTION, text)
+        if (gaps := changes.gaps or 0) > 1:
+            yield StatusWarning(WarningCode.RETENTION, _GAPS.format(gaps))
         if drill is not None:
             yield from coded(WarningCode.DRILL, *drill_warnings(drill.record))
 
@@ -136,6 +141,8 @@ class BackupParts(Feature):
         )
 
     def _backup_problems(self, own: SnapshotReport) -> Iterator[str | None]:
+        if own.unrestorable is not None:
+            yield f"the newest backup cannot be restored: {own.unrestorable}"
         if own.problem is not None:
             yield f"no snapshot was taken: {own.problem}"
             return

@@ -97,6 +97,35 @@ class StatusTests(SynchronousTestCase):
             shown(evolve(failed_report(), snapshots=snapshots)),
         )
 
+    def test_age_from_the_store(self) -> None:
+        """While etcd does not serve, the store tells the age."""
+        snapshots = evolve(full_report().snapshots, stored_age_seconds=90)
+        self.assertIn(
+            "snapshots the newest change in the store is 1 m 30 s old",
+            shown(evolve(failed_report(), snapshots=snapshots)),
+        )
+
+    def test_total_loss(self) -> None:
+        """The line has unsaved users and both waits, or else why it has no figures."""
+
+        def said(**cost):
+            report = full_report()
+            text = shown(evolve(report, snapshots=evolve(report.snapshots, **cost)))
+            return " ".join(text.split())
+
+        self.assertIn(
+            "would cost up to 7 s of writes, and changes of users, roles or"
+            " authentication that are not saved yet; a restore would take about 3 s"
+            " (3 m 11 s at other addresses)",
+            said(
+                loss_seconds=7,
+                users_unsaved_seconds=7,
+                restore_seconds=3,
+                restore_elsewhere_seconds=191,
+            ),
+        )
+        self.assertIn("a total loss is final", said(no_promise="a total loss is final"))
+
     def test_backups_fail(self) -> None:
         """The row says so before the age of the last one that worked."""
         report = full_report()

@@ -1,20 +1,32 @@
 """Tests of `e2d.cluster.change_log`, as node 1 sees the cluster."""
 
+from datetime import timedelta
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.change_log import (
-    restore_estimate,
-    seconds_at_risk,
+    HEARTBEAT_SECONDS,
     should_write_log,
     snapshot_interval,
+    total_loss,
 )
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.cluster.situation import Situation
-from e2d.model import Absent, ChangeLogState, GossipState
-from tests.cluster.builders import NOW, THREE, cluster, with_gossip_state
+from e2d.model import (
+    Absent,
+    ChangeLogState,
+    ClusterID,
+    GossipState,
+    StoreAnswer,
+    StoredCluster,
+    StoreState,
+)
+from e2d.model.peer_state import LossCost
+from e2d.snapshots.heartbeats import MAX_INTERVAL_SECONDS
+from tests.cluster.builders import LINEAGE, NOON, NOW, THREE, cluster, with_gossip_state
 from tests.cluster.test_snapshots import saved_before, with_stores
 
 WELL = cluster()
@@ -46,6 +58,11 @@ class IntervalTests(SynchronousTestCase):
         down = with_gossip_state(WELL, 3, GossipState.DEAD)
         self.assertEqual(snapshot_interval(seeing(down, READY, third=None)), 60)
         self.assertEqual(snapshot_interval(seeing(WELL, None)), 60)
+
+    def test_switched_off(self) -> None:
+        """A node without a log may have something else to tell."""
+        off = ChangeLogState(users_seconds=3, is_on=False)
+        self.assertEqual(snapshot_interval(seeing(WELL, READY, third=off)), 60)
 
     def test_stuck(self) -> None:
         """A minute if the log is far behind, so that another node soon takes over."""
@@ -95,42 +112,154 @@ class WriterTests(SynchronousTestCase):
         )
 
 
-class TotalLossTests(SynchronousTestCase):
-    """`seconds_at_risk` and `restore_estimate`."""
+OLD = saved_before(WELL, 1800)
+NOT_RESTORED = "a total loss would not be restored automatically: "
 
-    def test_at_risk(self) -> None:
-        """The writer's lag, or else the age of the snapshot."""
-        old = saved_before(WELL, 1800)
-        self.assertEqual(seconds_at_risk(seeing(old, WRITES), 0.4), 0.4)
-        self.assertEqual(seconds_at_risk(seeing(old, READY, WRITES), None), 2)
-        self.assertEqual(seconds_at_risk(seeing(old, READY), None), 1800)
+
+def cost(situation, later=0, **own):
+    """What it says so many seconds after the turn."""
+    now_at = NOON + timedelta(seconds=later)
+    return total_loss(situation, LossCost(**own), now_at=now_at, tick=1.0)
+
+
+def doubting(observation, age=0, **more):
+    """With a look at the store that is so old, and found nothing to restore."""
+    answer = StoreAnswer(StoreState.HOLDS, doubt="why", asked_at=NOW - age, **more)
+    return seeing(evolve(observation, store=answer), READY, WRITES)
+
+
+class LossTests(SynchronousTestCase):
+    """The seconds of changes in `total_loss`."""
+
+    def test_writer(self) -> None:
+        """Its lag, and the tick that an idle log leaves out."""
+        self.assertEqual(cost(seeing(OLD, WRITES), loss_seconds=0).loss_seconds, 1)
+        self.assertEqual(cost(seeing(OLD, WRITES), loss_seconds=0.5).loss_seconds, 1.5)
+
+    def test_other_node(self) -> None:
+        """The writer may have died since it spoke, and the turn ages too."""
+        heard = seeing(OLD, READY, WRITES)
+        self.assertEqual([cost(heard, s).loss_seconds for s in (0, 4)], [13, 17])
+
+    def test_writer_suspected(self) -> None:
+        """Only the snapshot counts then."""
+        suspected = with_gossip_state(OLD, 2, GossipState.SUSPECT)
+        self.assertEqual(cost(seeing(suspected, READY, WRITES)).loss_seconds, 1810)
 
     def test_clock_behind(self) -> None:
         """A snapshot from the future says nothing about the loss."""
-        future = saved_before(WELL, -300)
-        self.assertEqual(seconds_at_risk(seeing(future, WRITES), 240), 240)
-        self.assertIsNone(seconds_at_risk(seeing(future, READY), None))
+        future = seeing(saved_before(WELL, -300), READY)
+        self.assertEqual(cost(future, loss_seconds=240).loss_seconds, 241)
+        self.assertIsNone(cost(future).loss_seconds)
 
     def test_unchanged(self) -> None:
-        """Without the log, an idle cluster loses nothing."""
+        """Without the log, an idle cluster loses what came since the last turn."""
         idle = saved_before(WELL, 1800, revision=11)
-        self.assertEqual(seconds_at_risk(seeing(idle, None), None), 0)
+        self.assertEqual(cost(seeing(idle, None), 3).loss_seconds, 13)
 
-    def test_estimate(self) -> None:
+    def test_users(self) -> None:
+        """Their unsaved change counts, here and on the other nodes."""
+        here = cost(seeing(OLD, WRITES), loss_seconds=0.5, users_unsaved_seconds=7)
+        there = cost(seeing(OLD, READY, ChangeLogState(2, users_seconds=7)))
+        self.assertEqual((here.loss_seconds, here.users_unsaved_seconds), (7, 7))
+        self.assertEqual((there.loss_seconds, there.users_unsaved_seconds), (17, 17))
+
+    def test_no_quorum(self) -> None:
+        """Nothing is known."""
+        self.assertEqual(cost(seeing(evolve(OLD, keys=None), WRITES)), LossCost())
+
+
+class NoPromiseTests(SynchronousTestCase):
+    """`total_loss` gives a reason in place of figures."""
+
+    def test_new_cluster(self) -> None:
+        """It has no snapshot."""
+        why = f"{NOT_RESTORED}this cluster has no snapshot yet"
+        self.assertEqual(cost(seeing(WELL, READY)), LossCost(no_promise=why))
+
+    def test_restored(self) -> None:
+        """The inherited record does not count, whether e2d or etcdutl has restored."""
+        why = (
+            "a total loss would cost all changes since the restore: this cluster has no"
+            " snapshot yet"
+        )
+        for seen in (
+            evolve(OLD, keys=evolve(OLD.keys, generation=2)),
+            evolve(OLD, status=evolve(OLD.status, cluster_id=ClusterID(99))),
+        ):
+            self.assertEqual(
+                cost(seeing(seen, READY, WRITES)), LossCost(no_promise=why)
+            )
+
+    def test_doubt(self) -> None:
+        """It holds without quorum too, and a later snapshot may not have ended it."""
+        expected = LossCost(no_promise=f"{NOT_RESTORED}why")
+        self.assertEqual(cost(doubting(evolve(OLD, keys=None))), expected)
+        self.assertEqual(cost(doubting(saved_before(WELL, 5), age=50)), expected)
+
+    def test_snapshot_not_listed(self) -> None:
+        """That counts only if the store was listed after the snapshot had ended."""
+        saved = saved_before(WELL, 30, seconds=10)
+        self.assertIsNone(cost(doubting(saved, age=20, unlisted="a/")).no_promise)
+        self.assertIsNone(cost(doubting(saved, age=15, unlisted="a/")).loss_seconds)
+
+    def test_other_cluster(self) -> None:
+        """The store has a later generation."""
+        later = StoredCluster(lineage=LINEAGE, generation=2, cluster_id=ClusterID(99))
+        seen = evolve(OLD, store=StoreAnswer(StoreState.HOLDS, clusters=(later,)))
+        why = f"{NOT_RESTORED}two clusters use the snapshot store"
+        self.assertEqual(cost(seeing(seen, READY, WRITES)), LossCost(no_promise=why))
+
+    def test_keys_changed(self) -> None:
+        """One node knows it, and the others hear it."""
+        expected = LossCost(unrestorable="keys", no_promise=f"{NOT_RESTORED}keys")
+        told = ChangeLogState(2, unrestorable="keys")
+        self.assertEqual(cost(seeing(OLD, WRITES), unrestorable="keys"), expected)
+        self.assertEqual(cost(seeing(OLD, READY, told)), expected)
+
+
+class WaitTests(SynchronousTestCase):
+    """The time for the restore in `total_loss`."""
+
+    def waits(self, observation=OLD, **policy):
+        """At the old addresses and at others, of an empty database."""
+        seen = evolve(observation, status=evolve(observation.status, db_size_bytes=0))
+        said = cost(Situation(seen, evolve(THREE, **policy)))
+        return said.restore_seconds, said.restore_elsewhere_seconds
+
+    def test_three(self) -> None:
+        """Three heartbeats and the claim are awaited only at other addresses."""
+        self.assertEqual(self.waits(), (3, 191))
+        self.assertEqual(self.waits(snapshot_interval=3600), (3, 191))
+        self.assertEqual(HEARTBEAT_SECONDS, MAX_INTERVAL_SECONDS)
+
+    def test_single_voter(self) -> None:
+        """Its address proves nothing."""
+        self.assertEqual(self.waits(saved_before(cluster(1), 60)), (191, 191))
+
+    def test_listening(self) -> None:
+        """It counts if it outlasts the heartbeats."""
+        self.assertEqual(
+            self.waits(snapshot_interval=2, discovery_keys=("a",)), (3, 26)
+        )
+
+    def test_recovery_after(self) -> None:
+        """Voters that nothing else accounts for have to be silent for so long."""
+        self.assertEqual(self.waits(recovery_after=600), (3, 611))
+
+    def test_work(self) -> None:
         """It grows with the database and the log, and follows the last drill."""
 
         def estimate(size, revision, percent=None):
             seen = saved_before(WELL, 60, revision=0)
-            last = evolve(seen.keys.snapshot, name=f"{seen.keys.lineage}/000001-ab/c-d")
             drill = DrillRecord(generation=1, time_percent=percent)
             seen = evolve(
                 seen,
-                keys=evolve(seen.keys, snapshot=last, drill=drill),
+                keys=evolve(seen.keys, drill=drill),
                 status=evolve(seen.status, db_size_bytes=size, revision=revision),
             )
-            return restore_estimate(seeing(seen, WRITES))
+            return cost(seeing(seen, WRITES)).restore_seconds
 
         self.assertLess(estimate(0, 0), estimate(10**9, 0))
         self.assertLess(estimate(10**9, 0), estimate(10**9, 10**6))
         self.assertEqual(estimate(10**9, 0, 200), 2 * estimate(10**9, 0))
-        self.assertIsNone(restore_estimate(seeing(WELL, WRITES)))

@@ -14,6 +14,7 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.snapshots import may_prune, should_take_snapshots, snapshots_are_late
 from e2d.model import Absent, DataKind, GossipState, Serving
 from tests.cluster.builders import (
+    LINEAGE,
     NOON,
     NOW,
     PAUSE,
@@ -58,7 +59,7 @@ def saved_before(
     """With a newest snapshot that is so old; etcd is at revision 12."""
     assert observation.keys is not None
     last = LastSnapshot(
-        name="a/b/c-d",
+        name=f"{LINEAGE}/000001-{status(1).cluster_id:016x}/c-d",
         revision=revision,
         taken_at=NOON - timedelta(seconds=age),
         stored_bytes=1,
@@ -191,6 +192,12 @@ class LateTests(SynchronousTestCase):
         self.assertEqual(snapshots_are_late(young, 60.0), None)
         old = evolve(WELL, child=Serving(pid=77, since=NOW - 601.0))
         self.assertIn("no snapshot", snapshots_are_late(old, 60.0) or "")
+
+    def test_inherited(self) -> None:
+        """The record that a restored cluster has inherited is not its snapshot."""
+        seen = saved_before(evolve(WELL, child=Serving(pid=77, since=NOW - 601.0)), 5)
+        restored = evolve(seen, keys=evolve(seen.keys, generation=2))
+        self.assertIn("no snapshot", snapshots_are_late(restored, 60.0) or "")
 
     def test_denied(self) -> None:
         """Where e2d is not let in there are none, however well etcd is."""

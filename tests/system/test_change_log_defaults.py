@@ -134,9 +134,9 @@ class DefaultTests(DrillCase):
             told = [backups(each) for each in nodes]
             return all(
                 (each["changes"]["writer"], each["interval"]) == (writer.name, 3600)
-                and each["loss_seconds"] <= 2
+                and 0 < (each["loss_seconds"] or 0) <= (3 if node is writer else 20)
                 and each["restore_seconds"]
-                for each in told
+                for node, each in zip(nodes, told, strict=True)
             )
 
         until("all agree", agree, FORMING, POLL)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from math import ceil
 
 from attrs import evolve
 
@@ -24,6 +23,7 @@ from e2d.api.page.elements import (
 from e2d.api.page.timeline import LATE_SECONDS, Hole, current_spans, draw, holes_of
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Drill, Snapshots, Status
+from e2d.status.sentences import loss_phrases
 from e2d.status.text import format_size, format_time
 from e2d.status.timeline import RestorableSpan, Timeline
 
@@ -55,7 +55,7 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
             ("Drill", _drill(drill, now) if status.ready or _has_run(drill) else None),
         ),
         element("ul", remarks, class_="rows note") if remarks else None,
-        aside=_total_loss(status, snapshots, warned=warned or bool(timeline.problem)),
+        aside=_total_loss(snapshots, warned=warned or bool(timeline.problem)),
     )
 
 
@@ -64,22 +64,20 @@ def _is_old(timeline: Timeline, now: datetime) -> bool:
     return at is None or now - at > _OLD_LISTING or timeline.problem is not None
 
 
-def _total_loss(status: Status, snapshots: Snapshots, *, warned: bool) -> Tag:
-    loss, restore = snapshots.loss_seconds, snapshots.restore_seconds
-    if status.ready and loss is not None and snapshots.newest is None:
-        return state(Tone.CAUTION, "There is no backup yet.")
-    if loss is None or restore is None:
+def _total_loss(snapshots: Snapshots, *, warned: bool) -> Tag:
+    if why := snapshots.no_promise:
+        tone = Tone.BAD if snapshots.newest else Tone.CAUTION
+        return state(tone, f"{why[0].upper()}{why[1:]}.")
+    if (phrases := loss_phrases(snapshots)) is None:
         return state(
             Tone.UNKNOWN, "The cost of a total loss is not known on this node."
         )
     return state(
         Tone.CAUTION if warned else Tone.GOOD,
         "If all machines failed now, you would lose ",
-        element(
-            "b", f"up to {duration_text(ceil(loss))} of writes" if loss else "no writes"
-        ),
+        element("b", phrases[0]),
         ", and wait ",
-        element("b", f"about {duration_text(restore)}"),
+        element("b", phrases[1]),
         " for the restore.",
     )
 

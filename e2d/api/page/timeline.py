@@ -33,8 +33,8 @@ _TICKS = {
 _LINEAR_SECONDS = 20
 """Below this age the axis is about linear."""
 
-_USUAL_SECONDS = 5.0
-"""A log that is behind by less is drawn up to the present."""
+_USUAL_SECONDS = 20.0
+"""With a smaller loss, as any healthy node reports, the log is drawn up to now."""
 
 LATE_SECONDS = 30.0
 """A log that is further behind ends in a hole. Its writer warns then, too."""

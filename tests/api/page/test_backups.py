@@ -86,6 +86,16 @@ class BackupTests(SynchronousTestCase):
         )
         self.assertEqual((page.bars("span"), page.bars("hole")), ([(0, 100)], []))
 
+    def test_heard_from_the_writer(self):
+        """The larger figure of another node is no sign of trouble."""
+        page = Shown(backed_up(loss_seconds=18), listed(span(3600, 500, (1, 9))))
+        self.assertIn("every revision from 1 h ago until now", page["backups"])
+
+    def test_no_promise(self):
+        """The reason stands in place of the figures."""
+        report = backed_up(loss_seconds=None, no_promise="a total loss is final")
+        self.assertIn("A total loss is final.", Shown(report, listed())["backups"])
+
     def test_idle(self):
         """A cluster without writes has no log, and can be restored all the same."""
         page = Shown(backed_up(loss_seconds=0), listed(snapshots=[(600, 7)]))

@@ -95,6 +95,20 @@ class ReadingTests(SynchronousTestCase):
         for junk in (1, [], [-1], ["2"]):
             self.assertEqual(read_peer_state([*before, junk]), PEER_STATE)
 
+    def test_backups_lack(self) -> None:
+        """It follows the lag, which is all that an older e2d reads."""
+        before = [*values(), None, False, None, None, None]
+        for said, sent in [
+            (ChangeLogState(2, 7), [2, 7, None]),
+            (ChangeLogState(None, None, "keys"), [None, None, "keys"]),
+            (ChangeLogState(None, 7, is_on=False), ["off", 7, None]),
+        ]:
+            state = evolve(PEER_STATE, change_log=said)
+            self.assertEqual(peer_state_values(state), [*before, sent])
+            self.assertEqual(read_peer_state([*before, sent]), state)
+        junk = read_peer_state([*before, [2, -1, "\x1b[2J"]])
+        self.assertEqual(junk.change_log, ChangeLogState(2))
+
     def test_summary(self) -> None:
         """It is value 19."""
         before = [*values(), None, False, None, None, None, None]
