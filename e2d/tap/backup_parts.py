@@ -94,6 +94,9 @@ class BackupParts(Feature):
         if changes is not None and self._changes and self._changes.is_writing:
             # Until the store has answered, only the last snapshot counts.
             behind = unsaved_for(observation) if lag is None else lag
+            last = observation.keys and observation.keys.snapshot
+            if last and not own_snapshot(observation):  # it may have joined only now
+                behind = (now_at - last.taken_at).total_seconds()
             changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
         elif changes is not None:
             writer = min(other_writers(situation), default=None)

@@ -26,7 +26,15 @@ from e2d.model import (
 )
 from e2d.model.peer_state import LossCost
 from e2d.snapshots.heartbeats import MAX_INTERVAL_SECONDS
-from tests.cluster.builders import LINEAGE, NOON, NOW, THREE, cluster, with_gossip_state
+from tests.cluster.builders import (
+    HOLDS,
+    LINEAGE,
+    NOON,
+    NOW,
+    THREE,
+    cluster,
+    with_gossip_state,
+)
 from tests.cluster.test_snapshots import saved_before, with_stores
 
 WELL = cluster()
@@ -206,7 +214,9 @@ class NoPromiseTests(SynchronousTestCase):
     def test_other_cluster(self) -> None:
         """The store has a later generation."""
         later = StoredCluster(lineage=LINEAGE, generation=2, cluster_id=ClusterID(99))
-        seen = evolve(OLD, store=StoreAnswer(StoreState.HOLDS, clusters=(later,)))
+        own = evolve(later, generation=1, cluster_id=HOLDS.cluster_id)
+        store = StoreAnswer(StoreState.HOLDS, clusters=(own, later))
+        seen = evolve(OLD, data=HOLDS, store=store)
         why = f"{NOT_RESTORED}two clusters use the snapshot store"
         self.assertEqual(cost(seeing(seen, READY, WRITES)), LossCost(no_promise=why))
 

@@ -57,6 +57,11 @@ def refuse_snapshots(asked) -> None:
     (refuse(403, "AccessDenied") if is_backup else forward)(asked)
 
 
+def promises_something(node) -> bool:
+    """Whether it says how many seconds a total loss would cost."""
+    return _LOSS.search(node.get("/metrics")[1]) is not None
+
+
 def say(line) -> None:
     """Print a line at once."""
     print(line, flush=True)  # noqa: T201
@@ -103,6 +108,10 @@ class LossWindowTests(LogCase):
                 until(
                     "it is stored", lambda: self.watched.arrival(first), FORMING, 0.05
                 )
+            if kind == WRITER_FIRST:
+                until(
+                    "all promise", lambda: all(map(promises_something, nodes)), FORMING
+                )
             time.sleep(life)
         if kind == WRITER_FIRST:
             writer = self.watched.arrivals[-1].node
@@ -146,8 +155,8 @@ class LossWindowTests(LogCase):
             f" {self.watched.stored_at(first) - first.answered:.2f} s;"
             f" killed after {killed - first.answered:.1f} s:"
             f" lost {lost:.2f} s ({len(missing)} of {len(writes)} writes);"
-            f" {len(promises)} promises, at least {-max(too_low, default=0):.2f} s above"
-            f" the truth; the lag was at most {max([0.0, *errors]):.2f} s too low;"
+            f" {len(promises)} promises, {-max(too_low, default=0):.2f} s to spare;"
+            f" the lag was at most {max([0.0, *errors]):.2f} s too low;"
             f" back after {following.answered - killed:.0f} s"
         )
         self.assertEqual([each for each in promises if each[1] < backed_up_at], [])
