@@ -103,12 +103,12 @@ class BackupParts(Feature):
             changes = evolve(changes, writer=writer)
         known = evolve(own, loss_seconds=lag)
         newest = situation.recovery.store.newest
-        stored_at = None if newest is None else newest.taken_at
+        at = None if newest is None else newest.taken_at
         return evolve(
             own,
             changes=changes,
             interval=snapshot_interval(situation),
-            stored_age_seconds=stored_at and (now_at - stored_at).total_seconds(),
+            stored_age_seconds=None if at is None else (now_at - at).total_seconds(),
             **asdict(total_loss(situation, known, now_at=now_at, tick=self._tick)),
         )
 
