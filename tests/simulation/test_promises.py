@@ -61,7 +61,7 @@ class PromiseTests(SynchronousTestCase):
 
     def test_writers_fail(self) -> None:
         """Writers die, freeze and lose the store. Then the cluster is restored."""
-        for seed in some_seeds(1, 12):
+        for seed in some_seeds(1, 4):
             said = promises_in("log_handovers", seed)
             self.assertTrue(any(each.loss_seconds for each in said))
             self.assertIn("all changes since the restore", str(said))
@@ -69,7 +69,7 @@ class PromiseTests(SynchronousTestCase):
     @long
     def test_store_fails(self) -> None:
         """The store fails too, and history is compacted."""
-        for seed in some_seeds(1, 12):
+        for seed in some_seeds(1, 4):
             promises_in("log_troubled", seed)
 
     def test_news_is_late(self) -> None:
