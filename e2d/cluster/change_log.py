@@ -38,7 +38,7 @@ NEWS_SECONDS = 10.0
 """How long it may take to hear that another node has fallen behind, or has died."""
 
 HEARTBEAT_SECONDS = 60.0
-"""The longest time between two heartbeats."""
+"""At most, between two heartbeats: rare snapshots must not delay a restore."""
 
 RESTORE_START_SECONDS = 3.0
 _RESTORE_BYTES_PER_SECOND = 60e6

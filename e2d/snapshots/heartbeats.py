@@ -16,6 +16,7 @@ from twisted.logger import Logger
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.change_log import HEARTBEAT_SECONDS
 from e2d.files import RunInPool
 from e2d.interfaces import (
     EtcdError,
@@ -34,9 +35,6 @@ from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.stalls import StallWatch
 from e2d.snapshots.taking import NotReady
 
-MAX_INTERVAL_SECONDS = 60.0
-"""A restore watches for several heartbeats, so rare snapshots must not delay it."""
-
 POLL_SECONDS = 1.0
 """How often to check what the loop has seen. That asks neither etcd nor the store."""
 
@@ -51,7 +49,7 @@ _BEAT_BYTES = 4
 
 def heartbeat_interval(snapshot_interval: float) -> float:
     """Seconds between two heartbeats."""
-    return min(snapshot_interval, MAX_INTERVAL_SECONDS)
+    return min(snapshot_interval, HEARTBEAT_SECONDS)
 
 
 @define(eq=False, kw_only=True)

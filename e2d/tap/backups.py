@@ -171,6 +171,7 @@ def backup_parts(
         drills,
         changes,
         duties.takes_snapshots,
+        configuration.snapshot.continuous.interval,
     )
 
 

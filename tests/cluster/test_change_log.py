@@ -7,7 +7,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.change_log import (
-    HEARTBEAT_SECONDS,
     should_write_log,
     snapshot_interval,
     total_loss,
@@ -25,7 +24,6 @@ from e2d.model import (
     StoreState,
 )
 from e2d.model.peer_state import LossCost
-from e2d.snapshots.heartbeats import MAX_INTERVAL_SECONDS
 from tests.cluster.builders import (
     HOLDS,
     LINEAGE,
@@ -241,7 +239,6 @@ class WaitTests(SynchronousTestCase):
         """Three heartbeats and the claim are awaited only at other addresses."""
         self.assertEqual(self.waits(), (3, 191))
         self.assertEqual(self.waits(snapshot_interval=3600), (3, 191))
-        self.assertEqual(HEARTBEAT_SECONDS, MAX_INTERVAL_SECONDS)
 
     def test_single_voter(self) -> None:
         """Its address proves nothing."""

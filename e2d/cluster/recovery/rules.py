@@ -122,4 +122,7 @@ def store_check_seconds(situation: Situation) -> float:
     )
     if view.has_work or is_new or not any(each.has_quorum for each in view.nodes):
         return 1.0
-    return RESTING_SECONDS if other_cluster(situation) is None else _WATCHFUL_SECONDS
+    may_end_soon = view.store.doubt is not None and view.store.advice is None
+    if may_end_soon or other_cluster(situation) is not None:
+        return _WATCHFUL_SECONDS
+    return RESTING_SECONDS
