@@ -18,6 +18,7 @@ from attrs import define, field
 
 from e2d.archive.bbolt_writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
+from e2d.archive.rows import split_row
 from e2d.archive.segments import Segment, fingerprint
 from e2d.model.changes import Change
 
@@ -82,17 +83,25 @@ class Replay:
             )
         last = min(self.target, end.revision)
         if self._keys is not None:
+            leases = records.leases
+            if leases and not (follows and last == end.revision):
+                rows = (e.row for e in changes if self.revision < e.revision <= last)
+                named = {split_row(each)[2] for each in rows}
+                leases = {each: leases[each] for each in named & leases.keys()}
             self._keys.add(_rows(changes, self.revision, last))
-            self._leases |= records.leases
+            for lease, ttl in leases.items():
+                self._leases[lease] = ttl if ttl > 0 else self._leases.get(lease, 0)
         self.revision, self._fingerprint = last, fingerprint(changes, last)
 
     def finish(self) -> int:
         """Write the leases, and return the size of the database in bytes."""
         assert self._file is not None
         if self._leases:
-            new = sorted(_lease_row(*each) for each in self._leases.items())
-            merged = heapq.merge(self._file.old.pairs(b"lease"), new, key=itemgetter(0))
-            # The snapshot's own row comes first: it also knows leases that have ended.
+            known = sorted(_lease_row(*e) for e in self._leases.items() if e[1])
+            ended = sorted(_lease_row(*e) for e in self._leases.items() if not e[1])
+            # The first row of an ID counts. It may have been granted again since.
+            old = self._file.old.pairs(b"lease")
+            merged = heapq.merge(known, old, ended, key=itemgetter(0))
             rows = (next(same) for _, same in groupby(merged, itemgetter(0)))
             self._file.replace(b"lease").add(rows)
         return self._file.commit()

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.bbolt_writer import open_for_writing
 from e2d.archive.database import RevisionFinder
 from e2d.archive.names import ClusterFolder
-from e2d.archive.replay import Replay
+from e2d.archive.replay import Replay, _varint
 from e2d.archive.segments import Mark, Position, Records, fingerprint, make_segment
 from e2d.model.changes import Change
 from e2d.snapshots.changes.reading import LogBroken, LogReader, name_of
@@ -73,7 +73,8 @@ def histories(draw):
         for position, (key, size, lease) in enumerate(operations):
             row = b"\n%c%b" % (len(key), key)
             if size is not None:
-                row += b"*%d" % next(serial) + key[:1] * size
+                value = b"%d" % next(serial) + key[:1] * size
+                row += b"*%b%b0%b" % (_varint(len(value)), value, _varint(lease))
             change = Change(revision, size is None, row)
             events.append(Event(change, position, key, lease))
     return events
@@ -163,11 +164,33 @@ class ReplayTests(SynchronousTestCase):
         named = {each.lease for each in between(events, base, target)} - {0}
         leases = {(each.to_bytes(8), LEASE_ROWS[each]) for each in named}
         leases |= set(rows_of(DATABASE, b"lease"))
-        self.assertLessEqual(leases, set(rows_of(restored, b"lease")))
+        self.assertEqual(leases, set(rows_of(restored, b"lease")))
         checked(restored)
         finder = RevisionFinder()
         finder.update(restored)
         self.assertEqual(finder.finish(), target)
+
+    def lease_after(self, database, after, *ttls):
+        """The row of lease 1 after segments that each have one put, and this TTL."""
+        objects, mark = {}, Mark(NOW, NOW, after)
+        for revision, ttl in enumerate(ttls, after + 1):
+            records = Records([Change(revision, False, b"\n\1k0\1")], {1: ttl}, None)
+            start = Position(revision=revision - 1, hash=None, mark=mark)
+            made = make_segment(FOLDER, start, mark, records, key=None, nonce=b"")
+            objects[name_of(made.header, made.header)] = made.encode(None)
+        restored = self.replayed(database, objects, after, after + len(ttls))
+        return restored, dict(rows_of(restored, b"lease"))[(1).to_bytes(8)]
+
+    def test_lease_granted_again(self) -> None:
+        """Its newer TTL replaces the snapshot's."""
+        base, _ = self.lease_after(DATABASE, REVISION, 100)
+        self.assertEqual(self.lease_after(base, REVISION + 1, 5)[1], LEASE_ROWS[1])
+
+    def test_lease_ended_later(self) -> None:
+        """It keeps the TTL that the log or the snapshot knows."""
+        base, row = self.lease_after(DATABASE, REVISION, 5, 0)
+        self.assertEqual(row, LEASE_ROWS[1])
+        self.assertEqual(self.lease_after(base, REVISION + 2, -1)[1], LEASE_ROWS[1])
 
     @settings(max_examples=15)
     @given(histories(), st.data())

@@ -60,6 +60,29 @@ class ReplayTests(LogCase):
             )
             self.assert_answers(self.boot(etcd, path), revision, hashed, keys)
 
+    @long
+    def test_leases(self, etcd) -> None:
+        """A lease has the TTL that it had at the revision; a later one is absent."""
+        _, node = self.one(etcd)
+        call = self.gateway.call
+
+        def leased(lease, ttl):
+            call("/v3/lease/grant", ID=lease, TTL=ttl)
+            put = call("/v3/kv/put", key=b64(b"%d" % lease), lease=lease)
+            return int(put["header"]["revision"])
+
+        call("/v3/lease/grant", ID=1, TTL=100)
+        command(node, "snapshot", "save")
+        call("/v3/lease/revoke", ID=1)
+        leased(1, 700)
+        target = leased(-2, 800)
+        self.stored(leased(3, 900), node)
+        path, _ = self.fetch(node, f"--revision={target}")
+        restored = Gateway(self.boot(etcd, path).port)
+        self.addCleanup(restored.close)
+        answers = [restored.call("/v3/lease/timetolive", ID=e) for e in (1, -2, 3)]
+        self.assertEqual([e.get("grantedTTL") for e in answers], ["700", "800", None])
+
     def boot(self, etcd, snapshot):
         """A bare etcd, from what its tool makes of a snapshot."""
         root = Path(self.mktemp()).absolute()
