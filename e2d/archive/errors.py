@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from shlex import quote
+
 
 class ArchiveError(Exception):
     """
@@ -22,7 +25,10 @@ class KeyMissing(ArchiveError):
     :param reason: which key that is.
     :param to_open: whether the backup can't be decrypted.
     :param to_check: whether its signature can't be checked.
+    :ivar key_files: those that the advised command has to name as well.
     """
+
+    key_files: Sequence[str] = ()
 
     def __init__(
         self, reason: str, *, to_open: bool = False, to_check: bool = False
@@ -37,9 +43,10 @@ class KeyMissing(ArchiveError):
 
     def advice(self, command: str) -> str:
         """What to do; it ends with this command, and the options that it lacks."""
-        conditions, words = [], [command]
+        conditions = []
+        words = [command, *(f"--key {quote(each)}" for each in self.key_files)]
         if self.to_open:
-            conditions.append("KEYFILE has the secret or private key of the snapshot")
+            conditions.append("KEYFILE has that private key, secret or passphrase")
             words.append("--key KEYFILE")
         if self.to_check:
             conditions.append("you trust everybody who can write to the snapshot store")
@@ -48,5 +55,5 @@ class KeyMissing(ArchiveError):
 
     def advice_to_restore(self, version: str = "") -> str:
         """The daemon's advice. Commands show its configuration file for CONFIG."""
-        words = filter(None, ("e2d snapshot restore", version, "-c CONFIG"))
+        words = filter(None, ("e2d snapshot restore -c CONFIG", version))
         return self.advice(" ".join(words))

@@ -63,6 +63,7 @@ _MAX_SCRYPT_N, _MAX_SCRYPT_R, _MAX_SCRYPT_P = 1 << 17, 8, 8
 _MAX_PASSPHRASES = 4
 """How often a backup may demand that; e2d seals for one passphrase."""
 
+_PASSPHRASE = "a passphrase"  # noqa: S105 - the name of each
 _ID_BYTES = 8
 _PEM = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
 _HEX = re.compile(rb"[0-9A-Fa-f]{64}")
@@ -254,7 +255,7 @@ class Passphrase:
     @property
     def name(self) -> str:
         """The same for every passphrase, to reveal nothing."""
-        return "a passphrase"
+        return _PASSPHRASE
 
     def wrap(self, key: bytes) -> WrappedKey:
         """Wrap with the stretched passphrase, and note salt and cost."""
@@ -283,16 +284,11 @@ class Passphrase:
 
     def sign(self, message: bytes) -> bytes:
         """Stretch the passphrase, with the message as the salt."""
-        return _stretched_for(self._words, message)
+        return _scrypt(self._words, message, _SCRYPT_N, _SCRYPT_R, _SCRYPT_P)
 
     def has_signed(self, message: bytes, signature: bytes) -> bool:
         """See `Key.has_signed`."""
         return hmac.compare_digest(self.sign(message), signature)
-
-
-@lru_cache(maxsize=16)  # the same signatures are checked at each look at the store
-def _stretched_for(words: str, message: bytes) -> bytes:
-    return _scrypt(words, message, _SCRYPT_N, _SCRYPT_R, _SCRYPT_P)
 
 
 def unwrap_key(
@@ -328,9 +324,12 @@ def unwrap_key(
         else ascii(name)[1:-1]
         for name in names
     )
-    ours = ", ".join(key.name for key in keys if not isinstance(key, PublicKey))
-    tried = f"but this node only has {ours}" if ours else "but no private key was found"
-    raise KeyMissing(f"decrypting the snapshot needs {wanted}, {tried}", to_open=True)
+    ours = dict.fromkeys(key.name for key in keys if not isinstance(key, PublicKey))
+    if _PASSPHRASE in names and _PASSPHRASE in ours:
+        wanted = wanted.replace(_PASSPHRASE, "a different passphrase")
+    elif ours:
+        wanted += f", but e2d has only {', '.join(ours)}"
+    raise KeyMissing(f"decrypting the backup needs {wanted}", to_open=True)
 
 
 @lru_cache(maxsize=32)  # the files are read for each segment, and RSA is slow to load
@@ -414,6 +413,7 @@ def _derive(secret: bytes, use: bytes) -> bytes:
     )
 
 
+@lru_cache(maxsize=64)  # hundreds of segments share a salt, and signatures recur
 def _scrypt(words: str, salt: bytes, n: int, r: int, p: int) -> bytes:
     return Scrypt(salt=salt, length=KEY_BYTES, n=n, r=r, p=p).derive(words.encode())
 

@@ -30,5 +30,5 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
         metavar="FILE",
         type=click.Path(readable=False),
         multiple=True,
-        help="A file with a key that decrypts the snapshot, such as an older caKey.",
+        help="A file with a key or passphrase that decrypts backups. Can be repeated.",
     )(decorated)

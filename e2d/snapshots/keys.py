@@ -77,19 +77,20 @@ def load_keys(
     extra_files: Sequence[str] = (),
     *,
     only_to_open: bool = False,
+    alone: bool = False,
 ) -> SnapshotKeys:
     """
     Read all key files. Blocks.
 
     :param nonce: returns random bytes, given their number.
-    :param extra_files: files with further keys, which only open snapshots and check
-        signatures.
+    :param extra_files: files with further keys or passphrases, which only open
+        snapshots and check signatures.
     :param only_to_open: whether no snapshot will be sealed. Then configured files may
-        be missing, since they may have been lost with the machines. And if there are
-        ``extra_files``, only their keys open snapshots, which shows that they can.
+        be missing, since they may have been lost with the machines.
+    :param alone: likewise, and only ``extra_files`` open them, to show that they can.
     :raises StoreError: a file can't be read, or holds no key.
     """
-    files = _KeyFiles(only_to_open)
+    files = _KeyFiles(only_to_open or alone)
     ca, named = (
         configuration.ca_key or configuration.ca_cert,
         _sealing_files(configuration),
@@ -100,12 +101,15 @@ def load_keys(
     found = {path: content for path, content in contents.items() if content is not None}
     snapshot = configuration.snapshot
     enough = snapshot.key_files or snapshot.passphrase_file or not snapshot.encryption
-    keys = {}
+    keys, given = {}, list[Passphrase]()
     for path, content in found.items():
-        if path != ca or not enough:
+        if path not in configured and b"-----BEGIN" not in content:
+            given.append(Passphrase(_first_line(path, content), nonce(_SALT_BYTES)))
+        elif path != ca or not enough:
             keys[path] = _parse(path, content)
             continue
-        with suppress(BadKey):  # this CA key may be unfit: others seal, it only signs
+        # A passphrase may look like a secret. A CA's key may be unfit, and only sign.
+        with suppress(BadKey):
             keys[path] = parse_key(content)
     for path, content in _other_ca_keys(configuration):
         found[path] = content
@@ -118,12 +122,12 @@ def load_keys(
     own = [signing[path] for path in configured if path in found]
     signers = [*_configured_signing_keys(files, configuration), *filter(None, own)]
     recipients = (*(keys[path] for path in named if path in keys), *phrases)
-    alone = bool(extra_files) and only_to_open
-    opening = extra_files if alone else tuple(keys)
+    given += () if alone else phrases
+    opening = [path for path in keys if path in extra_files or not alone]
     return SnapshotKeys(
         recipients=recipients if configuration.snapshot.encryption else (),
         opening_keys=OpeningKeys(
-            keys=(*(keys[path] for path in opening), *(() if alone else phrases)),
+            keys=(*(keys[path] for path in opening), *given),
             original=tuple(_original_keys(found[path] for path in opening)),
             public_files=tuple(
                 (key.name, path)
@@ -167,14 +171,16 @@ class _KeyFiles:
     def first_line(self, path: str | None) -> str | None:
         """Read a secret from the first line; None if no file is configured or found."""
         content = None if path is None else self.read(path)
-        if content is None:
-            return None
-        line = content.decode("utf-8", "replace").partition("\n")[0].rstrip("\r")
-        if not line:
-            raise StoreError(
-                f"{path}: the first line is empty: put the secret for snapshots there"
-            )
-        return line
+        return None if content is None else _first_line(path, content)
+
+
+def _first_line(path: str | None, content: bytes) -> str:
+    line = content.decode("utf-8", "replace").partition("\n")[0].rstrip("\r")
+    if not line:
+        raise StoreError(
+            f"{path}: the first line is empty: put the secret for snapshots there"
+        )
+    return line
 
 
 def _other_ca_keys(configuration: Configuration) -> Iterator[tuple[str, bytes]]:

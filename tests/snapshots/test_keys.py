@@ -13,7 +13,9 @@ from cryptography.hazmat.primitives.serialization import (
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.recipients import parse_key
+from e2d.archive.errors import KeyMissing
+from e2d.archive.recipients import Passphrase, parse_key
+from e2d.cluster.recovery.choosing import log_advice
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
 from e2d.snapshots.keys import SnapshotKeys, load_keys
@@ -30,13 +32,11 @@ class KeyTests(SynchronousTestCase):
         path.write_bytes(content)
         return str(path)
 
-    def loaded(
-        self, text: str, *others: str, only_to_open: bool = False
-    ) -> SnapshotKeys:
+    def loaded(self, text: str, *others: str, **how: bool) -> SnapshotKeys:
         """Load the keys of a configuration."""
         host = HostFacts(host_ip="10.0.0.9")
         made = load(text, source="test", host=host).configuration
-        return load_keys(made, bytes, others, only_to_open=only_to_open)
+        return load_keys(made, bytes, others, **how)
 
     def test_nothing(self) -> None:
         """Without keys, nothing is sealed or signed."""
@@ -114,18 +114,37 @@ class KeyTests(SynchronousTestCase):
         self.assertEqual(keys.signing_keys, ())
 
     def test_proved(self) -> None:
-        """A key that is given to open a snapshot is the only one that is tried."""
+        """A key that is given to be proved is the only one that is tried."""
         ca, phrase = self.file(ca_key()), self.file(b"correct horse\n")
         text = (
             f"caCert: {ca}\ncaKey: {ca}\n"
             f"snapshot: {{encryption: on, passphraseFile: {phrase}}}"
         )
-        keys = self.loaded(text, self.file(RSA[0]), only_to_open=True)
+        keys = self.loaded(text, self.file(RSA[0]), alone=True)
         names = [each.name for each in keys.opening_keys.keys]
         self.assertEqual(
             (names, keys.opening_keys.original), ([parse_key(RSA[0]).name], ())
         )
         self.assertEqual(len(keys.signing_keys), 1)
+
+    def test_old_passphrase(self) -> None:
+        """It opens beside the configured one, even if it looks like a secret."""
+        new = self.file(b"new\n")
+        text = f"snapshot: {{encryption: on, passphraseFile: {new}}}"
+        for old in ("correct horse", "ab" * 32):
+            keys = self.loaded(text, self.file(f"{old}\n".encode()), only_to_open=True)
+            for words in (old, "new"):
+                wrapped = Passphrase(words, bytes(16)).wrap(b"k" * 32)
+                self.assertEqual(keys.opening_keys.unwrap([wrapped]), b"k" * 32)
+            self.assertEqual(keys.recipients, (Passphrase("new", b""),))
+
+    def test_other_passphrase(self) -> None:
+        """The message does not ask for what the node has."""
+        keys = self.loaded(f"snapshot: {{passphraseFile: {self.file(b'new')}}}")
+        wrapped = Passphrase("correct horse", bytes(16)).wrap(b"k" * 32)
+        error = self.assertRaises(KeyMissing, keys.opening_keys.unwrap, [wrapped])
+        self.assertTrue(error.reason.endswith("needs a different passphrase"))
+        self.assertIsNone(log_advice(error.advice_to_restore("--revision 7")))
 
     def test_named_twice(self) -> None:
         """A configured key still signs if it is also given on the command line."""
