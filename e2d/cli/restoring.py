@@ -51,6 +51,7 @@ class RestoreByHand:
     """
     One run of the command.
 
+    :param users: lines for the preview, on users, roles and authentication.
     :param fetches_itself: whether it needs a file or keys that the daemon doesn't have.
     """
 
@@ -59,6 +60,7 @@ class RestoreByHand:
     _fetcher: SnapshotFetcher
     _backup: Backup
     _origin: Origin
+    _users: list[str]
     _fetches_itself: bool
     _options: RecoveryOptions
 
@@ -132,6 +134,7 @@ class RestoreByHand:
         body = {**self._options.body, "snapshot": self._source.name}
         body |= {} if self._lineage is None else {"lineage": self._lineage}
         preview = await daemon.recover("recover/preview", body)
+        preview["preview"] += self._users
         if not self._options.confirm(preview):
             return preview
         await self._fetch(preview)
@@ -166,9 +169,11 @@ class RestoreByHand:
             now=self._options.now,
         )
         preview = await node.orders.preview(command)
-        if not self._options.confirm(preview_document(preview)):
-            return preview_document(preview)
-        await self._fetch(preview_document(preview))
+        shown = preview_document(preview)
+        shown["preview"] += self._users
+        if not self._options.confirm(shown):
+            return shown
+        await self._fetch(shown)
         tell = Progress().tell
 
         async def follow(taken: RecoveryPreview) -> Document:

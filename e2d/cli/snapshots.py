@@ -7,11 +7,17 @@ backup can be fetched on a machine on which nothing else is left.
 
 from __future__ import annotations
 
+import os
 from functools import partial
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import click
+from attrs import evolve
 
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.errors import KeyMissing
+from e2d.archive.histories import Histories
 from e2d.cli.opening import KeyOptions, key_options
 from e2d.cli.points import Wanted, point_options
 from e2d.cli.recover import RecoveryOptions, recovery_options
@@ -40,13 +46,16 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import revision_of
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.keys import load_keys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
 from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
-    from e2d.interfaces import ISnapshotStore
+    from e2d.config.configuration import Configuration
     from e2d.model import Revision
     from e2d.snapshots.maintenance import Pruning
     from e2d.snapshots.taking import TakenSnapshot
@@ -55,6 +64,11 @@ if TYPE_CHECKING:
 
 _MAX_PRUNED = 10_000
 """About how many snapshots of a cluster one ``prune`` removes."""
+
+_FORKED = (
+    "two clusters of lineage {} have written to the snapshot store side by side, so all"
+    " their snapshots stay: choose one as e2d explain E2D-H26 describes"
+)
 
 _config = click.option(
     "-c",
@@ -169,27 +183,27 @@ def verify(
     """
     Read a whole snapshot, and check everything that can be checked.
 
-    Use --open-with to test whether a key that is kept elsewhere decrypts it.
+    Use --open-with to test whether a key that is kept elsewhere decrypts it alone.
     """
 
     async def check(
-        _pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+        pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> Revision:
-        with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
-            return await fetcher.verify(backup, progress)
+        if files := opening[0]:
+            given = partial(load_keys, configuration, os.urandom, files, alone=True)
+            fetcher = evolve(fetcher, keys=await pool.run(given))
+        if not drill:
+            return await _verify(fetcher, backup, None if files else configuration)
+        from e2d.cli.drilling import drill_by_hand
+
+        result = await drill_by_hand(configuration, files, pool, fetcher, backup)
+        drilled.update(drilled=True, not_compared=result.not_compared)
+        return result.revision
 
     needed = needs.DRILL if drill else needs.OPEN
     configuration = configuration_or_packaged(config, needed, version)
     drilled: dict[str, object] = {}
-    if drill:
-        from e2d.cli.drilling import drill_by_hand
-
-        work = partial(drill_by_hand, configuration, opening[0])
-        backup, result = with_backup(version, configuration, opening, work, wanted)
-        revision = result.revision
-        drilled = {"drilled": True, "not_compared": result.not_compared}
-    else:
-        backup, revision = with_backup(version, configuration, opening, check, wanted)
+    backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
         print_json({"version": backup.title, **found, **drilled})
@@ -274,7 +288,7 @@ def restore(
     unless the new cluster is already committed.
     """
     from e2d.cli.restoring import RestoreByHand
-    from e2d.cli.snapshot_origin import find_origin
+    from e2d.cli.snapshot_origin import describe_users, find_origin
 
     loaded = load_for(config, needs.EVERYTHING)
 
@@ -296,6 +310,7 @@ def restore(
             fetcher=fetcher,
             backup=backup,
             origin=origin,
+            users=await describe_users(loaded.configuration, pool, fetcher, backup),
             fetches_itself=backup.copied or any(opening),
             options=options,
         ).run(config)
@@ -312,7 +327,8 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     Remove the snapshots that snapshot.retention does not keep.
 
     The rules apply to each cluster in the store separately. The daemon does the same
-    for its own cluster after each snapshot.
+    for its own cluster after each snapshot. Nothing is removed of a cluster and its
+    copy if both have written to the store side by side.
     """
     configuration = configuration_for(config, needs.PRUNE)
 
@@ -320,7 +336,9 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
         from e2d.tap.backups import make_pruner
 
         catalogue, pruner = await catalogue_in(store), make_pruner(configuration, store)
-        newest = filter(None, map(catalogue.newest_in, catalogue.folders))
+        forked = await _forked_lineages(store, catalogue)
+        folders = (each for each in catalogue.folders if each.lineage not in forked)
+        newest = filter(None, map(catalogue.newest_in, folders))
         found = [await pruner.expired(each, _MAX_PRUNED) for each in newest]
         due = sorted(name for each in found for name in each.removed)
         if due and not yes:
@@ -332,6 +350,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
             confirm_with_reactor(f"Remove {what} for good?")
         pruning = await pruner.remove(due)
         pruning.errors += [error for each in found for error in each.errors]
+        pruning.errors += [StoreError(_FORKED.format(each)) for each in forked]
         pruning.is_finished = all(each.is_finished for each in found)
         return pruning
 
@@ -358,8 +377,8 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     """
     Let the keys that are configured now decrypt all snapshots.
 
-    Give the old keys with --key. The snapshots are not uploaded again: only their
-    manifests change. The objects of the change log are.
+    Give the old keys or passphrases with --key. The snapshots are not uploaded again:
+    only their manifests change. The objects of the change log are.
     """
     configuration = configuration_for(config, needs.REKEY)
     if not configuration.snapshot.encryption:
@@ -371,10 +390,20 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     async def change(
         pool: SnapshotThreads, store: ISnapshotStore
     ) -> tuple[list[str], list[str]]:
+        from twisted.internet.task import deferLater
+
+        from e2d.cli.undo_session import progress
         from e2d.snapshots.rekeying import Rekeyer
+        from e2d.tap.etcd import wall_clock
+
+        async def wait(seconds: float) -> None:
+            click.echo(f"checking for {seconds:.0f} s whether a cluster runs", err=True)
+            await deferLater(pool.reactor, seconds)
 
         keys, fetcher = await make_fetcher(configuration, opening, pool, store)
-        return await Rekeyer(store, fetcher, keys).rekey_all()
+        rekeyer = Rekeyer(store, fetcher, keys, allow_unsigned=opening[1])
+        changed, problems = await rekeyer.rekey_all(progress)
+        return changed, problems + await rekeyer.sign_records(wall_clock(), wait)
 
     changed, problems = with_store(configuration, change)
     if as_json:
@@ -383,8 +412,33 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         click.echo(f"changed {format_count(len(changed), 'snapshot')}")
     if problems:
         stay = "was not changed" if len(problems) == 1 else "were not changed"
-        message = f"{format_count(len(problems), 'snapshot')} {stay}: {problems[0]}"
+        message = f"{format_count(len(problems), 'object')} {stay}: {problems[0]}"
         raise click.ClickException(printable(message))
+
+
+async def _forked_lineages(store: ISnapshotStore, catalogue: Catalogue) -> list[str]:
+    forked = []
+    for lineage, own in groupby(catalogue.snapshots, lambda e: e.name.folder.lineage):
+        contents = contents_of(store, evolve(catalogue, snapshots=tuple(own)))
+        if await answer(Histories(contents).rivals):
+            forked.append(lineage)
+    return forked
+
+
+async def _verify(
+    fetcher: SnapshotFetcher, backup: Backup, using: Configuration | None
+) -> Revision:
+    """:param using: if its keys are used, which ``--key`` would replace."""
+    fetcher.check_opens(backup)
+    try:
+        with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
+            return await fetcher.verify(backup, progress)
+    except KeyMissing as error:  # of the log; the snapshot still needs its own key
+        if using is not None:
+            section = using.snapshot
+            own = (using.ca_key, *section.key_files, section.passphrase_file)
+            error.key_files = [each for each in own if each and os.path.isfile(each)]
+        raise
 
 
 async def _no_work(

@@ -2,26 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from datetime import datetime
 from functools import cache
+from math import inf
 from tempfile import TemporaryFile
 
 from attrs import evolve, frozen
 
-from e2d.archive.change_log import LogName, LogObject
+from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import encode_manifest
-from e2d.archive.names import SnapshotName
+from e2d.archive.manifest import (
+    check_signature,
+    decode_heartbeat,
+    encode_manifest,
+    encode_signed,
+    heartbeat_path,
+    parse_document,
+)
+from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing
 from e2d.snapshots.changes.reading import LogReader, list_log
+from e2d.snapshots.documents import read_document
 from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.heartbeats import STALL_SECONDS, heartbeat_interval
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues
+from e2d.snapshots.listing import all_catalogues, outline_of
 
 _PIECE_BYTES = 1024 * 1024
+
+_Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 
 
 @frozen
@@ -36,40 +49,82 @@ class Rekeyer:
     _store: ISnapshotStore
     _fetcher: SnapshotFetcher
     _keys: SnapshotKeys
+    _allow_unsigned: bool = False
 
-    async def rekey_all(self) -> tuple[list[str], list[str]]:
+    async def rekey_all(
+        self, progress: _Progress = lambda *_: nullcontext(lambda _done: None)
+    ) -> tuple[list[str], list[str]]:
         """
         Call `rekey` for each backup in the store, and change the logs likewise.
 
         :return: the versions that were changed, and why others were not; newest first.
         :raises StoreError: the store refused, or did not answer.
         """
-        changed, problems, seen = [], [], set[LogName]()
+        changed, problems, due = [], [], list[SnapshotName | LogName]()
         async for catalogue in all_catalogues(self._store):
-            for each in catalogue.snapshots:
+            due += [each.name for each in catalogue.snapshots]
+            due += [each.name for each in catalogue.log]
+        listed, reader = set(due), self._fetcher.log
+        with progress("changing keys", len(due), "objects") as show:
+            for done, name in enumerate(due, 1):
                 try:
-                    if await self.rekey(each.name):
-                        changed.append(each.name.version)
+                    with suppress(ObjectMissing):  # merged or expired since
+                        if isinstance(name, LogName):
+                            await rekey_object(self._store, reader, self._keys, name)
+                        elif await self.rekey(name):
+                            changed.append(name.version)
                 except ArchiveError as error:
                     problems.append(str(error))
-            problems += await self._rekey_log(catalogue.log, seen)
-        # The writer may have merged objects that were not changed yet.
-        for folder in sorted({each.folder for each in seen}):
-            problems += await self._rekey_log(await list_log(self._store, folder), seen)
+                show(done)
+                if done == len(listed):
+                    # The writer may have merged objects that were not changed yet.
+                    for folder in sorted({each.folder for each in listed}):
+                        log = await list_log(self._store, folder)
+                        due += [each.name for each in log if each.name not in listed]
         return changed[::-1], problems[::-1]
 
-    async def _rekey_log(
-        self, listed: Iterable[LogObject], seen: set[LogName]
+    async def sign_records(
+        self, now: datetime, wait: Callable[[float], Awaitable[None]]
     ) -> list[str]:
-        problems = []
-        for part in (each for each in listed if each.name not in seen):
-            seen.add(part.name)
+        """
+        Sign the heartbeats and claims that other keys signed, and change nothing else.
+
+        A store cannot replace an object conditionally. So a heartbeat is left alone
+        unless the next one is overdue.
+
+        :param wait: for so many seconds.
+        :return: why some were not signed.
+        :raises StoreError: the store refused, or did not answer.
+        """
+        problems, names = [], (await outline_of(self._store)).sizes
+        folders = {ClusterFolder.parse("/".join(e.split("/")[:2])) for e in names}
+        records = {heartbeat_path(each): each for each in folders if each}
+        claims = list(filter(RESTORE_CLAIM.fullmatch, names))
+        for name in sorted([*records, *claims]) if self._keys.signing_key else ():
             try:
-                with suppress(ObjectMissing):  # it has been merged into another
-                    await rekey_object(self._store, self._fetcher.log, self._keys, part)
+                content = await read_document(self._store, name)
+                if (signed := self._signed(content)) == content:
+                    continue
+                if name in records:
+                    beat = decode_heartbeat(content, records[name], ())
+                    age = max(0, (now - beat.written_at).total_seconds())
+                    overdue = heartbeat_interval(beat.interval or inf) + STALL_SECONDS
+                    if age < overdue:
+                        await wait(overdue - age)
+                if await read_document(self._store, name) == content:
+                    await self._store.write(name, signed)
+            except ObjectMissing:
+                continue
             except ArchiveError as error:
-                problems.append(str(error))
+                problems.append(str(error.about(name)))
         return problems
+
+    def _signed(self, content: bytes) -> bytes:
+        document = parse_document(content)
+        if not self._allow_unsigned:
+            check_signature(document, self._keys.trusted_keys)
+        document.pop("signature", None)
+        return encode_signed(document, self._keys.signing_key)
 
     async def rekey(self, name: SnapshotName) -> bool:
         """
@@ -80,21 +135,20 @@ class Rekeyer:
         :raises StoreError: the store refused, or did not answer.
         """
         manifest = await self._fetcher.manifest(name)
-        if not manifest.keys:
-            return False
-        try:
-            key = self._keys.opening_keys.unwrap(manifest.keys)
-        except ArchiveError as error:
-            raise error.about(name.version) from None
-        wrapped = tuple(each.wrap(key) for each in self._keys.recipients)
-        changed = evolve(manifest, keys=wrapped)
-        written = encode_manifest(changed, self._keys.signing_key)
+        if manifest.keys:
+            try:
+                key = self._keys.opening_keys.unwrap(manifest.keys)
+            except ArchiveError as error:
+                raise error.about(name.version) from None
+            wrapped = tuple(each.wrap(key) for each in self._keys.recipients)
+            manifest = evolve(manifest, keys=wrapped)
+        written = encode_manifest(manifest, self._keys.signing_key)
         await self._store.write(name.manifest, written)
-        return True
+        return bool(manifest.keys)
 
 
 async def rekey_object(
-    store: ISnapshotStore, reader: LogReader, keys: SnapshotKeys, part: LogObject
+    store: ISnapshotStore, reader: LogReader, keys: SnapshotKeys, name: LogName
 ) -> None:
     """
     Write an object again, with its data keys wrapped for the configured keys.
@@ -116,8 +170,8 @@ async def rekey_object(
             changed = segment if key is None else segment.with_keys(wrap(key))
             file.write(changed.encode(keys.signing_key))
 
-        await reader.read(part.name, rewrite)
-        upload = await store.upload(str(part.name), file.tell())
+        await reader.read(name, rewrite)
+        upload = await store.upload(str(name), file.tell())
         try:
             file.seek(0)
             while piece := file.read(_PIECE_BYTES):

@@ -1,11 +1,14 @@
 """The escrow key and ``e2d snapshot rekey`` cover the change log."""
 
+import re
 import subprocess
 from pathlib import Path
 
 from tests.harness.clusters import FORMING, long
 from tests.harness.lines import newest
-from tests.harness.logged import LogCase
+from tests.harness.logged import LOGGED, LogCase
+from tests.harness.manual import shell_of
+from tests.harness.releases import install
 from tests.harness.restores import await_code, command, lose
 
 
@@ -34,7 +37,7 @@ class KeyTests(LogCase):
         self.opening = (f"--key={self.escrow}", "--unsigned")
 
     def restore(self, *words) -> None:
-        """The heartbeat has the old signature, so an operator has to order it."""
+        """An operator orders it, since the heartbeat has the old signature."""
         node = self.node
         node.start()
         await_code(node, "E2D-H23")
@@ -55,4 +58,68 @@ class KeyTests(LogCase):
         command(node, "snapshot", "verify", "--unsigned", code=1)
         self.assertEqual(self.fetch(node, *self.opening)[1], self.last)
         self.key.write_text("cd" * 32)
-        self.restore()
+        node.start()
+        await_code(node, "E2D-W23")  # it would restore by itself, after three minutes
+        command(node, "recover", "--yes", "--now")
+        node.wait_ready(FORMING)
+        self.assertEqual(node.all("logged"), {"logged": "x"})
+
+
+@long
+class PassphraseTests(LogCase):
+    """5d52910 has sealed a snapshot for a new passphrase, and its log for the old."""
+
+    def setUp(self) -> None:
+        """The node is lost, and has this e2d now."""
+        super().setUp()
+        self.words = Path(self.mktemp()).absolute()
+        self.words.write_text("the old one\n")
+        sealed = {"encryption": True, "passphraseFile": str(self.words)}
+        snapshot = {**self.directory(), **LOGGED, **sealed}
+        cluster = self.backed_up(
+            requiredClusterSize=1, discovery=None, snapshot=snapshot
+        )
+        self.node = node = cluster.add("n1")
+        install(node, "5d52910")
+        node.serve()
+        self.stored(self.put(cluster, node), node)
+        self.stored(self.put(cluster, node), node)  # the first may be in the snapshot
+        (node.root / "old").write_text(self.words.read_text())
+        self.words.write_text("the new one\n")
+        command(node, "snapshot", "save")
+        self.stored(self.put(cluster, node), node)
+        lose(node)
+        install(node)
+        self.written = cluster
+
+    def follow(self, printed: str) -> None:
+        """The message is about the passphrase, and its command works."""
+        self.assertIn("needs a different passphrase", printed)
+        self.assertNotIn("damaged", printed)
+        (line,) = set(re.findall(r"e2d snapshot [^;\n]*KEYFILE[^;\n]*", printed))
+        line = line.replace("KEYFILE", "old")
+        at_once = " --yes --now" if " restore " in line else ""
+        done = shell_of(self.node)(line + at_once)
+        self.assertEqual(done.returncode, 0, done.stdout)
+
+    def test_advice(self) -> None:
+        """Each command, and the halted daemon, prints a command that works."""
+        node = self.node
+        for words in (("verify",), ("fetch", "--output=copy")):
+            self.follow(command(node, "snapshot", *words, code=1).err)
+        command(node, "snapshot", "verify", "--open-with=old", code=1)
+        history = command(node, "keys", "history", "mark", "--key=old")
+        self.assertNotIn("passphrase", history.err + history.out)
+        node.start()
+        await_code(node, "E2D-H24")
+        self.follow(node.e2d("status").out)
+        self.assert_restored(self.written, node)
+
+    def test_rekey(self) -> None:
+        """Afterwards the node restores with the new passphrase alone."""
+        command(self.node, "snapshot", "rekey", code=1)
+        command(self.node, "snapshot", "rekey", "--key=old")
+        self.node.start()
+        await_code(self.node, "E2D-W23")
+        command(self.node, "recover", "--yes", "--now")
+        self.assert_restored(self.written, self.node)

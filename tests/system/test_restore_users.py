@@ -6,7 +6,8 @@ from tests.harness.cluster_node import Node
 from tests.harness.clusters import Cluster, long
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line
-from tests.harness.restores import RestoreTestCase, command, save
+from tests.harness.releases import LAST, install
+from tests.harness.restores import RestoreTestCase, command, lose, save
 
 LOGIN = {"auth": {"user": "root", "password": "secret"}}
 
@@ -57,3 +58,66 @@ class SetBackTests(RestoreTestCase):
         """So do the nodes that join, and the clients of other members."""
         cluster = self.backed_up(etcd, etcd=LOGIN)
         self.set_back(cluster, *cluster.found())
+
+
+@long
+@on_each_line
+class PreviewTests(RestoreTestCase):
+    """``e2d snapshot restore`` tells what becomes of users and authentication."""
+
+    def preview(self, node: Node, *words: str) -> str:
+        """What it prints before it would ask."""
+        return command(node, "snapshot", "restore", "--dry-run", *words).out
+
+    def saved(self, node: Node, release: str | None = None) -> str:
+        """The version of a snapshot that a release takes."""
+        install(node, release)
+        version = command(node, "snapshot", "save").out.split()[1]
+        install(node)
+        return version
+
+    def test_differences(self, etcd: EtcdLine) -> None:
+        """They are named, for a file and for the snapshots of each release."""
+        rarely = {**self.directory(), "interval": "1h"}
+        cluster = self.backed_up(
+            etcd, requiredClusterSize=1, discovery=None, snapshot=rarely
+        )
+        node = cluster.add("n1")
+        node.configure(etcd={**node.keys["etcd"], **LOGIN})
+        node.serve()
+        snapshot = node.keys["snapshot"].items()
+        node.configure(snapshot={k: v for k, v in snapshot if k != "continuous"})
+        for words in ("user add ann:a", "user add bob:b", "role add app"):
+            node.ctl(*words.split())
+        file = str(node.root / "saved.db")
+        node.ctl("snapshot", "save", file)
+        old = [file, *(self.saved(node, each) for each in (LAST, "5d52910", None))]
+        same = "Users and roles stay the same.\nAuthentication stays off.\n"
+        self.assertIn(same, self.preview(node, old[1]))
+        for words in (
+            "user delete ann",
+            "user delete bob",
+            "user add bob:other",
+            "role grant-permission app read /a",
+            "user add root:secret",
+            "user grant-role root root",
+            "auth enable",
+        ):
+            node.ctl(*words.split())
+        for each in old:
+            self.assertIn(
+                "Users that come back: ann\nUsers that go away: root\n"
+                "Users that are changed: bob\nRoles that are changed: app\n"
+                "WARNING: authentication will be OFF: anybody can read and write.\n",
+                self.preview(node, each),
+            )
+        secured = self.saved(node)
+        (stored,) = self.store.glob(f"*/*/*{secured}.snap")
+        stored.write_bytes(b"The manifest is enough.")
+        self.assertIn("same.\nAuthentication stays on.", self.preview(node, secured))
+        lose(node)
+        self.assertIn("Authentication will be on.", self.preview(node, secured))
+        self.assertIn("will be OFF", self.preview(node, old[1]))
+        (stored,) = self.store.glob(f"*/*/*{old[1]}.snap")
+        stored.write_bytes(b"damaged")
+        self.assertIn("may be OFF", self.preview(node, old[1]))

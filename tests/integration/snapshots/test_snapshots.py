@@ -170,7 +170,7 @@ class CommandTests(DaemonTestCase):
         node.configure(snapshot={**settings, "keyFiles": str(new)})
         done = node.e2d("snapshot", "rekey", "--key", str(node.root / "ca.key"))
         self.assertEqual((done.code, done.out), (1, "changed 1 snapshot\n"))
-        self.assertIn("1 snapshot was not changed", done.err)
+        self.assertIn("1 object was not changed", done.err)
         self.assertIn("whole", self.done(node, "verify"))
 
     def test_interrupted(self) -> None:
@@ -198,6 +198,17 @@ class CommandTests(DaemonTestCase):
         self.assertEqual(self.done(node, "prune", "--yes"), "removed 2 snapshots\n")
         listed = json.loads(self.done(node, "list", "--json"))["snapshots"]
         self.assertEqual([each["revision"] for each in listed], REVISIONS[2:])
+
+    def test_fork_is_not_pruned(self) -> None:
+        """Two clusters of one generation keep all; another lineage is pruned."""
+        node = self.node()
+        node.configure(snapshot={**node.keys["snapshot"], "retention": KEEPS_TWO})
+        (folder,) = {each.parent for each in node.root.glob("store/*/*/*.snap")}
+        shutil.copytree(folder, folder.with_name(f"000001-{'0' * 16}"))
+        shutil.copytree(folder, node.root / "store" / ("f" * 16) / folder.name)
+        said = self.failed(node, 1, "prune", "--yes")
+        self.assertRegex(said, "side by side.*removed 2 snapshots")
+        self.assertEqual(len([*folder.parent.glob("*/*.snap")]), 2 * len(REVISIONS))
 
     def test_no_store(self) -> None:
         """It is said what to configure, or to make."""
