@@ -22,7 +22,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -122,6 +122,12 @@ class AuthState:
 
     revision: int
     enabled: bool
+
+    @classmethod
+    def of_bucket(cls, pairs: Mapping[bytes, bytes]) -> AuthState:
+        """As the bucket ``auth`` has it."""
+        revision = int.from_bytes(pairs.get(b"authRevision", b"")[:8], "big")
+        return cls(revision, enabled=pairs.get(b"authEnabled") == b"\x01")
 
 
 @define(eq=False)
@@ -260,7 +266,9 @@ class RevisionFinder:
             elif name == b"meta" and len(value) > BUCKET.size + PAGE.size:
                 self._compacted[number] = _compacted_revision(value[BUCKET.size :])
             elif name == b"auth" and len(value) > BUCKET.size + PAGE.size:
-                self._auth[number] = _auth_state(value[BUCKET.size :])
+                *_, rows, _ = PAGE.unpack_from(value, BUCKET.size)
+                pairs = dict(_pairs(value, BUCKET.size, rows))
+                self._auth[number] = AuthState.of_bucket(pairs)
 
     def _bucket_pages(self) -> Iterator[int]:
         """The leaf pages that list the buckets; there is one, or a few."""
@@ -312,11 +320,3 @@ def _compacted_revision(page: bytes) -> int:
         if key in _COMPACTIONS and len(value) in _REVISION_KEYS
     ]
     return max(found, default=0)
-
-
-def _auth_state(page: bytes) -> AuthState:
-    """The content of an inline bucket ``auth``."""
-    *_, count, _ = PAGE.unpack_from(page)
-    found = dict(_pairs(page, 0, count))
-    revision = int.from_bytes(found.get(b"authRevision", b"")[: _REVISION.size], "big")
-    return AuthState(revision, enabled=found.get(b"authEnabled") == b"\x01")

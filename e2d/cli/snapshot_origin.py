@@ -132,7 +132,7 @@ async def describe_users(
             folder = (await look_at_cluster(pool.reactor, client, progress)).folder
             # etcd's API does not show whether a password differs.
             with open(f"{configuration.data_dir}/member/snap/db", "rb") as file:
-                now = _read(file)
+                now = _read_steady(file)
         except (EtcdError, OSError, BboltError) as error:
             lines.append(f"Users and roles were not compared with today's: {error}")
         if auth is None or (now and (now.auth, folder) != (auth, backup.folder)):
@@ -167,13 +167,19 @@ async def _fetch(fetcher: SnapshotFetcher, backup: Backup) -> _Users:
         return _read(file)
 
 
+def _read_steady(file: BinaryIO) -> _Users:
+    """Of a database that etcd writes meanwhile, so that a page may be torn."""
+    if (found := _read(file)) != _read(file):
+        raise BboltError("they are being changed")
+    return found
+
+
 def _read(file: BinaryIO) -> _Users:
     database = open_database(lambda at, n: os.pread(file.fileno(), n, at), whole=True)
     auth, users, roles = (
         dict(database.pairs(each)) for each in (b"auth", b"authUsers", b"authRoles")
     )
-    revision = int.from_bytes(auth.get(b"authRevision", b""), "big")
-    return _Users(AuthState(revision, auth.get(b"authEnabled") == b"\1"), users, roles)
+    return _Users(AuthState.of_bucket(auth), users, roles)
 
 
 def _differences(

@@ -32,6 +32,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.refusals import Choice
 from e2d.compacting import shrink
 from e2d.files import remove_file
 from e2d.interfaces import (
@@ -242,8 +243,8 @@ class Restorer:
             await self._threads.run(partial(grown, 0))
             await fetcher.fetch_unsynced(backup, self._snapshot, grown)
         except KeyMissing as error:
-            point = source.revision and f"--revision {source.revision}"
-            advice = error.advice_to_restore(point or source.version)
+            point = Choice("", source.version, source.revision)
+            advice = error.advice_to_restore(" ".join(point.arguments))
             raise JobFailed(
                 "; ".join([error.reason, advice, *keys.missing[:1]])
             ) from None

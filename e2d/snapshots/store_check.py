@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from attrs import define, evolve, field
 
@@ -16,7 +16,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.survey import Heartbeats, StoreSurvey
+from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
 
 CHECK_SECONDS = 10.0
 """Seconds between two checks."""
@@ -47,11 +47,13 @@ class _Watch:
     changed_at: dict[ClusterFolder, float] = field(factory=dict)
     moved: set[ClusterFolder] = field(factory=set)
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
-    _last: Heartbeats = field(factory=dict)
+    _last: Mapping[ClusterFolder, object] = field(factory=dict)
     _last_asked_at: float | None = None
 
-    def update(self, beats: Heartbeats, asked_at: float, now: float) -> None:
+    def update(self, stored: Heartbeats, asked_at: float, now: float) -> None:
         """Take in the heartbeats as they are now."""
+        # Whether one was signed again by ``rekey`` does not count.
+        beats = {f: unverified(f, stored[f]) or stored[f] for f in stored}
         known = beats.keys() & self._last.keys()
         same = {each for each in known if beats[each] == self._last[each]}
         self.moved = (self.moved & known) | (known - same)

@@ -85,7 +85,7 @@ class StoreSurvey:
             catalogue, catalogue.log if outline.is_whole else None
         )
         contents.heartbeats.update(
-            {f: _unverified(f, heartbeats[f]) for f in heartbeats}
+            {f: unverified(f, heartbeats[f]) for f in heartbeats}
         )
         with suppress(ArchiveError):
             try:
@@ -276,7 +276,7 @@ def _last_write_at(
     return None if beat is None else beat.written_at
 
 
-def _unverified(
+def unverified(
     folder: ClusterFolder, content: bytes | None
 ) -> ClusterHeartbeat | None:
     """A person who has lost the keys must still learn who the voters were."""
