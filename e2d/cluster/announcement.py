@@ -8,7 +8,11 @@ from typing import assert_never
 from attrs import evolve
 
 from e2d.cluster.conditions import Condition, EtcdNotAnswering
-from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
+from e2d.cluster.diagnosis.quorum import (
+    REPORTED_AFTER,
+    newest_voter_list,
+    seconds_without_quorum,
+)
 from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import own_data
@@ -22,6 +26,7 @@ from e2d.model import (
     EtcdVersion,
     HoldsMember,
     Invitation,
+    LogPosition,
     MemberRef,
     NodeStatus,
     PeerState,
@@ -205,9 +210,11 @@ def _voter_list_to_report(
     ended, else after a while. A recovery needs them in any case.
     """
     observation, view = situation.observation, situation.recovery
-    known = observation.voter_list
-    if known is None or known.last is None or data is not DataKind.HOLDS:
+    # A new member may have no list, or no position. Silence would claim a quorum.
+    known = observation.voter_list or newest_voter_list(situation)
+    if known is None or data is not DataKind.HOLDS:
         return None
+    known = evolve(known, last=known.last or LogPosition(term=0, index=0))
     if not view.is_idle and (view.has_work or view.successor(known.cluster_id)):
         return known
     reported = before is not None and before.voter_list is not None

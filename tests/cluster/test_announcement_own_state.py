@@ -16,6 +16,7 @@ from e2d.model import (
     HoldsMember,
     Invitation,
     Joining,
+    LogPosition,
     Lost,
     NeverWritten,
     PeerState,
@@ -38,12 +39,15 @@ from tests.cluster.builders import (
     disk,
     failed,
     founding,
+    holder,
     lasting,
     member_id,
     member_ref,
     mute,
     name,
+    says,
     voter_list,
+    with_node,
 )
 
 TRIO = founding(1, 2, 3)
@@ -138,10 +142,18 @@ class OwnStateTests(SynchronousTestCase):
         self.assertIsNone(said(evolve(ended, data=Empty())).voter_list)
 
     def test_a_list_without_a_date(self) -> None:
-        """Nobody could tell whether it is newer than another."""
+        """It is the oldest of all lists, and still says that there is no quorum."""
         undated = evolve(voter_list(1, 2, 3), last=None)
         ended = evolve(LOOK, child=failed(), data=HOLDS, voter_list=undated)
-        self.assertIsNone(said(ended).voter_list)
+        oldest = evolve(undated, last=LogPosition(term=0, index=0))
+        self.assertEqual(said(ended).voter_list, oldest)
+
+    def test_no_list_of_its_own(self) -> None:
+        """A member that has only just joined repeats the list of another."""
+        known = voter_list(1, 2, 3)
+        other = evolve(says(DataKind.HOLDS, member_ref(2)), voter_list=known)
+        new = evolve(LOOK, child=failed(), data=HOLDS, data_at_start=HOLDS)
+        self.assertEqual(said(with_node(new, holder(2), other)).voter_list, known)
 
     def test_every_state_of_the_disk(self) -> None:
         """Each has a word of its own; only Empty is empty."""
