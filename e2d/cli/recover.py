@@ -90,8 +90,8 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
     @click.option(
         "--now",
         is_flag=True,
-        help="Treat all unreachable voters as gone, and do not first watch the snapshot"
-        " store for writes of the old cluster.",
+        help="Treat all unreachable voters as gone, and do not first watch the old"
+        " cluster's heartbeat, unless it has written one since the quorum was lost.",
     )
     @click.option("--dry-run", is_flag=True, help="Only show what would be lost.")
     @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
@@ -113,7 +113,7 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
     "--keep",
     metavar="CLUSTER|NODE",
     help="If a restored cluster and the old one both exist, keep this one and stop"
-    " the other. No data is deleted.",
+    " the other. Use its data even if a backup is newer. No data is deleted.",
 )
 @click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
 @recovery_options
@@ -124,8 +124,8 @@ def recover(
     """
     Bring a cluster back that has lost its quorum for good.
 
-    If any node still has data, the new cluster is made from the newest Raft log, else
-    from the newest snapshot and the change log after it. Old data is set aside, not
+    The new cluster is made from the newest Raft log of any node, or from the newest
+    snapshot and the change log after it, whichever is newer. Old data is set aside, not
     deleted. The command shows what would be lost, asks for confirmation, and waits
     until the cluster serves. Ctrl-C withdraws the order, unless the new cluster is
     committed already.
@@ -232,13 +232,15 @@ async def _withdraw(
 
 
 async def _follow(daemon: DaemonClient, taken: Document) -> Document:
-    order, progress = understood(_Order, taken), Progress()
+    order, reasons, jobs = understood(_Order, taken), Progress(), Progress()
 
     def judge(status: Status) -> Document | Pending:
         if (outcome := _outcome(status, order)) is not None:
             return {**taken, **outcome}
-        waits_for = status.recovery.waits_for or status.plan.reason
-        progress.tell(job_row(status.jobs[0]) if status.jobs else waits_for)
+        if status.recovery.waits_for or not status.jobs:
+            reasons.tell(status.recovery.waits_for or status.plan.reason)
+        if status.jobs:
+            jobs.tell(job_row(status.jobs[0]))
         return Pending()
 
     try:

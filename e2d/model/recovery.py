@@ -179,7 +179,8 @@ class RecoveryOrder:
     :param until_at: when it expires if no work on it has begun.
     :param generation: the newest one that was committed when it was given, or 0. It
         ends with a later one.
-    :param snapshot: what to restore, for `OrderKind.SNAPSHOT`.
+    :param snapshot: what to restore, for `OrderKind.SNAPSHOT`; for
+        `OrderKind.SURVIVORS`, a backup that has turned out to be newer than their data.
     :param lineage: of that snapshot; None if it is not known.
     :param cluster_id: whose data is to stay, for `OrderKind.SURVIVORS` and
         `OrderKind.KEEP`.

@@ -11,13 +11,15 @@ from attrs import evolve
 from e2d.archive.change_log import LogName
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import MAGIC
+from e2d.interfaces import Put
 from e2d.model import format_id
 from simulation.cluster.simulation import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
+from simulation.etcd.member import Logged
 from simulation.recovery.faults import KILLS, LIES, PARTITIONS, Fault, Undo
 from simulation.recovery.log_invariants import LogInvariants
 from simulation.recovery.run import BOUND, RECOVER, RecoveryRun
-from simulation.recovery.stories import HEARD
+from simulation.recovery.stories import HEARD, expect_backup
 
 FRESH = 1.5
 """Seconds within which a write is in the store, while nothing is wrong."""
@@ -276,15 +278,31 @@ def _cut_one_off(run: RecoveryRun) -> tuple[Host, list[Host], int]:
 
 
 def survivor_behind(run: RecoveryRun) -> None:
-    """The only survivor lacks the last moments of the log. A person takes the log."""
+    """The only survivor lacks the last moments of the log. The log is restored."""
     late, others, _ = _cut_one_off(run)
     run.replace(others)
     run.simulation.heal()
     if not run.simulation.policy.restores_from_survivors:
         run.simulation.run(MERGED)  # the last heartbeat may look like a sign of life
         run.command(late)
-    _expect_halt(run, "surviving data ends")
-    run.restore(late, _parts(run)[1].held[_folder(run).cluster_id])
+    expect_backup(run)
+
+
+def leader_cut_off(run: RecoveryRun) -> None:
+    """The survivor led, and has more uncommitted writes than the others made since."""
+    others, (_, log) = run.form(), _parts(run)
+    data = {h: d for h in others if (d := h.machine.mount.disk.etcd)}
+    late = next(each for each in others if data[each].node.leads)
+    others.remove(late)
+    node, cluster_id = data[late].node, data[late].cluster_id
+    run.split([late], others)
+    committed = node.replica.store.revision
+    for _ in range(500):
+        node.extend(Logged(node.term, lambda r: r.store.put(Put(b"pending", b""))))
+    run.simulation.run(2 * HEARD)
+    run.until(lambda: log.held[cluster_id] > committed and not log.behind(), None)
+    run.replace(others)
+    run.simulation.heal()
 
 
 def survivor_behind_damage(run: RecoveryRun) -> None:
@@ -293,5 +311,5 @@ def survivor_behind_damage(run: RecoveryRun) -> None:
     _damage(run, _DAMAGES[run.simulation.seed % 3 // 2], after=revision)
     run.replace(others)
     run.simulation.heal()
-    _expect_halt(run, "surviving data ends")
+    _expect_halt(run, "e2d recover --keep")
     run.command(late, evolve(RECOVER, keep=format_id(_folder(run).cluster_id)))

@@ -241,6 +241,10 @@ class RecoveryRun:
         host = self.random.choice(self.hosts)
         if not held or any("e2d snapshot restore" in each for each in problems):
             self.restore(host)
+        elif any("e2d recover --keep" in each for each in problems):
+            self.command(
+                host, evolve(RECOVER, keep=format_id(max(held, key=ages.index)))
+            )
         else:
             newest = max(held, key=ages.index)
             self.command(host)

@@ -225,6 +225,8 @@ SCENARIOS = {
     "only_cut_off": _S(stories.only_cut_off),
     "removed_while_cut_off": _S(stories.removed_while_cut_off),
     "stale_survivor": _S(stories.stale_survivor, SURVIVOR),
+    "hurried": _S(stories.hurried, HOURLY),
+    "lost_after_joining": _S(stories.lost_after_joining),
     "all_moved": _S(stories.all_moved, SURVIVOR, faults=_HARMLESS),
     "set_back": _S(stories.set_back),
     "set_back_kills": _S(stories.set_back, faults=_HARMLESS),
@@ -250,6 +252,8 @@ SCENARIOS = {
     "log_mended": _L(log_stories.mended),
     "log_survivor": _L(log_stories.survivor_behind),
     "log_survivor_mode": _L(log_stories.survivor_behind, policy=HOURLY_SURVIVOR),
+    "log_survivor_faults": _L(stories.majority_dead, size=5, faults=_ALL, helped=True),
+    "log_leader_cut_off": _L(log_stories.leader_cut_off, policy=HOURLY_SURVIVOR),
     "log_survivor_damage": _L(
         log_stories.survivor_behind_damage, policy=HOURLY_SURVIVOR
     ),

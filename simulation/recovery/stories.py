@@ -12,7 +12,7 @@ from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import RESTORE_CLAIM
 from e2d.cluster.codes import Code
 from e2d.cluster.recovery.withdrawing import Withdrawal
-from e2d.model import Pause, format_id
+from e2d.model import Pause, SnapshotSource, format_id
 from simulation.cluster.simulation import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.recovery.run import RECOVER, RecoveryRun
@@ -437,8 +437,46 @@ def stale_survivor(run: RecoveryRun) -> None:
     run.simulation.run(2 * HEARD)
     run.replace(others)
     run.switch_on([stale])
-    run.expect_no_restore(LONG_ENOUGH)
-    run.restore(stale)
+    expect_backup(run)
+
+
+def expect_backup(run: RecoveryRun) -> None:
+    """Wait for a restore, whose source has to be the store."""
+    run.until(lambda: run.checks.committed)
+    (proposal,) = run.checks.committed.values()
+    if not isinstance(proposal.source, SnapshotSource):
+        run.checks.violated("unwanted", f"{proposal.source} was restored")
+
+
+def hurried(run: RecoveryRun) -> None:
+    """``--now`` does not wait for a heartbeat that has moved only before the loss."""
+    kept, *dead = run.form()
+    run.simulation.run(LONG_ENOUGH)
+    run.switch_off(dead)
+    run.switch_on(run.add(2))
+    run.simulation.run(HEARD)
+    run.command(kept, evolve(RECOVER, now=True))
+
+    def is_committed() -> bool:
+        assert kept.daemon is not None
+        if "restores in" in kept.daemon.view.report().plan.reason:
+            run.checks.violated("unwanted", "--now watches the heartbeat")
+        return bool(run.checks.committed)
+
+    run.until(is_committed)
+
+
+def lost_after_joining(run: RecoveryRun) -> None:
+    """The quorum is lost just as a member is promoted. The order comes elsewhere."""
+    new, *dead = run.form()
+    run.replace([new])
+    disk = new.machine.mount.disk
+    run.until(lambda: disk.etcd and disk.etcd.node.votes, None)
+    run.switch_off(dead)
+    empty = run.add(2)
+    run.switch_on(empty)
+    run.simulation.run(2 * HEARD)
+    run.command(empty[0])
 
 
 def all_moved(run: RecoveryRun) -> None:

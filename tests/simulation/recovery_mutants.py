@@ -154,7 +154,12 @@ MUTANTS = (
     _mutant(
         "a survivor is preferred to a newer backup",
         ("stale_survivor", 0, "unwanted"),
-        (_RESTORING, " or _backup_is_newer(situation, choice, data)", ""),
+        (_RESTORING, "prefer_backup(situation, data.revision)", "None"),
+    ),
+    _mutant(
+        "uncommitted entries count against a backup",
+        ("log_leader_cut_off", 0, "short restore"),
+        _always(_ORDERS, "last.term >= stored.raft_term"),
     ),
     _mutant(
         "mode manual is ignored",
@@ -233,6 +238,11 @@ MUTANTS = (
         "a heartbeat stands still during an outage",
         ("partition_outage", 1, "unwanted"),
         (_CHECK, "watch.since = None", "pass"),
+    ),
+    _mutant(
+        "--now waits for a heartbeat from before the loss",
+        ("hurried", 0, "unwanted"),
+        _always(_FENCING, "_outlives_quorum(situation, each)"),
     ),
     # -- promise
     _mutant(
@@ -338,6 +348,15 @@ MUTANTS = (
         _always(_OLD, "2 * back <= fence.size"),
     ),
     # -- members that are cut off
+    _mutant(
+        "a new member does not say that it has no quorum",
+        ("lost_after_joining", 0, "comeback"),
+        (
+            "cluster.announcement",
+            "if known is None or",
+            "if not (known and known.last) or",
+        ),
+    ),
     _mutant(
         "a member that has served never asks whether it was removed",
         ("removed_while_cut_off", 0, "comeback"),

@@ -47,6 +47,7 @@ SHORT = (
     "log_gap",
     "log_damaged",
     "log_survivor_mode",
+    "log_leader_cut_off",
 )
 """The scenarios of which one seed runs each time."""
 
@@ -103,6 +104,10 @@ class CorrectedTests(SynchronousTestCase):
     def test_backup_in_another_store(self) -> None:
         """A node whose heartbeat names a backup in another node's store promises."""
         self.assertEqual(SCENARIOS["local_stores"].run(7), 1)
+
+    def test_lost_after_joining(self) -> None:
+        """A member that has not yet seen a quorum does not pass for having one."""
+        self.assertEqual(SCENARIOS["lost_after_joining"].run(0), 1)
 
     def test_skipped_generation(self) -> None:
         """An old listing does not let a restore claim a generation that was skipped."""

@@ -14,8 +14,9 @@ from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, POLL, Cluster, long
 from tests.harness.etcds import EtcdLine
-from tests.harness.lines import on_each, on_each_line
+from tests.harness.lines import on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError, Writers
+from tests.harness.logged import LOGGED, LogCase
 from tests.harness.restores import (
     RestoreTestCase,
     await_code,
@@ -95,6 +96,32 @@ class ByItselfTests(RestoreTestCase):
         start(*dead)
         until("they serve", dead[0].ready, 2 * FORMING, POLL)
         self.assert_restored(cluster, *nodes)
+
+
+@long
+@on_newest_line
+class BehindTests(LogCase):
+    """The only survivor has missed writes that the change log has."""
+
+    def test_newer_backup(self, etcd: EtcdLine) -> None:
+        """``--now`` restores the log, and does not watch a heartbeat that has ended."""
+        cluster = self.backed_up(etcd, snapshot={**self.directory(), **LOGGED})
+        cluster.found()
+        *dead, node = cluster.leader_first()
+        self.stored(self.put(cluster, dead[0]), *dead, node)
+        command(dead[0], "snapshot", "save")  # the heartbeat moves
+        os.kill(node.etcd_pid(), signal.SIGSTOP)
+        self.stored(self.put(cluster, dead[0]), *dead)
+        lose(*dead)
+        node.kill_etcd()
+        await_no_quorum(node, *dead)
+        done = command(node, "recover", "--now", "--yes")
+        self.assertRegex(done.err, "restored instead: snapshot .* up to revision")
+        self.assertRegex(done.err, "is restoring snapshot .* up to revision")
+        self.assertNotIn("heartbeat", done.err)
+        self.assertNotIn("restores in", done.err)
+        start(*dead)
+        self.assert_restored(cluster, node, *dead)
 
 
 @frozen

@@ -27,7 +27,7 @@ from e2d.cluster.recovery.keeping import (
     stops_serving,
     why_not_stop,
 )
-from e2d.cluster.recovery.orders import new_order
+from e2d.cluster.recovery.orders import new_order, unusable_backup
 from e2d.cluster.recovery.promises import CAN_PROMISE
 from e2d.cluster.recovery.two_clusters import other_cluster
 from e2d.cluster.situation import Situation
@@ -403,6 +403,13 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         )
         names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
         yield f"Will be lost: writes that no remaining node ({names}) has received."
+        stored, backup = view.competing_backup
+        if backup is not None:
+            source = describe_source(situation, backup)
+            yield f"If the backup is newer, it is restored instead: {source}."
+        elif stored is not None:
+            why = unusable_backup(view, stored.backup_revision)
+            yield f"WARNING: nothing is restored if {why}"
     elif order.cluster_id is not None:
         yield f"Will be kept: {generation_of(situation, order.cluster_id)}."
     yield from _who_is_given_up(situation, order)
@@ -471,7 +478,8 @@ def _who_is_fenced(situation: Situation) -> Iterator[str]:
             f" serving: {view.store.words}."
         )
     elif seconds := round(seconds_to_watch(situation, found) or 0):
+        lives = "The old cluster may still be running, so even with --now, "
         yield (
-            "e2d first watches the old cluster's heartbeat in the snapshot store for"
-            f" {duration_text(seconds)}."
+            f"{lives if view.order and view.order.now else ''}e2d first watches the old"
+            f" cluster's heartbeat in the snapshot store for {duration_text(seconds)}."
         )

@@ -24,7 +24,7 @@ from functools import partial
 
 from attrs import frozen
 
-from e2d.cluster.conditions import Condition, VoterUnheard
+from e2d.cluster.conditions import Condition, QuorumUnheard, VoterUnheard
 from e2d.cluster.recovery.view import RecoveryNode
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import list_names
@@ -47,7 +47,7 @@ WATCHED_INTERVALS = 3.0
 """One heartbeat may fail, and one may be late."""
 
 HURRIED_INTERVALS = 1.5
-"""For a heartbeat that was seen to move, even if a person does not want to wait."""
+"""For a heartbeat that has outlived the quorum, even with ``--now``."""
 
 _FIRST_HEARTBEAT_SECONDS = 60.0
 _ANSWER_SECONDS = 10.0
@@ -370,7 +370,7 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
         interval = each.interval or policy.snapshot_interval
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known
-        if each.moved and suspect and hurried:
+        if each.moved and suspect and hurried and _outlives_quorum(situation, each):
             yield HURRIED_INTERVALS * interval - each.still_for - max(0.0, store_down)
         elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
             yield WATCHED_INTERVALS * interval - each.still_for
@@ -378,6 +378,14 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
         # Its first heartbeat may still come.
         interval = min(policy.snapshot_interval, _FIRST_HEARTBEAT_SECONDS)
         yield WATCHED_INTERVALS * interval - view.store.watched_for
+
+
+def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:
+    """Whether a heartbeat has moved since the quorum was lost, or is a rival's."""
+    view, since = situation.recovery, situation.observation.since.get(QuorumUnheard())
+    if since is None or (view.held and not view.holders(stored.cluster_id)):
+        return True
+    return stored.written_after is not None and stored.written_after >= since
 
 
 def _is_in_doubt(situation: Situation, fence: Fence) -> bool:

@@ -18,9 +18,10 @@ from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
-from e2d.cluster.recovery.documents import as_text
+from e2d.cluster.recovery.documents import MAX_TEXT, as_text
 from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
 from e2d.cluster.recovery.steps import RecordRecovery
+from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
 
@@ -135,7 +136,11 @@ def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
     if order.kind is OrderKind.SNAPSHOT and order.replaces and unheard:
         # They may serve on, and must not be set back whenever this node returns.
         return f"e2d was restarted, or lost contact with {', '.join(unheard)}"
-    job = observation.jobs.get(JobKind.RESTORE)
+    view, job = situation.recovery, observation.jobs.get(JobKind.RESTORE)
+    logs = filter(None, (n.state.last_entry for n in view.holders(order.cluster_id)))
+    own = view.local.state.last_entry
+    if order.snapshot and own and own < max(logs, default=own):
+        return "a member has appeared with a newer log"
     busy = job is not None and (job.running or observation.now - job.since < _BUSY)
     if observation.now_at >= order.until_at and not busy:
         return "the restore was not carried out within an hour"
@@ -144,6 +149,52 @@ def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
 
 _BUSY = 300.0
 """Seconds after a long job in which its order does not expire."""
+
+
+def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
+    """
+    Add a newer backup to an order: "Survivors or backup" in docs/recovery-protocol.rst.
+
+    :param revision: of the data that this node has built for the order.
+    """
+    view = situation.recovery
+    order, last = view.order, view.local.state.last_entry
+    stored, backup = view.competing_backup
+    if not (order and last and stored) or (backup and backup == order.snapshot):
+        return None
+    saved = stored.backup_revision
+    if saved <= revision and (order.snapshot or last.term >= stored.raft_term):
+        return None
+    if backup is None:
+        return give_up(situation, order, unusable_backup(view, saved))
+    if saved <= revision and saved < stored.revision:
+        why = (
+            "the survivors missed an election, and may lack writes that the backup has;"
+            f" to use the backup, run e2d snapshot restore -c CONFIG{_flags(order)}"
+        )
+        return give_up(situation, order, or_keep(view, why))
+    newer = evolve(order, serial=order.serial + 1, snapshot=backup)
+    return _record(situation, newer, f"use {backup.title}: the survivors are behind it")
+
+
+def unusable_backup(view: RecoveryView, revision: int) -> str:
+    """Why nothing is restored if the survivors are behind, and what to do."""
+    why = f"the survivors are behind a backup (revision {revision}) that is unusable"
+    return or_keep(view, f"{why}: {view.store.doubt or view.store.words}")
+
+
+def or_keep(view: RecoveryView, problem: str) -> str:
+    """A problem of the backup, with the command that restores the survivors' data."""
+    assert view.order is not None
+    keep = f"--keep {view.holders(view.order.cluster_id)[0].name}{_flags(view.order)}"
+    advice = f"; to use the surviving data anyway, run e2d recover {keep}"
+    # A broken log advises a command of its own, which lacks --gone.
+    return problem.partition("; to accept")[0][: MAX_TEXT - len(advice)] + advice
+
+
+def _flags(order: RecoveryOrder) -> str:
+    gone = f" --gone {','.join(order.gone)}" if order.gone else ""
+    return " --now" if order.now else gone
 
 
 def _order_by_itself(situation: Situation) -> RecordRecovery | None:

@@ -37,7 +37,7 @@ from e2d.cluster.recovery.fencing import (
     seconds_to_watch,
     unaccounted,
 )
-from e2d.cluster.recovery.orders import give_up
+from e2d.cluster.recovery.orders import give_up, or_keep, prefer_backup
 from e2d.cluster.recovery.promises import (
     CAN_PROMISE,
     may_promise,
@@ -58,7 +58,6 @@ from e2d.model import (
     RestoreProposal,
     RestoreRequest,
     StoreState,
-    SurvivorSource,
 )
 
 CLAIM_SECONDS = 8.0
@@ -260,13 +259,18 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     job = job_for(observation, request)
     data = job.result if job and isinstance(job.result, RestoredData) else None
     problem = None if job is None else job.problem
-    problem = problem or _backup_is_newer(situation, choice, data)
+    # A backup moves on while its cluster serves, so it is not fetched again meanwhile.
+    moves = order and order.snapshot and seconds_to_watch(situation, fences(situation))
+    if data and not moves and (step := prefer_backup(situation, data.revision)):
+        return step
     # etcd may miss one question while the data is synced.
     served = job and isinstance(job.request, RestoreRequest) and job.request.old_serves
     if data is not None and (request.old_serves or served):
         problem = problem or data.too_large or _too_large_elsewhere(situation, data)
     if problem is not None and order is not None:
-        return give_up(situation, order, f"{view.local.name} failed: {problem}")
+        why = f"{view.local.name} failed: {problem}"
+        instead = order.cluster_id and order.snapshot
+        return give_up(situation, order, or_keep(view, why) if instead else why)
     if problem is not None:
         return start_when_due(observation, request) or _failed(view.local.name, problem)
     reason = f"this node is restoring {describe_source(situation, choice.source)}"
@@ -293,28 +297,6 @@ def _old_serves(situation: Situation) -> bool:
     lately = seconds_without_quorum(observation) < REPORTED_AFTER
     here = view.local.running and lately
     return here or any(each.has_quorum for each in view.nodes)
-
-
-def _backup_is_newer(
-    situation: Situation, choice: Choice, data: RestoredData | None
-) -> str | None:
-    """A survivor may have been down for long before the others were lost."""
-    view, source = situation.recovery, choice.source
-    if data is None or not isinstance(source, SurvivorSource):
-        return None
-    saved = (
-        c.backup_revision for c in view.stored if c.cluster_id == source.cluster_id
-    )
-    newest = max(saved, default=0)
-    if newest <= data.revision or (view.order is not None and view.order.chosen):
-        return None
-    if seconds_to_watch(situation, fences(situation)):
-        return None  # the heartbeat may yet show that the snapshot's cluster serves
-    return (
-        f"the surviving data ends at revision {data.revision}, but the backup has"
-        f" revision {newest}: run e2d snapshot restore to use the backup, or e2d"
-        f" recover --keep {view.local.name} to use the older data"
-    )
 
 
 def _discard(situation: Situation, choice: Choice | Wait | Halt | None) -> Step | None:

@@ -28,6 +28,7 @@ from e2d.model import (
     RecoveryState,
     RestoreClaim,
     RestoreProposal,
+    SnapshotSource,
     StoreAnswer,
     StoredCluster,
     StoreState,
@@ -302,6 +303,17 @@ class RecoveryView:
     def stored(self) -> tuple[StoredCluster, ...]:
         """The clusters of that lineage in the store, oldest first."""
         return tuple(c for c in self.store.clusters if c.lineage == self.lineage)
+
+    @property
+    def competing_backup(self) -> tuple[StoredCluster | None, SnapshotSource | None]:
+        """The cluster of an order for survivors, and its backup if that is usable."""
+        order, newest = self.order, self.store.newest
+        wanted = None if order is None or order.chosen else order.cluster_id
+        own = [c for c in self.stored if c.cluster_id == wanted and c.backup_revision]
+        stored = max(own, key=lambda each: each.backup_revision, default=None)
+        if newest and own and stored is own[-1] and newest.cluster_id == wanted:
+            return stored, newest.source
+        return stored, None
 
     @property
     def _claims(self) -> tuple[RestoreClaim, ...]:

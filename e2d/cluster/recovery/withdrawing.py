@@ -19,7 +19,7 @@ from attrs import frozen
 from e2d.cluster.recovery.orders import give_up
 from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.situation import Situation
-from e2d.model import OrderKind, SurvivorSource
+from e2d.model import OrderKind
 
 
 @frozen(kw_only=True)
@@ -55,13 +55,13 @@ def withdraw(situation: Situation, given: GivenOrder) -> Withdrawal | RecordReco
     if view.committed_generation > given.after_generation:
         return Withdrawal.COMMITTED
     if order is not None and order.kind is not OrderKind.STOP:
-        if (order.order_id, order.serial) != (given.order_id, given.serial):
+        # The restorer also raises the serial, when it adds a backup to the order.
+        same = order.serial == given.serial or (order.cluster_id and order.snapshot)
+        if order.order_id != given.order_id or not same:
             return Withdrawal.REPLACED
         return give_up(
             situation, order, "the command that requested the restore was interrupted"
         )
-    may_commit = any(
-        isinstance(each.source, SurvivorSource) and each != view.local.proposal
-        for each in view.record.promises
-    )
+    promises = view.record.promises
+    may_commit = any(each.ordered and each != view.local.proposal for each in promises)
     return Withdrawal.PENDING if may_commit else Withdrawal.WITHDRAWN

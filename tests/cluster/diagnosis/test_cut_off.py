@@ -98,7 +98,8 @@ class CommandTests(SynchronousTestCase):
         self.assertTrue(order.problem.startswith(SERVES), order.problem)
 
     def test_newer_snapshot(self):
-        """It is no reason to advise --keep while the heartbeat is still watched."""
+        """It is not restored while the heartbeat is still watched."""
         seen = ordered(cut_off(store(1, 2, 3)), gone=("n2", "n3"))
         seen = built(stopped(seen), evolve(DATA, revision=3))
+        seen = built(evolve(seen, recovery_record=step(seen, POLICY).record))
         self.assertEqual(step(seen, POLICY).code, Code.RESTORE_DUE)

@@ -14,13 +14,16 @@ from e2d.cluster.situation import Situation
 from e2d.cluster.steps import RestartMember, Wait
 from e2d.model import (
     GossipState,
+    LogPosition,
     OrderKind,
     SnapshotSource,
 )
+from e2d.snapshots.changes.reading import LogBroken
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
     NOON,
+    NOW,
     PAUSE,
     PENDING,
     STATUS,
@@ -162,14 +165,6 @@ class OrderTests(SynchronousTestCase):
         seen = evolve(stopped(seen), recovery_record=step(seen, POLICY).record)
         self.assertIn("did not agree", self.given_up(lasting(seen, 45, POLICY)))
 
-    def test_older_survivor(self):
-        """Data that is older than a backup is used only if the person names it."""
-        seen, old = survivor(store(1, 2, 3)), evolve(DATA, revision=3)
-        refused = built(stopped(ordered(seen, now=True)), old)
-        self.assertIn("--keep n1", self.given_up(refused))
-        kept = built(stopped(ordered(seen, now=True, keep="n1")), old)
-        self.assertEqual(len(step(kept, POLICY).record.promises), 1)
-
     def test_other_name(self):
         """A restore under another name replaces no cluster of the store."""
         seen = evolve(PENDING, store=store(4, 5, 6, cluster_name="production"))
@@ -193,3 +188,110 @@ class OrderTests(SynchronousTestCase):
         record = typed(lost(store(1, 2, 3)), stop=True).record
         seen = with_holder(stopped(HEALTHY), 2, record=record)
         self.assertIsInstance(step(seen, POLICY), RestartMember)
+
+
+class NewerBackupTests(SynchronousTestCase):
+    """The only survivor's log ends in term 2, and the backup at revision 7."""
+
+    DAMAGED = evolve(store(1, 2, 3), newest=None, doubt=str(LogBroken(5, "x" * 600)))
+    GONE = ("n2", "n3")
+
+    def compared(self, answer, revision, **command):
+        """The observation once the survivor's data is built, with the watch ahead."""
+        seen = stopped(ordered(survivor(answer), gone=self.GONE, **command))
+        return built(seen, evolve(DATA, revision=revision))
+
+    def order(self, answer, revision):
+        """The order that follows from that."""
+        return step(self.compared(answer, revision), POLICY).record.order
+
+    def added(self):
+        """The observation once the order names the backup."""
+        seen = self.compared(store(1, 2, 3), 6)
+        return evolve(seen, recovery_record=step(seen, POLICY).record)
+
+    def assert_survivor(self, answer, revision, **command):
+        """The survivor's data is proposed."""
+        seen = self.compared(answer, revision, now=True, **command)
+        (proposal,) = step(seen, POLICY).record.promises
+        self.assertEqual(proposal.source.last_entry.term, 2)
+
+    def test_preview(self):
+        """It names the backup, or says that it is unusable and what to type."""
+
+        def said(answer, **command):
+            return " ".join(typed(survivor(answer), gone=self.GONE, **command).lines)
+
+        self.assertRegex(said(store(1, 2, 3)), "instead: snapshot 0badf00d")
+        self.assertRegex(said(self.DAMAGED), "WARNING.* --keep n1 --gone n2,n3")
+        self.assertNotIn("0badf00d", said(store(1, 2, 3), keep="n1"))
+
+    def test_newer_is_taken(self):
+        """The backup is fetched at once, while the heartbeat is still watched."""
+        self.assertEqual(step(self.added(), POLICY).request.source, SOURCE)
+        self.assert_survivor(store(1, 2, 3), 7)
+
+    def test_keep(self):
+        """A person may choose the older data."""
+        self.assert_survivor(store(1, 2, 3), 3, keep="n1")
+
+    def test_backup_moves_on(self):
+        """A backup that has grown during the watch is fetched again after it."""
+        seen, later = built(self.added()), SnapshotSource.up_to(SOURCE.name, 9)
+
+        def after(seconds):
+            answer = store(1, 2, 3, still_for=seconds, backup_revision=9)
+            answer = evolve(answer, newest=evolve(answer.newest, source=later))
+            return step(evolve(seen, store=answer), POLICY)
+
+        self.assertIsInstance(after(179.0), Wait)
+        self.assertEqual(after(180.0).record.order.snapshot, later)
+
+    def test_unusable(self):
+        """The order ends at once, with a whole command however long the reason is."""
+        order = self.order(self.DAMAGED, 6)
+        self.assertIs(order.kind, OrderKind.STOP)
+        self.assertRegex(order.problem, "e2d recover --keep n1 --gone n2,n3$")
+        self.assert_survivor(self.DAMAGED, 7)
+
+    def test_damage_inside(self):
+        """So it does if the damage shows only when the backup is read."""
+        seen, why = self.added(), str(LogBroken(5, "damaged"))
+        failed = with_job(seen, step(seen, POLICY).request, problem=why, failures=1)
+        problem = step(failed, POLICY).record.order.problem
+        self.assertRegex(problem, "damaged; [^;]* --keep n1 --gone n2,n3$")
+
+    def test_newer_survivor_appears(self):
+        """The backup was compared with an older log, so the order ends."""
+        seen = with_holder(self.added(), 4, last_entry=LogPosition(term=2, index=21))
+        self.assertIn("newer log", step(seen, POLICY).record.order.problem)
+
+    def test_uncommitted_entries(self):
+        """A higher revision does not count against a backup of a later term."""
+        answer = store(1, 2, 3, raft_term=3, revision=7)
+        self.assertEqual(self.order(answer, 12).snapshot, SOURCE)
+        self.assert_survivor(store(1, 2, 3, raft_term=2, revision=7), 12)
+
+    def test_either_may_be_newer(self):
+        """If that backup is behind its heartbeat, a person has to choose."""
+        problem = self.order(store(1, 2, 3, raft_term=3, revision=9), 8).problem
+        self.assertRegex(problem, "restore -c CONFIG --gone n2,n3;.* --keep n1 --gone")
+
+
+class HurryTests(SynchronousTestCase):
+    """``--now``, a minute after the quorum was lost."""
+
+    def preview(self, *voters, written_after):
+        """Its last line."""
+        answer = store(*voters, moved=True, written_after=written_after)
+        seen = with_empty(survivor(answer), 2)
+        return typed(lasting(seen, 60.0, POLICY), now=True).lines[-1]
+
+    def test_moved_before(self):
+        """A heartbeat from before the loss holds nothing up."""
+        self.assertNotIn("heartbeat", self.preview(1, 4, 5, written_after=NOW - 61.0))
+
+    def test_moved_since(self):
+        """A later one does, and the preview says so."""
+        line = self.preview(1, 4, written_after=NOW - 59.0)
+        self.assertRegex(line, "even with --now.* 1 m 30 s")

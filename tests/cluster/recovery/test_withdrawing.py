@@ -55,6 +55,13 @@ class WithdrawTests(SynchronousTestCase):
             after = with_record(self.living, order=other)
             self.assertIs(withdraw(after, given(self.living)), Withdrawal.REPLACED)
 
+    def test_backup_added(self):
+        """It is still its own once the restorer has added a newer backup."""
+        seen = ordered(survivor(), now=True)
+        added = evolve(seen.recovery_record.order, serial=2, snapshot=SOURCE)
+        step = withdraw(with_record(seen, order=added), given(seen))
+        self.assertIs(step.record.order.kind, OrderKind.STOP)
+
     def test_promised_to_a_survivor(self):
         """That one may commit before it hears of the stop; a mutant overlooks it."""
         seen = ordered(survivor(), now=True)
@@ -63,6 +70,7 @@ class WithdrawTests(SynchronousTestCase):
             PROPOSAL,
             nodes=founding(1, 2).members[::-1],
             source=SurvivorSource(CLUSTER_ID, LogPosition(term=2, index=20)),
+            ordered=True,
         )
         after = with_record(seen, order=stop, promises=(promise,))
         self.assertIs(withdraw(after, given(seen)), Withdrawal.PENDING)
