@@ -184,7 +184,8 @@ class RecoveryOrder:
     :param lineage: of that snapshot; None if it is not known.
     :param cluster_id: whose data is to stay, for `OrderKind.SURVIVORS` and
         `OrderKind.KEEP`.
-    :param replaces: the clusters whose data the person agreed to give up.
+    :param replaces: the clusters whose data the person agreed to give up. A clone has
+        the ID of its original, which is then listed twice.
     :param gone: the voters that the person says are gone for good, by name.
     :param now: whether not to wait for the old cluster's heartbeat.
     :param chosen: whether the person named that cluster, whatever backup is newer.

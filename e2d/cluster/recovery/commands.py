@@ -21,15 +21,10 @@ from e2d.cluster.recovery.fencing import (
     unproved,
 )
 from e2d.cluster.recovery.generations import generation_of
-from e2d.cluster.recovery.keeping import (
-    keep_beside,
-    keep_unreachable,
-    stops_serving,
-    why_not_stop,
-)
+from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_stop
 from e2d.cluster.recovery.orders import new_order, unusable_backup
 from e2d.cluster.recovery.promises import CAN_PROMISE
-from e2d.cluster.recovery.two_clusters import other_cluster
+from e2d.cluster.recovery.two_clusters import other_cluster, other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import (
@@ -362,7 +357,7 @@ def _of_order(
         )
     gone = unheard if command.now else unheard & {*order.gone, *command.gone}
     order = evolve(order, gone=tuple(sorted(gone))[:MAX_ITEMS])
-    if stops_serving(situation, order):
+    if ordered.recovery.far_rivals and situation.observation.quorum:
         if refusal := why_not_stop(_with(situation, order), order):
             return refusal
         order = evolve(order, now=True)  # all was checked: no store holds it up now
@@ -445,7 +440,7 @@ def _later_writes(situation: Situation, source: SnapshotSource) -> str:
 def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     view = situation.recovery
     is_far = order.kind is OrderKind.KEEP and order.cluster_id not in view.held
-    for each in order.replaces:
+    for each in dict.fromkeys(order.replaces):
         lost = "" if each == order.cluster_id else ", with the writes that only it has"
         if each == order.cluster_id and order.chosen:
             yield f"Will be kept as the next generation: {_cluster(situation, each)}."
@@ -455,6 +450,9 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
             yield f"Will be stopped for good{lost}: {generation_of(situation, each)}."
         else:
             yield f"Will be stopped and set aside{lost}: {_cluster(situation, each)}."
+    if order.cluster_id in view.far_rivals:
+        clone = other_generation(situation) or "its clone"
+        yield f"Will be given up, with the writes that only it has: {clone}."
 
 
 def _who_is_fenced(situation: Situation) -> Iterator[str]:

@@ -364,9 +364,13 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
     # The store may have been lost with the cluster.
     store_down = situation.observation.now - view.store.asked_at - _ANSWER_SECONDS
     doubted = {each.cluster_id for each in found if _is_in_doubt(situation, each)}
+    keys = situation.observation.keys
+    # Only a cluster that still serves can tell its own heartbeat from a clone's.
+    own = (view.local.holds, keys.generation) if keys and view.far_rivals else None
+    doubted |= view.far_rivals if own else set()
     last = view.committed
     ended = last.replaces if last is not None and not last.assumed else ()
-    for each in view.stored:
+    for each in (c for c in view.stored if (c.cluster_id, c.generation) != own):
         interval = each.interval or policy.snapshot_interval
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known

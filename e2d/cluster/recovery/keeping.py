@@ -10,6 +10,7 @@ from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.quota import why_too_large
 from e2d.cluster.recovery.fencing import fences, seconds_to_watch
 from e2d.cluster.recovery.generations import generation_of
+from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import ClusterID, OrderKind, RecoveryOrder, StoreState, format_id
@@ -43,19 +44,15 @@ def keep_beside(
     """Keep this node's cluster, and not one that only the store tells of."""
     assert order.cluster_id is not None
     own, other = (generation_of(situation, c) for c in (order.cluster_id, rival))
-    is_related = rival in situation.recovery.to_replace
-    if not is_related or (other.number or 0) < (own.number or 0):
+    view = situation.recovery
+    is_related = rival in view.to_replace
+    is_fenced = (other.number or 0) < (own.number or 0) and not view.store.rivals
+    if not is_related or is_fenced:
         return Refusal(
             f"{other} is not in this gossip ring, so it cannot be stopped from here."
             " Stop e2d on its nodes permanently, or run the command on one of them"
         )
     return evolve(order, replaces=(*order.replaces, rival))
-
-
-def stops_serving(situation: Situation, order: RecoveryOrder) -> bool:
-    """Whether an order stops a cluster that serves before the new data is ready."""
-    rivals = situation.recovery.out_of_reach(order)
-    return bool(rivals) and situation.observation.quorum
 
 
 def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
@@ -76,7 +73,7 @@ def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     if not seconds:
         return None
     return Refusal(
-        f"{generation_of(situation, order.replaces[-1])} may still be running. Stop e2d"
-        " on its nodes, and run the command again once it has written no heartbeat to"
-        f" the snapshot store for another {duration_text(ceil(seconds))}"
+        f"{other_generation(situation) or 'the other cluster'} may still be running."
+        " Stop e2d on its nodes, and run the command again once it has written no"
+        f" heartbeat to the store for another {duration_text(ceil(seconds))}"
     )

@@ -87,8 +87,7 @@ def _is_needless(situation: Situation, order: RecoveryOrder) -> bool:
     """Whether it is for the survivors of a cluster that has proved its quorum here."""
     view = situation.recovery
     ours = (order.kind, order.cluster_id) == (OrderKind.SURVIVORS, view.local.holds)
-    far_rivals = order.chosen and view.out_of_reach(order)
-    has_rival = far_rivals or view.successor(order.cluster_id)
+    has_rival = view.far_rivals or view.successor(order.cluster_id)
     return ours and situation.observation.quorum and not has_rival
 
 
@@ -170,7 +169,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     if saved <= revision and saved < stored.revision:
         why = (
             "the survivors missed an election, and may lack writes that the backup has;"
-            f" to use the backup, run e2d snapshot restore -c CONFIG{_flags(order)}"
+            " for the backup, run e2d snapshot restore -c CONFIG"
         )
         return give_up(situation, order, or_keep(view, why))
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
@@ -179,22 +178,26 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:
     """Why nothing is restored if the survivors are behind, and what to do."""
+    store = view.store
     why = f"the survivors are behind a backup (revision {revision}) that is unusable"
-    return or_keep(view, f"{why}: {view.store.doubt or view.store.words}")
+    ways = "".join(f"; for {what}, run {command}" for what, command in store.choices)
+    return or_keep(view, f"{why}: {store.doubt or store.words}{ways}")
 
 
 def or_keep(view: RecoveryView, problem: str) -> str:
-    """A problem of the backup, with the command that restores the survivors' data."""
-    assert view.order is not None
-    keep = f"--keep {view.holders(view.order.cluster_id)[0].name}{_flags(view.order)}"
-    advice = f"; to use the surviving data anyway, run e2d recover {keep}"
-    # A broken log advises a command of its own, which lacks --gone.
-    return problem.partition("; to accept")[0][: MAX_TEXT - len(advice)] + advice
-
-
-def _flags(order: RecoveryOrder) -> str:
+    """Complete the commands in a problem, and add the one for the survivors' data."""
+    order, restore = view.order, "e2d snapshot restore"
+    assert order is not None
     gone = f" --gone {','.join(order.gone)}" if order.gone else ""
-    return " --now" if order.now else gone
+    flags, name = (
+        " --now" if order.now else gone,
+        view.holders(order.cluster_id)[0].name,
+    )
+    advice = f"; for the surviving data, run e2d recover --keep {name}{flags}"
+    problem, room = problem.replace(restore, restore + flags), MAX_TEXT - len(advice)
+    if len(problem) > room:  # half a command would be worse than none
+        problem = problem.partition("; ")[0][:room]
+    return problem + advice
 
 
 def _order_by_itself(situation: Situation) -> RecordRecovery | None:

@@ -342,7 +342,7 @@ def _proposal(
         source=choice.source,
         first_revision=data.first_revision,
         ordered=view.has_work,
-        assumed=is_assumed(found),
+        assumed=is_assumed(found) or bool(view.far_rivals),
         instances=tuple(situation.observation.instances.by_node.items()),
     )
     unwilling = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import cached_property
 from hashlib import sha256
@@ -148,9 +149,11 @@ class RecoveryView:
         """The clusters of which any node holds data."""
         return tuple(sorted({each.holds for each in self.nodes if each.holds}))
 
-    def out_of_reach(self, order: RecoveryOrder) -> set[ClusterID]:
-        """The clusters that an order replaces, and of which no node holds data."""
-        return set(order.replaces).difference(self.held)
+    @property
+    def far_rivals(self) -> set[ClusterID]:
+        """The clusters outside this ring against which ``--keep`` has chosen."""
+        replaces = self.order.replaces if self.order and self.order.chosen else ()
+        return set(Counter(replaces) - Counter(self.held))
 
     def _own_state(self) -> RecoveryState:
         data, job = self._observation.data, self._observation.jobs.get(JobKind.RESTORE)

@@ -8,6 +8,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.names import SnapshotName
+from e2d.archive.refusals import LogBroken
 from e2d.cluster.recovery.rules import advance_recovery
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
@@ -18,7 +20,6 @@ from e2d.model import (
     OrderKind,
     SnapshotSource,
 )
-from e2d.snapshots.changes.reading import LogBroken
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
@@ -193,7 +194,8 @@ class OrderTests(SynchronousTestCase):
 class NewerBackupTests(SynchronousTestCase):
     """The only survivor's log ends in term 2, and the backup at revision 7."""
 
-    DAMAGED = evolve(store(1, 2, 3), newest=None, doubt=str(LogBroken(5, "x" * 600)))
+    CHOICES = (("less", "e2d snapshot restore --revision 5"),)
+    DAMAGED = evolve(store(1, 2, 3), newest=None, doubt="a hole", choices=CHOICES)
     GONE = ("n2", "n3")
 
     def compared(self, answer, revision, **command):
@@ -251,15 +253,20 @@ class NewerBackupTests(SynchronousTestCase):
         """The order ends at once, with a whole command however long the reason is."""
         order = self.order(self.DAMAGED, 6)
         self.assertIs(order.kind, OrderKind.STOP)
-        self.assertRegex(order.problem, "e2d recover --keep n1 --gone n2,n3$")
+        self.assertIn("restore --gone n2,n3 --revision 5; ", order.problem)
+        order = self.order(evolve(self.DAMAGED, doubt="x" * 350), 6)
+        self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3$")
         self.assert_survivor(self.DAMAGED, 7)
 
     def test_damage_inside(self):
         """So it does if the damage shows only when the backup is read."""
-        seen, why = self.added(), str(LogBroken(5, "damaged"))
+        folder = SnapshotName.parse(SOURCE.name).folder
+        seen, why = self.added(), str(LogBroken(folder, 5, "damaged"))
         failed = with_job(seen, step(seen, POLICY).request, problem=why, failures=1)
         problem = step(failed, POLICY).record.order.problem
-        self.assertRegex(problem, "damaged; [^;]* --keep n1 --gone n2,n3$")
+        self.assertRegex(
+            problem, "--gone n2,n3 --revision 5;.* --keep n1 --gone n2,n3$"
+        )
 
     def test_newer_survivor_appears(self):
         """The backup was compared with an older log, so the order ends."""
@@ -275,7 +282,7 @@ class NewerBackupTests(SynchronousTestCase):
     def test_either_may_be_newer(self):
         """If that backup is behind its heartbeat, a person has to choose."""
         problem = self.order(store(1, 2, 3, raft_term=3, revision=9), 8).problem
-        self.assertRegex(problem, "restore -c CONFIG --gone n2,n3;.* --keep n1 --gone")
+        self.assertRegex(problem, "restore --gone n2,n3 -c CONFIG;.* --keep n1 --gone")
 
 
 class HurryTests(SynchronousTestCase):

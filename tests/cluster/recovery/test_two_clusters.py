@@ -12,7 +12,14 @@ from e2d.cluster.codes import Code
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.snapshots import may_prune
-from e2d.model import OrderKind, RestoreClaim, Serving, StoreAnswer, StoreState
+from e2d.model import (
+    LogPosition,
+    OrderKind,
+    RestoreClaim,
+    Serving,
+    StoreAnswer,
+    StoreState,
+)
 from e2d.status.recovery_status import recovery_report, recovery_warnings
 from tests.cluster.builders import NOON, NOW, code, member, step
 from tests.cluster.restores import (
@@ -20,11 +27,14 @@ from tests.cluster.restores import (
     NEW_CLUSTER,
     POLICY,
     PROPOSAL,
+    built,
     ordered,
     prepared,
+    stopped,
     store,
     survivor,
     typed,
+    with_holder,
 )
 
 (OWN,) = store(1, 2, 3, last_write_at=NOON - timedelta(seconds=5)).clusters
@@ -176,3 +186,47 @@ class SingleNodeTests(SynchronousTestCase):
         """Its claim stops the old machine, which may have the same address."""
         (proposal,) = step(prepared(store(1, still_for=180.0)), POLICY).record.promises
         self.assertTrue(proposal.assumed)
+
+
+def cloned(own, other, still_for=180.0):
+    """This cluster is one generation, and a clone with its ID is another."""
+    clusters = (
+        evolve(OWN, generation=own, moved=True),
+        evolve(OWN, generation=other, moved=True, still_for=still_for),
+    )
+    seen = beside(*sorted(clusters, key=lambda each: each.generation))
+    return evolve(
+        seen,
+        store=evolve(seen.store, rivals=(1, 2), newest=None),
+        keys=evolve(seen.keys, generation=own, lineage=OWN.lineage),
+    )
+
+
+class CloneTests(SynchronousTestCase):
+    """``--keep`` with a node's own name, on either side."""
+
+    SIDES = ((1, 2), (2, 1))
+
+    def test_preview(self):
+        """It names the other generation as given up."""
+        for own, other in self.SIDES:
+            lines = " ".join(typed(cloned(own, other), keep="n1").lines)
+            self.assertRegex(lines, rf"given up[^.]*\(generation {other}")
+
+    def test_other_still_writes(self):
+        """Nothing stops until the other side has been silent for three heartbeats."""
+        for own, other in self.SIDES:
+            reason = typed(cloned(own, other, 170.0), keep="n1").reason
+            self.assertRegex(reason, f"generation {other}.* may still be .* 10 s$")
+
+    def test_next_generation(self):
+        """The survivors make it, with a claim that stops the other side."""
+        for sides in self.SIDES:
+            seen = ordered(cloned(*sides), keep="n1")
+            self.assertIsInstance(step(seen, POLICY), StopEtcd)
+            seen = evolve(stopped(seen), keys=None, lineage=OWN.lineage)
+            for number in (2, 3):
+                last = LogPosition(term=2, index=19)
+                seen = with_holder(seen, number, willing=True, last_entry=last)
+            (proposal,) = step(built(seen), POLICY).record.promises
+            self.assertEqual((proposal.generation, proposal.assumed), (3, True))
