@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 from collections.abc import Sequence
 from functools import partial
@@ -17,6 +18,7 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError, Writers
 from tests.harness.logged import LOGGED, LogCase
+from tests.harness.releases import install
 from tests.harness.restores import (
     RestoreTestCase,
     await_code,
@@ -115,13 +117,55 @@ class BehindTests(LogCase):
         lose(*dead)
         node.kill_etcd()
         await_no_quorum(node, *dead)
+        install(dead[0], "5d52910")  # it has to agree to the backup
+        dead[0].start()
+        until("it is heard", lambda: "replaced" in node.e2d("recover", "--dry-run").out)
         done = command(node, "recover", "--now", "--yes")
         self.assertRegex(done.err, "restored instead: snapshot .* up to revision")
         self.assertRegex(done.err, "is restoring snapshot .* up to revision")
         self.assertNotIn("heartbeat", done.err)
         self.assertNotIn("restores in", done.err)
-        start(*dead)
+        dead[1].start()
         self.assert_restored(cluster, node, *dead)
+
+
+@long
+@on_newest_line
+class CloneTests(LogCase):
+    """A copy of a node's data directory has run beside it, with the same store."""
+
+    def settle(self, etcd: EtcdLine, kept: int) -> None:
+        """``--keep`` makes one side the newest backup, and the other stays stopped."""
+        cluster, origin = self.one(etcd, snapshot={"interval": "2s"})
+        clone = cluster.add("clone")
+        origin.stop()
+        shutil.copytree(origin.data, clone.data, dirs_exist_ok=True)
+        origin.serve()
+        origin.ctl("put", "side", "0")
+        self.stored(self.put(cluster, origin), origin)
+        clone.serve()
+        clone.ctl("put", "side", "1")
+        node, other = (origin, clone)[kept], (clone, origin)[kept]
+        for each in (node, other):
+            await_code(each, "E2D-H26")
+        keep = ("recover", "--keep", node.view()["node"]["name"], "--yes")
+        self.assertIn("may still be running", command(node, *keep, code=1).err)
+        other.stop()
+        until("it is silent", lambda: not node.e2d(*keep, "--dry-run").code, FORMING, 2)
+        self.assertIn("generation 3", command(node, *keep).out)
+        self.stored(self.put(cluster, node), node)
+        other.start()
+        until("it stays stopped", lambda: "to replace this" in other.log(), FORMING)
+        self.recover(node)
+        self.assertEqual(node.all("side"), {"side": str(kept)})
+
+    def test_origin(self, etcd: EtcdLine) -> None:
+        """On the earlier generation."""
+        self.settle(etcd, 0)
+
+    def test_clone(self, etcd: EtcdLine) -> None:
+        """On the later one."""
+        self.settle(etcd, 1)
 
 
 @frozen
