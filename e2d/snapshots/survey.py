@@ -276,9 +276,7 @@ def _last_write_at(
     return None if beat is None else beat.written_at
 
 
-def unverified(
-    folder: ClusterFolder, content: bytes | None
-) -> ClusterHeartbeat | None:
+def unverified(folder: ClusterFolder, content: bytes | None) -> ClusterHeartbeat | None:
     """A person who has lost the keys must still learn who the voters were."""
     try:
         return None if content is None else decode_heartbeat(content, folder, ())

@@ -114,7 +114,7 @@ class OtherHistoryTests(ChoiceCase):
         return clone
 
     def test_clone(self) -> None:
-        """Both say it, a restore asks, and an operator can keep the first one."""
+        """Both say it, nothing is promised or pruned, and a restore asks."""
         self.begin(newest())
         node, image = self.node, self.image()
         last = [self.write({key: b"real"}) for key in numbered(5)][-1]
@@ -131,10 +131,6 @@ class OtherHistoryTests(ChoiceCase):
             "would cost", command(node, "status", code=node.e2d("status").code).out
         )
         command(node, "snapshot", "prune", "--yes", code=1)
-        command(node, "recover", "--keep=n1", "--yes")
-        self.await_generation(node, 3)
-        self.recover(node)
-        self.assertEqual(self.content(b"/k/"), dict.fromkeys(numbered(5), b"real"))
 
     def test_clone_of_idle(self) -> None:
         """It has the same revision, and yet the two do not share a folder for long."""

@@ -131,7 +131,7 @@ def log_advice(problem: str) -> str | None:
     )
 
 
-def key_advice(situation: Situation) -> str | None:
+def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
     store, unheard = situation.recovery.store, unaccounted(fences(situation))
     ways = [f"for {what}, run {command}" for what, command in store.choices]
@@ -146,7 +146,7 @@ def _needs_a_person(situation: Situation) -> Halt | None:
     view, policy = situation.recovery, situation.policy
     order, newest = view.order, view.store.newest
     if view.store.doubt is not None and not _is_listed_elsewhere(view):
-        advice = key_advice(situation) or _NAME_ONE
+        advice = store_advice(situation) or _NAME_ONE
         return not_by_itself(view, view.store.doubt, advice)
     if newest is not None and newest.cluster_name not in (None, policy.cluster_name):
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"

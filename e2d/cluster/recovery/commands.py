@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.membership.requests import Refusal
-from e2d.cluster.recovery.choosing import describe_source, key_advice
+from e2d.cluster.recovery.choosing import describe_source, store_advice
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.fencing import (
     describe_fences,
@@ -313,7 +313,9 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
         why = "snapshot.file is not set"
     elif newest is not None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
-    advice = key_advice(situation) or "name one with e2d snapshot restore VERSION|FILE"
+    advice = (
+        store_advice(situation) or "name one with e2d snapshot restore VERSION|FILE"
+    )
     return Refusal(
         f"no reachable node has data, and e2d cannot choose a snapshot: {why}; {advice}"
     )

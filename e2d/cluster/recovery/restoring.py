@@ -236,8 +236,9 @@ def _failed(name: str, problem: str) -> Halt:
         code=Code.RESTORE_FAILED,
         reason=f"{name} could not restore the cluster: {problem}",
         remedy=log_advice(problem)
-        or "fix the cause, and e2d retries; or choose an older snapshot from e2d"
-        " snapshot list and run e2d snapshot restore VERSION",
+        or "run the command that this names, or fix the cause, and e2d retries; if the"
+        " snapshot is damaged, choose an older one from e2d snapshot list and run e2d"
+        " snapshot restore VERSION",
     )
 
 
