@@ -7,8 +7,8 @@ A revision names a state only within one generation. A restore by e2d claims the
 generation, fences the one before, and skips a billion revisions. A disk image that is
 set back, a clone and etcd's own tools do none of that. Such a cluster begins the next
 generation once it finds that the store is ahead of it, and its heartbeat notes the
-heartbeats of the earlier ones. It is their successor only while those stay the same.
-If one changes, two clusters are alive, and no rule can choose between them.
+heartbeats and last revisions of the earlier ones. It is their successor only while
+those stay the same. If one moves, two clusters are alive, and no rule can choose.
 
 Where that is not noted, clocks have to do. They never decide which backup is the
 newest: they only show that an operator has to decide.
@@ -16,7 +16,7 @@ newest: they only show that an operator has to decide.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
@@ -105,20 +105,57 @@ class Histories:
             return True
         times = new.backup_times() + new.logged_times()
         follows = None if new.heartbeat is None else new.heartbeat.follows
+        if follows is not None and _is_as_noted(old, follows.get(str(old.folder))):
+            return False
         if new.folder.generation in self._contents.catalogue.claimed:
             began = max(times)
         elif follows is not None:
-            beat = old.heartbeat
-            return beat is not None and beat.beat != follows.get(str(old.folder))
+            return True
         else:
             began = min(times)
         logged = [each - _CLOCK_SKEW for each in old.logged_times()]
         return any(each > began for each in old.backup_times() + logged)
 
-    def beats_before(self, folder: ClusterFolder) -> dict[str, object]:
-        """What the first heartbeat of a cluster notes of the earlier generations."""
-        earlier = [each for each in self.all if each.folder < folder][-MAX_WATCHED:]
-        return {str(e.folder): e.heartbeat.beat for e in earlier if e.heartbeat}
+    def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
+        """What a cluster's heartbeat notes of the earlier generations."""
+        if (own := self.of(folder).heartbeat) is not None:
+            return own.follows
+        return {
+            str(each.folder): [
+                each.heartbeat and each.heartbeat.beat,
+                each.last_revision,
+            ]
+            for each in [e for e in self.all if e.folder < folder][-MAX_WATCHED:]
+        }
+
+    def line_of(self, lineage: str | None) -> set[ClusterFolder]:
+        """
+        One cluster of each generation up to the own one, although there may be rivals.
+
+        :param lineage: None for that with the latest snapshot.
+        """
+        names = (each.name for each in self._contents.catalogue.snapshots)
+        folders = [each.folder for each in sorted(names, key=lambda e: e.taken_at)]
+        lineage = lineage or next((each.lineage for each in reversed(folders)), None)
+        chosen = {each.generation: each for each in folders if each.lineage == lineage}
+        if (own := self._own) is None:
+            return set(chosen.values())
+        return {own, *(e for e in chosen.values() if e.generation < own.generation)}
+
+    def require_one_writer(self, generation: int) -> list[ClusterFolder]:
+        """
+        The clusters from a generation on, with or without snapshots, the latest first.
+
+        :raises Refusal: some have nothing to do with each other.
+        """
+        folders = self._contents.catalogue.with_heartbeat
+        latest = [each for each in folders if each.generation >= generation]
+        generations = {each.generation for each in latest}
+        if len({each.lineage for each in folders}) > 1 or len(generations) < len(
+            latest
+        ):
+            raise Refusal("more than one cluster has written to the snapshot store")
+        return sorted(latest, reverse=True)
 
     def must_move(self, folder: ClusterFolder, progress: Progress) -> bool:
         """Whether a running cluster is not the one whose backups are in its folder."""
@@ -178,7 +215,9 @@ class Histories:
         if generation is not None:
             found = [each for each in found if each.folder.generation == generation]
             if len(found) > 1:
-                raise self._ambiguous(f"{len(found)} clusters are of it", found)
+                raise self._ambiguous(
+                    f"{len(found)} clusters have that generation", found
+                )
         elif (own := self._own) is not None:
             found = [e for e in found if e.folder.generation <= own.generation]
         elif rivals := self.rivals():
@@ -202,7 +241,7 @@ class Histories:
             what = f"generation {number}{where} (revision {each.last_revision}{seen})"
             name = self._contents.catalogue.newest_in(each.folder)
             if name and generations.count(number) > 1:
-                choices.append(Choice(what, name.version))
+                choices.append(Choice(f"the last snapshot of {what}", name.version))
             else:
                 choices.append(Choice(what, generation=number))
         return Refusal(f"{why}, so you have to name one", choices)
@@ -255,9 +294,9 @@ class Histories:
         source = restore.source if restore and restore.ordered else None
         if not isinstance(source, SnapshotSource):
             return
-        if source.snapshot == str(newest.base) and (
-            (source.revision or newest.base.revision) >= newest.revision
-        ):
+        alone = self.of(newest.base.folder).manifest(newest.base).revision
+        is_same = source.snapshot == str(newest.base)
+        if is_same and (source.revision or alone) >= newest.revision:
             return
         before = newest.base.folder.generation
         choices = [Choice("the data from before that restore", generation=before)]
@@ -338,3 +377,12 @@ class Histories:
             newest=max(point.revision, self.of(folder).last_revision),
             is_replaced=folder != self.all[-1].folder,
         )
+
+
+def _is_as_noted(history: History, note: object) -> bool:
+    """Whether a cluster has written nothing since `Histories.follows` noted it."""
+    match note:
+        case [beat, int(revision)]:
+            is_silent = history.heartbeat is None or history.heartbeat.beat == beat
+            return is_silent and history.last_revision <= revision
+    return False

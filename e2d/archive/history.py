@@ -217,6 +217,8 @@ class History:
             raise LogBroken(self.folder, reached, why)
         if reached < logged:
             why = f"it had reached revision {logged}, but the rest is gone"
+            if any(self.folder < each for each in self._contents.catalogue.folders):
+                why += ", as the log of an earlier generation is after a while"
             raise LogBroken(self.folder, reached, why)
         return point
 
@@ -414,8 +416,8 @@ def mark_of(name: SnapshotName) -> Mark:
 def too_old(what: str, oldest: SnapshotName) -> Refusal:
     """The refusal of a revision or a time that is before all backups."""
     return Refusal(
-        f"{what} is before the oldest snapshot, which has revision {oldest.revision}"
-        f" and was taken at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
+        f"{what} is before the oldest snapshot was complete: it has revision"
+        f" {oldest.revision} and began at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
         [Choice("that snapshot", oldest.version)],
     )
 

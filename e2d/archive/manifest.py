@@ -344,8 +344,8 @@ class ClusterHeartbeat:
     :param raft_index: one that the cluster had applied before it had ``revision``.
     :param recorded_at: the revision at which etcd recorded the last snapshot.
     :param auth_was_on: as in `Manifest`.
-    :param follows: for each earlier generation's folder, its ``beat`` at the time of
-        this cluster's first heartbeat; None if that is not known.
+    :param follows: for each earlier generation's folder, its ``beat`` and last revision
+        at this cluster's first heartbeat; None if that is not known.
     """
 
     folder: ClusterFolder

@@ -19,7 +19,7 @@ from attrs import define, field
 from e2d.archive.bbolt_writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import split_row
-from e2d.archive.segments import Segment, fingerprint
+from e2d.archive.segments import Header, Segment, fingerprint
 from e2d.model.changes import Change
 
 GONE_LEASE_SECONDS = 60
@@ -57,9 +57,9 @@ class Replay:
             last = Change(REVISION_KEY.unpack(key)[0], False, row)
             self._fingerprint = fingerprint([last], self.revision)
 
-    def needs(self, segment: Segment) -> bool:
+    def needs(self, header: Header) -> bool:
         """Whether a segment has revisions that are still to be applied."""
-        return self.revision < min(self.target, segment.header.end.revision)
+        return self.revision < min(self.target, header.end.revision)
 
     def apply(self, segment: Segment, data_key: bytes | None) -> None:
         """

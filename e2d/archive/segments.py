@@ -249,12 +249,12 @@ def _last_put(changes: Sequence[Change], revision: int) -> bytes | None:
 
 
 def read_segments(
-    source: Iterator[bytes], trust: Callable[[Mapping[str, object]], None]
+    source: Iterator[bytes], trust: Callable[[Header, Mapping[str, object]], None]
 ) -> Iterator[Segment]:
     """
     The segments of an object, each checked against its header.
 
-    :param trust: checks the signature of a header; raises `ArchiveError`.
+    :param trust: checks the signature in a header's JSON; raises `ArchiveError`.
     :raises ArchiveError: the object is damaged; the segments before were whole.
     """
     reader = ByteReader(source)
@@ -272,7 +272,7 @@ def read_segments(
             sha256 = fields.required("payload_sha256", _sha256)
         except InvalidDocument as error:
             raise ArchiveError(f"a header is damaged ({error})") from None
-        trust(fields.document)
+        trust(header, fields.document)
         payload = reader.read(size)
         if hashlib.sha256(payload).hexdigest() != sha256:
             how = "truncated" if len(payload) < size else "damaged"

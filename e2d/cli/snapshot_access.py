@@ -197,7 +197,7 @@ def _can_take(choice: Choice) -> bool:
 
 def _command_for(choice: Choice) -> str:
     """This command, with a choice in place of the state that it was asked for."""
-    replaced = {"--generation"}
+    replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:
         replaced |= {"--revision", "--time"}
     words, rest = ["e2d"], iter(sys.argv[1:])

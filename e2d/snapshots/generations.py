@@ -100,7 +100,10 @@ class GenerationCheck:
             return self.heartbeat.follows
         if folder.generation == 1:
             return None
-        return await answer(partial((await self._histories()).beats_before, folder))
+        with suppress(StoreError):  # a wrong note would show two clusters for good
+            found = Histories(contents_of(self._store, await catalogue_in(self._store)))
+            return await answer(partial(found.follows, folder))
+        return None
 
     async def _histories(self, catalogue: Catalogue | None = None) -> Histories:
         contents = contents_of(

@@ -21,10 +21,8 @@ from zope.interface import implementer
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import (
-    EtcdError,
     ISnapshotControl,
     SnapshotFailed,
-    StoreError,
 )
 from e2d.services import Repeater
 from e2d.snapshots.cluster_state import ClusterState
@@ -264,14 +262,10 @@ class SnapshotService(Service):
         if not self._is_responsible():
             unlogged.forget()
             return WATCH_SECONDS
-        await self._look()
+        await unlogged.look()
         if self._is_due_early() and not self._taking:
             self._repeater.wake()
         return WATCH_SECONDS
-
-    async def _look(self) -> None:
-        with suppress(SnapshotFailed, EtcdError, StoreError):  # a snapshot would tell
-            await self._taker.unlogged.look()
 
     def _is_due_early(self) -> bool:
         now = self._clock.seconds()
@@ -386,7 +380,7 @@ class SnapshotService(Service):
             self._rests_until = self._clock.seconds() + self._rest_seconds
         await self._on_taken()
         if self._taker.unlogged.needs_snapshot:
-            await self._look()
+            await self._taker.unlogged.look()
         self._unpruned = taken.name if taken.is_newest else None
         self._succeeded(taken, lasted)
         return taken

@@ -189,20 +189,15 @@ class StoreSurvey:
         histories, folders = Histories(contents), contents.catalogue.folders
         name = histories.newest_snapshot() if folders else None
         generation = 0 if name is None else name.folder.generation
-        latest = {f: heartbeats[f] for f in heartbeats if f.generation >= generation}
-        lineages = {each.lineage for each in heartbeats}
-        if len(lineages) > 1 or len({each.generation for each in latest}) < len(latest):
-            raise ArchiveError(
-                "more than one cluster has written to the snapshot store"
-            )
+        latest = histories.require_one_writer(generation)
         if any(c.proposal is None and c.generation > generation for c in claims):
             raise ArchiveError(
                 "the snapshot store has a record of a later restore, which e2d cannot"
                 " understand"
             )
         try:
-            for folder, content in reversed(latest.items()):
-                self._check_signature(folder, content)
+            for folder in latest:
+                self._check_signature(folder, heartbeats[folder])
                 histories.of(folder).newest_snapshot()
         except KeyMissing as error:
             if name is not None:  # the error of its manifest names all missing keys

@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError
+from e2d.archive.histories import Histories
 from e2d.archive.history import History
 from e2d.archive.names import ClusterFolder
 from e2d.archive.refusals import LogBroken, NotListed, Refusal
@@ -93,9 +94,12 @@ class TimelineReader:
                         " snapshot list shows"
                     )
             lineage = None if seen is None else own_lineage(seen)
-            timeline = await self._timeline_of(runs, _history(runs, lineage, folder))
+            stored = (StoredSnapshot(name=e, stored_bytes=0) for e in runs.snapshots)
+            catalogue = Catalogue(snapshots=tuple(stored), unfinished=(), unknown=())
+            histories = Histories(contents_of(self._store, catalogue), folder)
+            timeline = await self._timeline_of(runs, histories.line_of(lineage))
             if seen and seen.keys and seen.keys.snapshot and folder:
-                missing = await self._missing(runs, folder, seen.keys.snapshot.name)
+                missing = await _missing(histories.of(folder), seen.keys.snapshot.name)
                 timeline = evolve(timeline, missing=missing)
             self._timeline = timeline
         except (StoreError, ArchiveError) as error:
@@ -131,42 +135,22 @@ class TimelineReader:
             listed_at=self._wall_clock(), spans=tuple(spans), snapshots=tuple(snapshots)
         )
 
-    async def _missing(
-        self, runs: LogRuns, folder: ClusterFolder, last: str
-    ) -> str | None:
-        """:param last: the newest snapshot by the record in etcd."""
-        stored = (StoredSnapshot(name=each, stored_bytes=0) for each in runs.snapshots)
-        catalogue = Catalogue(snapshots=tuple(stored), unfinished=(), unknown=())
-        history = History(folder, contents_of(self._store, catalogue))
-        try:
-            await answer(partial(history.newest, last))
-        except NotListed:
-            return f"the snapshot store does not have the newest snapshot. {_ADVICE}"
-        except LogBroken as error:
-            return (
-                f"the change log has reached revision {history.last_revision}, but the"
-                f" snapshot store can restore only {error.reached}. {_ADVICE}"
-            )
-        except Refusal:
-            pass  # a restored cluster has none yet
-        return None
-
     def _log_defect(self, failure: Failure) -> None:
         self._timeline = evolve(self._timeline, problem="a bug in e2d: see its log")
         self._log.failure("Could not list the snapshot store", failure=failure)
 
 
-def _history(
-    runs: LogRuns, lineage: str | None, own: ClusterFolder | None
-) -> set[ClusterFolder]:
-    """
-    One cluster of each generation, up to this one, although the store may have rivals.
-
-    :param lineage: None on an empty node. The one with the latest snapshot is shown.
-    """
-    folders = [e.folder for e in sorted(runs.snapshots, key=lambda e: e.taken_at)]
-    lineage = lineage or next((each.lineage for each in reversed(folders)), None)
-    chosen = {each.generation: each for each in folders if each.lineage == lineage}
-    if own is None:
-        return set(chosen.values())
-    return {own, *(e for e in chosen.values() if e.generation < own.generation)}
+async def _missing(history: History, last: str) -> str | None:
+    """:param last: the newest snapshot by the record in etcd."""
+    try:
+        await answer(partial(history.newest, last))
+    except NotListed:
+        return f"the snapshot store does not have the newest snapshot. {_ADVICE}"
+    except LogBroken as error:
+        return (
+            f"the change log has reached revision {history.last_revision}, but the"
+            f" snapshot store can restore only {error.reached}. {_ADVICE}"
+        )
+    except Refusal:
+        pass  # a restored cluster has none yet
+    return None

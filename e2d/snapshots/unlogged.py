@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import datetime
 
 from attrs import define, field
@@ -10,16 +11,24 @@ from attrs import define, field
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import decode_manifest
 from e2d.archive.names import MANIFEST_SUFFIX
 from e2d.archive.recipients import Passphrase, unwrap_key
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.files import RunInPool
-from e2d.interfaces import IEtcdClient, ISnapshotStore
+from e2d.interfaces import (
+    EtcdError,
+    IEtcdClient,
+    ISnapshotStore,
+    SnapshotFailed,
+    StoreError,
+)
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
+
+_OTHER_KEYS = "the keys for backups have changed, and no snapshot has the new ones yet"
 
 
 @define(eq=False, kw_only=True)
@@ -27,7 +36,7 @@ class UnloggedChanges:
     """
     Those are changes of users, roles and authentication, and of the keys for backups.
 
-    :ivar sealed: the last snapshot that has all configured keys, and their identity.
+    :ivar sealed: the last snapshot that this node took, and the identity of its keys.
     :ivar keys_differ: whether the last snapshot was sealed or signed with other keys.
     :ivar unrestorable: why the configured keys do not even open it.
     """
@@ -68,22 +77,29 @@ class UnloggedChanges:
         self._compared = "", None
 
     async def look(self) -> None:
-        """:raises SnapshotFailed: and `EtcdError` and `StoreError`."""
+        """Find out what can be found. A failure is left to snapshots to report."""
+        with suppress(SnapshotFailed, EtcdError, StoreError):
+            await self._look_at_etcd()
+        with suppress(StoreError):
+            if self._last is not None:
+                await self._compare_keys(self._last.name)
+
+    async def _look_at_etcd(self) -> None:
         began = self._clock.seconds()
         # Each change of users is an entry in Raft's log, so an idle etcd costs little.
         index = (await self._client.status()).raft_index
         if index != self._raft_index or self.needs_snapshot:
             state = await self._observe()
-            self._last = state.last_snapshot
+            before = self._last  # a client may delete its record
+            is_own = before and before.name.startswith(f"{state.folder}/")
+            self._last = state.last_snapshot or (before if is_own else None)
             self._compare_users(state)
             self._raft_index = None if state.auth is None else index
         if not self._users_differ:
             self._saved_at = began
-        if self._last is not None:
-            await self._compare_keys(self._last.name)
 
     def _compare_users(self, state: ClusterState) -> None:
-        last, auth = state.last_snapshot, state.auth
+        last, auth = self._last, state.auth
         if last is None or last.state == state.members_digest:
             self._saved_auth, self._users_differ = auth, False
         elif auth is not None:
@@ -98,18 +114,16 @@ class UnloggedChanges:
         pair = snapshot, keys.identity
         if pair == self._compared:
             return
-        # Keys that were changed and changed back may have sealed a part of the log.
-        self.keys_differ, self.unrestorable = self._compared[0] == snapshot, None
+        # Keys that were changed and changed back may have sealed waiting segments.
+        differ, why = self._compared[0] == snapshot, None
         if pair != self.sealed:
+            if self.sealed[0] == snapshot:  # known even if the store does not answer
+                self.keys_differ, self.unrestorable = True, _OTHER_KEYS
             content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
-            if await self._run_in_pool(lambda: _is_for(content, keys)):
-                self.sealed = pair
-            else:
-                self.keys_differ = True
-                self.unrestorable = await self._run_in_pool(
-                    lambda: _why_not_opened(content, keys)
-                )
-        self._compared = pair
+            if not await self._run_in_pool(lambda: _is_for(content, keys)):
+                differ = True
+                why = await self._run_in_pool(lambda: _why_not_opened(content, keys))
+        self.keys_differ, self.unrestorable, self._compared = differ, why, pair
 
 
 def _is_for(content: bytes, keys: SnapshotKeys) -> bool:
@@ -130,6 +144,8 @@ def _why_not_opened(content: bytes, keys: SnapshotKeys) -> str | None:
         wrapped = decode_manifest(content, trusted).keys
         if wrapped and not keys.only_seals:
             keys.opening_keys.unwrap(wrapped)
-    except ArchiveError:
-        return "the keys for backups have changed, and no snapshot has the new ones yet"
+    except KeyMissing:
+        return _OTHER_KEYS
+    except ArchiveError as error:
+        return f"the newest snapshot cannot be used: {error}"
     return None

@@ -66,9 +66,9 @@ class BackupParts(Feature):
         """What the other nodes hear; None if there is no log, and nothing to tell."""
         own, off = self.snapshots.report(), ChangeLogState(is_on=False)
         users = own.users_unsaved_seconds
-        state = evolve(
+        state = evolve(  # rounded up, so that it changes rarely
             off if self._changes is None else self._changes.state(),
-            users_seconds=None if users is None else int(users) + 1,
+            users_seconds=None if users is None else 2 ** int(users).bit_length(),
             unrestorable=own.unrestorable,
         )
         return None if state == off else state

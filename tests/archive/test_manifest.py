@@ -222,7 +222,7 @@ WITH_RAFT = evolve(
     raft_index=60,
     recorded_at=40,
     auth_was_on=4,
-    follows={str(FOLDER): "0badf00d"},
+    follows={str(FOLDER): ["0badf00d", 47]},
 )
 
 

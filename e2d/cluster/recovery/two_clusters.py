@@ -125,7 +125,7 @@ def _remedy(situation: Situation, *both: Generation) -> str:
     claims = (p for p in situation.recovery.claimed if p.cluster_id == new.cluster_id)
     if not any(old.cluster_id in each.replaces for each in claims):
         stop = "choose one cluster, and stop e2d permanently on all nodes of the other"
-        if not situation.recovery.store.rivals:
+        if not situation.recovery.store.rivals and old_id != new_id:
             return stop
         return (
             f"{stop}. Then run e2d recover --keep NODE on a node of the cluster that"

@@ -313,6 +313,8 @@ class RecoveryView:
         order, newest = self.order, self.store.newest
         wanted = None if order is None or order.chosen else order.cluster_id
         own = [c for c in self.stored if c.cluster_id == wanted and c.backup_revision]
+        # Earlier generations with this ID are another history, unless they went on.
+        own = own if self.store.rivals else own[-1:]
         stored = max(own, key=lambda each: each.backup_revision, default=None)
         if newest and own and stored is own[-1] and newest.cluster_id == wanted:
             return stored, newest.source

@@ -30,6 +30,8 @@ _PIECE_BYTES = 1024 * 1024
 _ATTEMPTS = 3
 """A merge may remove an object between a listing and its reading."""
 
+Wanted = Callable[[Header], bool]
+
 
 async def list_log(
     store: ISnapshotStore,
@@ -94,30 +96,35 @@ class LogReader:
     _allow_unsigned: bool = False
     _data_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
 
-    async def read(self, name: LogName, take: Callable[[Segment], object]) -> None:
+    async def read(
+        self, name: LogName, take: Callable[[Segment], object], wanted: Wanted = bool
+    ) -> None:
         """
-        Pass on each segment of an object, in a thread.
+        Pass on the segments of an object, in a thread.
 
+        :param wanted: picks them. The others may be signed with a key that is not here.
         :raises ArchiveError: it is damaged; the segments before were passed on.
         :raises StoreError: it could not be read.
         """
 
         def consume(reader: BlockingReader) -> None:
-            for each in self.segments(
-                name, iter(partial(reader.read, _PIECE_BYTES), b"")
-            ):
+            pieces = iter(partial(reader.read, _PIECE_BYTES), b"")
+            for each in self.segments(name, pieces, wanted):
                 take(each)
 
         await self._store.read(str(name), consume)
 
-    def segments(self, name: LogName, pieces: Iterator[bytes]) -> Iterator[Segment]:
+    def segments(
+        self, name: LogName, pieces: Iterator[bytes], wanted: Wanted = bool
+    ) -> Iterator[Segment]:
         """The segments of an object's content, which must be what its name says."""
         first = last = None
         try:
-            for each in read_segments(pieces, self._trust):
+            for each in read_segments(pieces, partial(self._trust, wanted)):
                 _require_next(name, last, each.header)
                 first, last = first or each.header, each.header
-                yield each
+                if wanted(each.header):
+                    yield each
         except ArchiveError as error:
             raise error.about(_title(name)) from None
         if first is None or last is None or name_of(first, last) != name:
@@ -162,12 +169,11 @@ class LogReader:
         )
 
         def apply(segment: Segment) -> None:
-            if replay.needs(segment):
-                replay.apply(segment, self.data_key(segment.header))
+            replay.apply(segment, self.data_key(segment.header))
 
         for each in chain_from(listed, replay.revision):
             try:
-                await self.read(each.name, apply)
+                await self.read(each.name, apply, replay.needs)
             except KeyMissing:
                 raise
             except ArchiveError as error:
@@ -176,14 +182,16 @@ class LogReader:
             if replay.revision == replay.target:
                 return
 
-    def _trust(self, header: Mapping[str, object]) -> None:
+    def _trust(
+        self, wanted: Wanted, header: Header, signed: Mapping[str, object]
+    ) -> None:
         keys = self._keys
         if not keys.trusted_keys:
             return
         try:
-            check_signature(header, keys.trusted_keys)
+            check_signature(signed, keys.trusted_keys)
         except KeyMissing:
-            if keys.signing_keys and not self._allow_unsigned:
+            if keys.signing_keys and not self._allow_unsigned and wanted(header):
                 raise
         except ArchiveError:
             raise ArchiveError("a header was changed after it was signed") from None

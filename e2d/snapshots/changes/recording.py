@@ -10,12 +10,6 @@ and watches from the last recorded one until that has arrived.
 etcd before 3.4.36 and 3.5.18 silently leaves out the deletes of a revision at which it
 has compacted (etcd#18089, etcd#19179). So the watch begins at the revision that is
 recorded already, and counts only if that is still not compacted afterwards.
-
-Note [Other keys]
------------------
-The key files are read before each segment, and after its mark. So a snapshot that has
-new keys never needs a segment that lacks them. Until there is such a snapshot, segments
-are sealed for the old keys too, which so open all that follows the old snapshot.
 """
 
 from __future__ import annotations
@@ -24,12 +18,11 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from math import inf
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
-from e2d.archive.recipients import Key
 from e2d.archive.sealing import KEY_BYTES
 from e2d.archive.segments import (
     NONCE_BYTES,
@@ -87,7 +80,7 @@ class Recorder:
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
     _key: DataKey | None = field(default=None, init=False)
-    _first_keys: SnapshotKeys | None = field(default=None, init=False, repr=False)
+    _recorded_with: object = field(default=None, init=False, repr=False)
     _made_for: object = field(default=None, init=False, repr=False)
     _made_at: float = field(default=-inf, init=False)
 
@@ -102,12 +95,11 @@ class Recorder:
         return Mark(began_at, self._wall_clock(), revision)
 
     async def record(
-        self, folder: ClusterFolder, start: Position, mark: Mark, saved_keys: object
+        self, folder: ClusterFolder, start: Position, mark: Mark
     ) -> Spooled:
         """
         Record the changes up to a mark, or the first of them if they are large.
 
-        :param saved_keys: the identity of the keys that the last snapshot has.
         :raises Gap: see there; likewise `Diverged`.
         :raises EtcdError: etcd failed. The next attempt may succeed.
         :raises StoreError: a key file cannot be read.
@@ -118,7 +110,8 @@ class Recorder:
         # No TTL is remembered: a client may grant the ID of an ended lease again.
         leases = await self._ttls(sorted(found.leases))
         records = Records(changes, leases, fingerprint(found.changes, start.revision))
-        key, signing_key = await self._current_keys(saved_keys)
+        keys = await self._run_in_pool(self._keys)
+        key, signing_key = await self._data_key(keys), keys.signing_key
         last = mark if changes[-1].revision == mark.revision else start.mark
 
         def write() -> Spooled:
@@ -126,7 +119,9 @@ class Recorder:
             made = make_segment(folder, start, last, records, key=key, nonce=nonce)
             return self._spool.add(made.header, made.encode(signing_key))
 
-        return await self._run_in_pool(write)
+        spooled = await self._run_in_pool(write)
+        before, self._recorded_with = self._recorded_with, keys.identity
+        return evolve(spooled, has_new_keys=before != keys.identity)
 
     async def _read(self, start: Position, revision: int) -> Changes:
         """See Note [A watch for each tick]."""
@@ -158,23 +153,20 @@ class Recorder:
         await for_each(leases, ask, _LEASES_AT_ONCE)
         return ttls
 
-    async def _current_keys(self, saved: object) -> tuple[DataKey | None, bytes | None]:
-        """The data key and the signing key: see Note [Other keys]."""
-        now, keys = self._clock.seconds(), await self._run_in_pool(self._keys)
-        if self._first_keys is None or keys.identity == saved:
-            self._first_keys = keys
-        made_for = keys.identity, self._first_keys.identity
-        if made_for != self._made_for or now >= self._made_at + DATA_KEY_SECONDS:
-            is_changed = made_for[0] != made_for[1] and keys.recipients
-            old = self._first_keys.recipients if is_changed else ()
-            recipients = (*keys.recipients, *old)
-            self._key = await self._run_in_pool(lambda: self._new_key(recipients))
-            self._made_for, self._made_at = made_for, now
-        return self._key, keys.signing_key
+    def forget_keys(self) -> None:
+        """Another node may have written the log since, with other keys."""
+        self._recorded_with = None
 
-    def _new_key(self, recipients: Sequence[Key]) -> DataKey | None:
+    async def _data_key(self, keys: SnapshotKeys) -> DataKey | None:
+        now = self._clock.seconds()
+        if keys.identity != self._made_for or now >= self._made_at + DATA_KEY_SECONDS:
+            self._key = await self._run_in_pool(lambda: self._new_key(keys))
+            self._made_for, self._made_at = keys.identity, now
+        return self._key
+
+    def _new_key(self, keys: SnapshotKeys) -> DataKey | None:
         key = self._nonce(KEY_BYTES)
-        wrapped = tuple(each.wrap(key) for each in recipients)
+        wrapped = tuple(each.wrap(key) for each in keys.recipients)
         return DataKey(key, wrapped) if wrapped else None
 
 

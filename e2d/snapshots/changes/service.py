@@ -13,6 +13,12 @@ never e2d's own doing, and a restore may refuse it.
 
 Another node may still have the missing changes in its spool. So the gap is reported
 only once the store shows it.
+
+Note [Other keys]
+-----------------
+The key files are read for each segment, after its mark. So a snapshot with new keys
+never needs a segment with the old ones. Segments with new keys stay in the spool until
+there is such a snapshot. So at each moment, one set of keys opens the newest state.
 """
 
 from __future__ import annotations
@@ -223,6 +229,7 @@ class ChangeLogService(Service):
         if folder != self._writing:
             self._writing, self._writing_since = folder, began
             self._position = self._stored = self._gap = None
+            self._recorder.forget_keys()
         if self._waiting is None:
             self._waiting = await self._run_in_pool(self._spool.load)
             self._repeaters["upload"].wake()
@@ -250,8 +257,7 @@ class ChangeLogService(Service):
                 self._idle = mark
             return True
         try:
-            _, keys = self._taker.unlogged.sealed
-            spooled = await self._recorder.record(folder, start, mark, keys)
+            spooled = await self._recorder.record(folder, start, mark)
         except Gap as gap:
             self._position = await self._after_gap(folder, start, mark, str(gap))
             return False
@@ -271,13 +277,7 @@ class ChangeLogService(Service):
             is_done = gap is None or folder is None or await self._reach(folder, gap)
             return UPKEEP_SECONDS if is_done else RETRY_SECONDS  # a segment wakes it
         first = waiting[0].header
-        if self._writing == first.folder != self._taker.generations.checked:
-            # They were recorded without the store, which may show another history.
-            await self._state_of(first.folder)
-            return 0.0
-        if first.start.hash is None and not await self._reach(
-            first.folder, first.start
-        ):
+        if not await self._may_upload(waiting[0]):
             return RETRY_SECONDS
         follows = takewhile(
             lambda n: not n or _follows(waiting[n - 1], waiting[n]), range(len(waiting))
@@ -297,6 +297,23 @@ class ChangeLogService(Service):
             self._note_stored(last.folder, last.end.mark)
         await self._run_in_pool(lambda: self._spool.remove(segments))
         return 0.0
+
+    async def _may_upload(self, segment: Spooled) -> bool:
+        """Whether the store has the snapshot that a segment needs."""
+        folder, start = segment.header.folder, segment.header.start
+        # One that was recorded without the store may be of another history than that.
+        is_unchecked = self._writing == folder != self._taker.generations.checked
+        if is_unchecked and await self._state_of(folder) is None:
+            return False
+        if start.hash is None and not await self._reach(folder, start):
+            return False
+        if segment.has_new_keys:  # see Note [Other keys]
+            await self._taker.unlogged.look()
+            if self._taker.unlogged.keys_differ:
+                if self._writing is None:
+                    await self._discard()  # the next writer records it with its keys
+                return False
+        return True
 
     async def _write(self, name: str, content: bytes) -> None:
         seconds = self._upload_seconds + len(content) / UPLOAD_BYTES_PER_SECOND
@@ -481,7 +498,7 @@ class ChangeLogService(Service):
 def _follows(before: Spooled, segment: Spooled) -> bool:
     one, other = before.header, segment.header
     is_next = (one.folder, one.end.revision) == (other.folder, other.start.revision)
-    return is_next and other.start.hash is not None
+    return is_next and other.start.hash is not None and not segment.has_new_keys
 
 
 def _position_of(snapshot: LastSnapshot) -> Position:

@@ -19,10 +19,15 @@ from e2d.archive.segments import Header, read_segments
 
 @frozen
 class Spooled:
-    """One segment on the disk."""
+    """
+    One segment on the disk.
+
+    :param has_new_keys: whether the one before may have been sealed with other keys.
+    """
 
     header: Header
     size_bytes: int
+    has_new_keys: bool = False
 
 
 @frozen
@@ -74,7 +79,7 @@ class Spool:
         path = os.path.join(self.directory, name)
         content = _read(path)
         try:
-            [segment] = read_segments(iter([content]), lambda _header: None)
+            [segment] = read_segments(iter([content]), lambda *_: None)
         except (ArchiveError, ValueError):
             return None
         is_in_place = self._path(segment.header) == path

@@ -70,7 +70,6 @@ class LogUpkeep:
     _denied_at: int | None = field(default=None, init=False)
     gaps: dict[int, datetime] = field(factory=dict, init=False)
     _swept_at: int | None = field(default=None, init=False)
-    _other_keys_until: int = field(default=0, init=False)
     _damaged: dict[LogName, str] = field(factory=dict, init=False)
 
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
@@ -79,17 +78,11 @@ class LogUpkeep:
         if not listed:
             return None
         name, last = max(listed).name, deque[Segment](maxlen=1)
-        keys = await self._run_in_pool(self._keys)
-        reader = LogReader(self._store, keys)
         try:
-            await reader.read(name, last.append)
+            await (await self._reader()).read(name, last.append)
         except ArchiveError as error:
             self._damaged[name] = str(error)
             return None
-        try:  # the node before may have had other keys
-            await self._run_in_pool(partial(reader.data_key, last[0].header))
-        except ArchiveError:
-            self._other_keys_until = 0 if keys.only_seals else name.last
         return last[0].header.end
 
     def recent_gaps(self) -> int:
@@ -140,8 +133,6 @@ class LogUpkeep:
         end = chain[-1].name.last if chain else snapshot
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"
-        if snapshot < self._other_keys_until <= end:
-            return "a part of it is encrypted for other keys"
         return next(filter(None, (self._damaged.get(e.name) for e in chain)), None)
 
     async def _reduce(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> None:

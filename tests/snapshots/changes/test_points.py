@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from attrs import evolve
+
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
@@ -16,7 +18,7 @@ from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.maintenance import Pruner
 from tests.snapshots.changes.logged import result
-from tests.snapshots.changes.test_service import AWAY, LogCase
+from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
 
 
 def phrase(words):
@@ -139,6 +141,21 @@ class GenerationTests(PointCase):
             (self.log.survey().newest, self.log.survey().rivals), (None, (1, 2))
         )
 
+    def test_parent_writes_on(self) -> None:
+        """Its log shows that before its next heartbeat does."""
+        self.next_generation()
+        last = max(each for each in self.log.names() if each.folder == self.first)
+        self.store.content[str(evolve(last, first=99, last=99))] = b""
+        self.assertRaisesRegex(Refusal, "side by side", self.chosen, None)
+
+    def test_parent_unread(self) -> None:
+        """A failure to read its heartbeat makes no rival of it."""
+        self.store.refused["read"] = AWAY
+        self.next_generation()
+        self.store.refused.clear()
+        self.log.write(130)
+        self.assertEqual(self.chosen(None).base.folder.generation, 2)
+
     def test_bump(self) -> None:
         """More revisions than Raft has entries are no mere gap."""
         self.log.history.store.revision += 1000
@@ -159,29 +176,50 @@ class GenerationTests(PointCase):
         self.assertEqual(kept, [1, 1, 2, 2])
 
 
-class PassphraseTests(PointCase):
-    """It is changed."""
+class KeyTests(PointCase):
+    """The keys are changed."""
 
-    def opens(self, words):
-        """Whether it alone restores the newest state."""
-        fetcher = SnapshotFetcher(self.store, phrase(words))
+    def newest(self, keys):
+        """The revision that these keys alone restore."""
+        fetcher = SnapshotFetcher(self.store, keys)
         backup, _ = result(fetcher.choose_point(None))
-        return result(fetcher.verify(backup, bool)) == self.revision
+        return result(fetcher.verify(backup, bool))
 
-    def test_no_moment_without(self) -> None:
-        """The old one opens all until a snapshot has the new one, which is soon."""
-        self.log.keys = self.saving.keys = phrase("old")
+    def change(self, old, new, between=lambda: None) -> None:
+        """The old keys open all that is stored, until the new ones do."""
+        self.log.keys = self.saving.keys = old
         self.log.write(5)
-        self.log.keys = self.saving.keys = phrase("new")
+        before = self.newest(old)
+        self.log.keys = self.saving.keys = new
         self.store.refused["upload"] = AWAY
+        between()
         self.log.write(5)
-        self.assertTrue(self.opens("old"))
+        self.assertGreaterEqual(self.newest(old), before)
         self.assertIn("have changed", self.saving.service.report().unrestorable)
         self.store.refused.clear()
         result(self.saving.service.save())
-        self.log.write(1)
-        self.assertTrue(self.opens("new"))
+        self.log.write(3)
+        self.assertEqual(self.newest(new), self.revision)
         self.assertIsNone(self.saving.service.report().unrestorable)
+
+    def test_passphrase(self) -> None:
+        """All have the same name."""
+        self.change(phrase("old"), phrase("new"))
+
+    def test_restart(self) -> None:
+        """The new e2d has never seen the old one."""
+        restart = lambda: (self.log.kill(0), self.log.start(0))  # noqa: E731 - short
+        self.change(phrase("old"), phrase("new"), restart)
+
+    def test_signing_key(self) -> None:
+        """A merge joins segments of both keys, and the new one needs only its own."""
+        old, new = sealing(b"a"), sealing(b"b")
+        self.log.keys = self.saving.keys = old
+        self.log.write(10)
+        trusted = new.trusted_keys + old.trusted_keys  # as after a rotation of the CA
+        self.log.keys = self.saving.keys = evolve(new, trusted_keys=trusted)
+        self.log.write(130)
+        self.assertEqual(self.newest(new), self.revision)
 
 
 class GapTests(PointCase):
