@@ -105,7 +105,7 @@ class HistoryTests(SynchronousTestCase):
         )
         reader.span = span
         options = {"since": since, "limit": limit, "as_json": as_json}
-        return printed(print_history, history, reader, diff="diff {}".format, **options)
+        return printed(print_history, [reader], diff="diff {}".format, **options)
 
     def test_escaped(self) -> None:
         """Keys and values have no control characters, and in JSON they are base64."""
@@ -155,7 +155,7 @@ class DiffTests(SynchronousTestCase):
         """The output for a key of each kind."""
         past = {KEY: VALUE, b"changed": b"", b"/.e2d/own": VALUE}
         comparison = compared(past, {b"changed": VALUE, b"\nadded": VALUE})
-        return printed(function, comparison, Past(5), values=values)
+        return printed(function, comparison, Past(5, 1), values=values)
 
     def test_escaped(self) -> None:
         """A key or a value is one line without control characters."""
@@ -192,7 +192,7 @@ class RestoreTests(SynchronousTestCase):
         """All that a restore prints."""
         past = {KEY + b"%d" % number: VALUE for number in range(7)}
         tally, _ = Plan(compared(past, {KEY: VALUE}), overwrite=False).preview()
-        output = RestoreOutput(Past(5), "the diff", as_json=as_json)
+        output = RestoreOutput(Past(5, 1), "the diff", as_json=as_json)
         return (
             printed(partial(output.preview, existed=True), tally, Selection(KEY, True))
             + printed(output.begin, 9, "the undo")
