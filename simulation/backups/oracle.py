@@ -1,0 +1,276 @@
+"""
+Judges the answers for times and revisions, the listing, and the size of the store.
+
+Note [What cannot be known]
+---------------------------
+- A time is a reading of the writer's clock, so it counts with the errors of that.
+- A lease that has ended tells its TTL to nobody. So the log may have whatever etcd
+  answered for that ID after the key was written.
+- Only snapshots have users. Until one is stored that was taken after ``auth enable``,
+  the store cannot know of it; the status counts that time as unsaved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
+from random import Random
+
+from attrs import define, field, frozen
+
+from e2d.archive.names import ClusterFolder
+from simulation.backups.product import RETENTION
+from simulation.backups.questions import Answer, Refusal, Span, Undone
+from simulation.backups.states import State
+from simulation.backups.truth import Life
+from simulation.backups.world import World, date_of
+
+__all__ = ["Oracle", "Violation", "values_of"]
+
+EXACT_SECONDS = 5.0
+"""A state that is not said to be early has all writes up to so long before its time."""
+
+GONE_LEASE_SECONDS = 60
+
+SPARE_SNAPSHOTS = 2 * 3 + 1
+"""Beyond the retention: two for each of three spans, and the heartbeat's."""
+
+_ROUNDING = 1e-4
+
+
+@frozen
+class Violation:
+    """A broken invariant."""
+
+    kind: str
+    words: str
+
+
+def values_of(state: State) -> Mapping[bytes, bytes]:
+    """The clients' keys."""
+    return {k: item.value for k, item in state.keys.items() if k.startswith(b"k")}
+
+
+@define(eq=False)
+class Oracle:
+    """Asks questions, and keeps the first violation of each kind."""
+
+    _world: World
+    found: dict[str, Violation] = field(factory=dict, init=False)
+    _spans: Sequence[Span] = field(default=(), init=False)
+    _listed: object = field(default=None, init=False)
+
+    def fail(self, kind: str, words: str) -> None:
+        """Note a violation."""
+        self.found.setdefault(
+            kind, Violation(kind, f"at {self._world.now:.1f}: {words}")
+        )
+
+    def check(self, random: Random) -> None:
+        """Ask about some points near the last changes, and about the listing."""
+        world = self._world
+        names = [e for e in world.bucket.content if not e.endswith("heartbeat.json")]
+        if names != self._listed:
+            self._listed, self._spans = names, world.ask().spans()
+            self._check_listing(random)
+        self._check_size()
+        life = random.choice([*world.lives, world.lives[-1]])
+        near = random.choice(random.choice([life.past, life.past[-6:]]))
+        time = min(world.now, near.at + random.choice([-2.5, -0.05, 0.05, 1.5, 6.0]))
+        self.at_time(time)
+        revision = random.choice(life.past).state.revision
+        if random.choice([True, False]):
+            self.at_revision(revision, None)
+        else:
+            self._check_undo(
+                random.choice(world.clusters).life, random.choice([revision, time])
+            )
+
+    # -- any answer -------------------------------------------------------------------
+
+    def lives_of(self, answer: Answer | Refusal, asked: str) -> list[Life]:
+        """The clusters of the history that an answer names which had that state."""
+        if isinstance(answer, Refusal):
+            if answer.was_chosen:
+                self.fail("chosen but not fetched", f"{asked}: {answer.words}")
+            return []
+        state, writers = answer.state, self._world.writers.get(answer.folder, [])
+        lives = [each for each in writers if each.had(state)]
+        if not lives or state.revision != answer.revision:
+            self.fail("false state", f"{asked}: no cluster had {answer.source}")
+            return []
+        if not any(e.state.users == state.users for life in lives for e in life.past):
+            self.fail("false users", f"{asked}: {answer.source} has {state.users}")
+        for lease in {each.lease for each in state.keys.values()} - {0}:
+            if state.leases.get(lease) not in self._ttls(lives, state, lease):
+                ttl = state.leases.get(lease)
+                self.fail(
+                    "wrong lease", f"{asked}: {answer.source}: {lease} has TTL {ttl}"
+                )
+        return lives
+
+    def _ttls(self, lives: Sequence[Life], state: State, lease: int) -> Iterator[int]:
+        """See Note [What cannot be known]."""
+        written = min(e.modified for e in state.keys.values() if e.lease == lease)
+        for life in lives:
+            yield life.reached[state.revision].state.leases[lease]
+            since = life.reached[written].at
+            told = (each for one in self._world.lives for each in one.told_ttls)
+            yield from (
+                t or GONE_LEASE_SECONDS
+                for at, e, t in told
+                if e == lease and at >= since
+            )
+
+    def _check_auth(
+        self, answer: Answer, lives: Sequence[Life], first: float, last: float
+    ) -> None:
+        """It was asked for a point between two times."""
+        later = {e.life for _, e in self._world.stored(answer.folder) if e.at > last}
+        if not answer.state.users.is_enabled and all(
+            life in later and all(e.users.is_enabled for e in life.during(first, last))
+            for life in lives
+        ):
+            self.fail("authentication off", f"it was on at {last:.2f}: {answer.source}")
+
+    def doubts_auth(self, folder: ClusterFolder, revision: int) -> bool:
+        """Whether the snapshots around a revision allow that it was on, and one lacks it."""
+        states = [each.state for _, each in self._world.stored(folder)]
+        states.sort(key=lambda each: each.revision)
+        return any(
+            one.revision <= revision <= other.revision
+            and one.users != other.users
+            and not one.users.is_enabled
+            for one, other in pairwise(states)
+        )
+
+    # -- times and revisions ----------------------------------------------------------
+
+    def at_time(self, time: float, generation: int | None = None) -> Answer | Refusal:
+        """Ask for a time, and judge the answer."""
+        world, asked = self._world, f"time {time:.2f}"
+        answer = world.ask().restore(date_of(time), generation)
+        lives = self.lives_of(answer, asked)
+        if isinstance(answer, Refusal) or not lives:
+            return answer
+        errors, state = world.clock_errors, answer.state
+        reached = min(each.reached[state.revision].at for each in lives)
+        if errors.earliest_reading(reached) > time + _ROUNDING:
+            self.fail("too late", f"{asked}: {answer.source} is of {reached:.2f}")
+        moments = (
+            e for life in lives for e in life.past if e.state.users == state.users
+        )
+        made = min((each.at for each in moments), default=0.0)
+        if errors.earliest_reading(made) > time + _ROUNDING:
+            self.fail(
+                "later users", f"{asked}: {answer.source} has those of {made:.2f}"
+            )
+        due = time - EXACT_SECONDS - errors.ahead - _ROUNDING
+        if answer.is_exact and all(e.at(due).revision > state.revision for e in lives):
+            self.fail("too early", f"{asked}: {answer.source} is said to be exact")
+        last = time + errors.spread - errors.ahead
+        self._check_auth(answer, lives, time - errors.ahead - _ROUNDING, last)
+        return answer
+
+    def at_revision(self, revision: int, generation: int | None) -> Answer | Refusal:
+        """Ask for a revision, and judge the answer."""
+        asked = f"revision {revision} of generation {generation}"
+        answer = self._world.ask().restore(revision, generation)
+        lives = self.lives_of(answer, asked)
+        if isinstance(answer, Refusal) or not lives:
+            return answer
+        folders = self._folders_with(revision)
+        if answer.revision != revision or generation not in (
+            None,
+            answer.folder.generation,
+        ):
+            self.fail("other revision", f"{asked}: {answer.source}")
+            return answer
+        if answer.folder not in folders:
+            self.fail("not listed", f"{asked}: {answer.source}")
+        if generation is None and self._has_other(revision, values_of(answer.state)):
+            self.fail("ambiguous revision", f"{asked}: {answer.source}")
+        at = lives[0].reached[revision].at
+        self._check_auth(answer, lives, at, at)
+        return answer
+
+    def _folders_with(self, revision: int) -> set[ClusterFolder]:
+        """Those in which the listing shows a revision."""
+        world = self._world
+        return {e.folder for e in self._spans if e.first <= revision <= e.last} | {
+            folder
+            for folder in world.writers
+            if any(e.state.revision == revision for _, e in world.stored(folder))
+        }
+
+    def _has_other(self, revision: int, values: Mapping[bytes, bytes]) -> bool:
+        """Whether the store has a history in which a revision has other values."""
+        return any(
+            all(
+                values_of(life.reached[revision].state) != values
+                for life in self._world.writers[folder]
+                if revision in life.reached
+            )
+            for folder in self._folders_with(revision)
+        )
+
+    def _check_undo(self, life: Life, wanted: float) -> None:
+        world, asked = self._world, f"keys diff in {life.name} for {wanted}"
+        past = world.ask().undo(
+            life, wanted if isinstance(wanted, int) else date_of(wanted)
+        )
+        if not isinstance(past, Undone):
+            return
+        moments = (
+            e.reached[past.revision] for e in world.lives if past.revision in e.reached
+        )
+        times = [each.at for each in moments if values_of(each.state) == past.values]
+        if not times:
+            self.fail("undo: false state", f"{asked}: revision {past.revision}")
+        elif not isinstance(wanted, int):
+            if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
+                self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")
+        elif self._has_other(wanted, past.values):
+            self.fail("undo: ambiguous revision", asked)
+
+    # -- the store --------------------------------------------------------------------
+
+    def _check_listing(self, random: Random) -> None:
+        """What is listed can be fetched, and each folder has one history."""
+        world = self._world
+        states = {f: [e.state for _, e in world.stored(f)] for f in world.writers}
+        spans = list(self._spans)
+        for span in random.sample(spans, min(2, len(spans))):
+            inside = random.randint(span.first, span.last)
+            revision = random.choice([span.first, inside, span.last, span.last])
+            answer = self.at_revision(revision, span.folder.generation)
+            if isinstance(answer, Answer):
+                states[answer.folder].append(answer.state)
+            elif answer.words != "unsupported" and not self.doubts_auth(
+                span.folder, revision
+            ):
+                self.fail("listed but refused", f"{revision} of {span}: {answer.words}")
+        for folder, stored in states.items():
+            if not any(all(map(life.had, stored)) for life in world.writers[folder]):
+                self.fail("mixed histories", f"{folder} has states of several clusters")
+
+    def _check_size(self) -> None:
+        """Once a daemon has had the chance to prune after its own snapshot."""
+        world = self._world
+        for cluster in world.clusters:
+            folder, since = cluster.daemon.folder, cluster.daemon.prunes_since
+            stored = [] if folder is None else list(world.stored(folder))
+            if not stored or since is None:
+                continue
+            _, newest = max(stored, key=lambda each: each[0])
+            days = {date_of(each.at).date() for _, each in stored}
+            most = (
+                RETENTION.last + min(len(days), RETENTION.daily) - 1 + SPARE_SNAPSHOTS
+            )
+            is_pruned = max(since, world.bucket.calm_since) <= newest.at
+            if (
+                newest.taker is cluster.process.store
+                and is_pruned
+                and len(stored) > most
+            ):
+                self.fail("too many snapshots", f"{folder} has {len(stored)}")

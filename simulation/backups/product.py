@@ -1,0 +1,305 @@
+"""The real services of one process, wired as in `e2d.tap.backups`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar
+
+from attrs import define, field, frozen
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.archive.names import ClusterFolder
+from e2d.archive.retention import RetentionPolicy
+from e2d.cluster.etcd_keys import (
+    LINEAGE,
+    SNAPSHOT,
+    LastSnapshot,
+    encode_lineage,
+    read_keys,
+)
+from e2d.config.sections.snapshot import Compression
+from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.model import StoreAnswer
+from e2d.services import Repeater
+from e2d.snapshots.changes.recording import Recorder
+from e2d.snapshots.changes.runs import LogRuns
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
+from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.heartbeats import HeartbeatService, HeartbeatWriter
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.service import SnapshotService
+from e2d.snapshots.survey import StoreSurvey
+from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.undo.past import Comparer
+from e2d.undo.sources import Backups, look_at_cluster
+from simulation.backups.stores import MemorySpool
+from simulation.backups.truth import Life
+
+_T = TypeVar("_T")
+
+TICK_SECONDS = 1.0
+INTERVAL_SECONDS = 60.0
+LOGGED_INTERVAL_SECONDS = 3600.0
+KEEP_SECONDS = 3600.0
+SURVEY_SECONDS = 30.0
+RETENTION = RetentionPolicy(last=2, hourly=0, daily=3, weekly=0)
+"""The days are those that `e2d.tap.backups.make_pruner` adds for the change log."""
+
+
+@frozen(kw_only=True)
+class Parts:
+    """What is tested. A mutant has changed copies."""
+
+    taker: type[SnapshotTaker] = SnapshotTaker
+    heartbeats: type[HeartbeatService] = HeartbeatService
+    heartbeat_writer: type[HeartbeatWriter] = HeartbeatWriter
+    snapshots: type[SnapshotService] = SnapshotService
+    changes: type[ChangeLogService] = ChangeLogService
+    recorder: type[Recorder] = Recorder
+    upkeep: type[LogUpkeep] = LogUpkeep
+    pruner: type[Pruner] = Pruner
+    survey: type[StoreSurvey] = StoreSurvey
+    fetcher: type[SnapshotFetcher] = SnapshotFetcher
+    runs: type[LogRuns] = LogRuns
+    comparer: type[Comparer] = Comparer
+    backups: type[Backups] = Backups
+    log_bases: Callable[..., Any] = log_bases
+    look_at_cluster: Callable[..., Any] = look_at_cluster
+
+
+@frozen(kw_only=True)
+class Surroundings:
+    """What a process is given. The client stands for both of etcd's interfaces."""
+
+    parts: Parts
+    clock: IReactorTime
+    wall_clock: Callable[[], datetime]
+    client: Any
+    store: ISnapshotStore
+    keys: Callable[[], SnapshotKeys]
+    nonce: Callable[[int], bytes]
+
+
+@define(eq=False)
+class Disk:
+    """What e2d keeps beside etcd's data. A restore by hand leaves no identity."""
+
+    identity: tuple[str, int] | None = None
+    spool: MemorySpool = field(factory=MemorySpool)
+
+    def copy(self) -> Disk:
+        """An image of it."""
+        return Disk(self.identity, self.spool.copy())
+
+
+@frozen
+class Promise:
+    """The seconds of writes, and of changes of users, that a total loss would cost."""
+
+    writes: float
+    users: float
+
+
+async def _at_once(function: Callable[[], _T]) -> _T:
+    return function()
+
+
+def _taker(given: Surroundings) -> SnapshotTaker:
+    return given.parts.taker(
+        clock=given.clock,
+        client=given.client,
+        store=given.store,
+        settings=SnapshotSettings(
+            cluster_name="e2d", e2d_version="0", compression=Compression.NONE
+        ),
+        keys=given.keys,
+        run_in_pool=_at_once,
+        wall_clock=given.wall_clock,
+        nonce=given.nonce,
+    )
+
+
+def _pruner(given: Surroundings) -> Pruner:
+    parts, store = given.parts, given.store
+    return parts.pruner(store, RETENTION, partial(parts.log_bases, store))
+
+
+async def save(given: Surroundings) -> None:
+    """As ``e2d snapshot save``."""
+    taker = _taker(given)
+    with suppress(SnapshotFailed):
+        await taker.take(await taker.read_state())
+
+
+async def prune(given: Surroundings) -> None:
+    """As ``e2d snapshot prune``."""
+    taker = _taker(given)
+    with suppress(SnapshotFailed):
+        if newest := await taker.last_good(await taker.observe()):
+            await _pruner(given).prune(newest)
+
+
+class Daemon:
+    """
+    The node that writes a cluster's backups, with a stand-in for its loop.
+
+    :ivar folder: as the loop has last read it.
+    :ivar survey: the store's last answer to the loop.
+    :ivar prunes_since: when the loop last began to allow it; None while it does not.
+    """
+
+    def __init__(self, given: Surroundings, life: Life, disk: Disk) -> None:
+        self._given, self._life, self._disk = given, life, disk
+        self.folder: ClusterFolder | None = None
+        self.survey: StoreAnswer | None = None
+        self.prunes_since: float | None = None
+        self._seen: object = None
+        self._lineage: tuple[bytes | None, int] = (b"", 0)
+        self._loops = [
+            Repeater(clock=given.clock, turn=each) for each in (self._turn, self._look)
+        ]
+        taker = _taker(given)
+        self._heartbeats = self._make_heartbeats(taker)
+        self._snapshots = self._make_snapshots(taker)
+        self._changes = self._make_changes(taker)
+
+    def _services(self) -> list[Service]:
+        return [self._heartbeats, self._snapshots, self._changes]
+
+    def start(self) -> None:
+        """Start the loop and the services."""
+        for loop in self._loops:
+            loop.start()
+        for each in self._services():
+            each.startService()
+
+    def stop(self) -> None:
+        """Begin to stop. What is still stored depends on the connections."""
+        for loop in self._loops:
+            loop.stop()  # type: ignore[unused-awaitable]
+        for each in reversed(self._services()):
+            each.stopService()
+
+    def promise(self) -> Promise | None:
+        """What the status says; None if that is unknown, or "cannot be restored"."""
+        lag = self._changes.report().lag_seconds
+        return None if lag is None else Promise(lag, 0.0)
+
+    def _make_heartbeats(self, taker: SnapshotTaker) -> HeartbeatService:
+        given = self._given
+        return given.parts.heartbeats(
+            clock=given.clock,
+            writer=given.parts.heartbeat_writer(
+                observe=taker.observe,
+                store=given.store,
+                keys=given.keys,
+                run_in_pool=_at_once,
+                wall_clock=given.wall_clock,
+                nonce=given.nonce,
+                cluster_name="e2d",
+                interval=INTERVAL_SECONDS,
+                logged=lambda folder: self._changes.stored_revision(folder),
+            ),
+            is_responsible=lambda: True,
+            content=lambda: (self._seen, self._changes.upload_fails),
+        )
+
+    def _make_snapshots(self, taker: SnapshotTaker) -> SnapshotService:
+        def logged_interval(last: LastSnapshot) -> float:
+            return LOGGED_INTERVAL_SECONDS * self._changes.replaces_snapshots(last)
+
+        given = self._given
+        return given.parts.snapshots(
+            clock=given.clock,
+            wall_clock=given.wall_clock,
+            taker=taker,
+            pruner=_pruner(given),
+            is_responsible=lambda: True,
+            may_prune=lambda: self.prunes_since is not None,
+            on_taken=self._heartbeats.beat,
+            url=given.store.url,
+            interval=INTERVAL_SECONDS,
+            logged_interval=logged_interval,
+        )
+
+    def _make_changes(self, taker: SnapshotTaker) -> ChangeLogService:
+        given = self._given
+        spool: Any = self._disk.spool
+        return given.parts.changes(
+            clock=given.clock,
+            wall_clock=given.wall_clock,
+            store=given.store,
+            recorder=given.parts.recorder(
+                clock=given.clock,
+                wall_clock=given.wall_clock,
+                source=given.client,
+                spool=spool,
+                keys=given.keys,
+                run_in_pool=_at_once,
+                nonce=given.nonce,
+            ),
+            spool=spool,
+            upkeep=given.parts.upkeep(
+                store=given.store,
+                keys=given.keys,
+                run_in_pool=_at_once,
+                wall_clock=given.wall_clock,
+                may_prune=lambda: self.prunes_since is not None,
+                keep=KEEP_SECONDS,
+            ),
+            taker=taker,
+            snapshots=self._snapshots,
+            run_in_pool=_at_once,
+            folder=lambda: self.folder,
+            interval=TICK_SECONDS,
+        )
+
+    async def _turn(self) -> float:
+        """Read the keys, and write the lineage again if it is gone."""
+        state = self._life.state
+        self._seen = state.keys.get(SNAPSHOT)
+        item = state.keys.get(LINEAGE)
+        if item is None and self._disk.identity:
+            value = encode_lineage(self._disk.identity[0])
+            self._life.become(state.written([(LINEAGE, value, 0)]))
+        elif item is not None and item.value != self._lineage[0]:
+            self._lineage = item.value, 0
+            keys = read_keys([(LINEAGE, item.value)])
+            if keys.lineage is not None:
+                self._disk.identity = self._disk.identity or (keys.lineage, 1)
+                self.folder = ClusterFolder(
+                    lineage=keys.lineage,
+                    generation=keys.generation,
+                    cluster_id=self._life.cluster_id,
+                )
+        return 1.0
+
+    async def _look(self) -> float:
+        """Survey the store, and allow pruning unless it has a later generation."""
+        given = self._given
+        try:
+            self.survey, _ = await given.parts.survey(given.store, given.keys()).run()
+        except StoreError:
+            return SURVEY_SECONDS / 6
+        own = self.folder
+        if own is None or any(
+            each.cluster_id != own.cluster_id and each.generation > own.generation
+            for each in self.survey.clusters
+        ):
+            self.prunes_since = None
+        elif self.prunes_since is None:
+            self.prunes_since = given.clock.seconds()
+        return SURVEY_SECONDS
+
+
+def begin(work: Coroutine[Any, Any, _T]) -> Deferred[_T]:
+    """Start a coroutine."""
+    return Deferred.fromCoroutine(work)

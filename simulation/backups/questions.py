@@ -1,0 +1,220 @@
+"""Asks the store what commands ask it, by e2d's own code."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from functools import partial
+from io import BytesIO
+from typing import Any, TypeVar
+
+from attrs import define, field, frozen
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.python.failure import Failure
+
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.rows import Selection
+from e2d.snapshots.documents import revision_of
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import all_catalogues
+from e2d.undo.comparison import PastRow
+from e2d.undo.scratch import UndoError
+from simulation.backups.etcd import LifeClient
+from simulation.backups.product import Parts
+from simulation.backups.states import State, state_in
+from simulation.backups.truth import Life
+from simulation.snapshot_store import MemorySnapshotStore
+
+__all__ = ["Answer", "Questions", "Refusal", "Span", "Undone"]
+
+_T = TypeVar("_T")
+
+Wanted = int | datetime | None
+
+
+@frozen(kw_only=True)
+class Answer:
+    """
+    What a restore would give.
+
+    :param source: its name, as a claim has it.
+    :param is_exact: whether it is said to have all but the last seconds before a time.
+    """
+
+    base: SnapshotName
+    source: str
+    revision: int
+    state: State
+    is_exact: bool = False
+
+    @property
+    def folder(self) -> ClusterFolder:
+        """The history that it names."""
+        return self.base.folder
+
+
+@frozen(kw_only=True)
+class Refusal:
+    """:param was_chosen: whether a state was chosen, and only its fetching failed."""
+
+    words: str
+    lacks_key: bool = False
+    was_chosen: bool = False
+
+
+@frozen
+class Span:
+    """Revisions that ``e2d snapshot list`` shows as restorable."""
+
+    folder: ClusterFolder
+    first: int
+    last: int
+
+
+@frozen
+class Undone:
+    """The past that ``e2d keys diff`` compares with: the values of keys."""
+
+    revision: int
+    values: dict[bytes, bytes]
+
+
+@frozen
+class Questions:
+    """The store answers these at once, whatever it does to the daemons."""
+
+    _parts: Parts
+    _content: dict[str, bytes]
+    _keys: SnapshotKeys
+
+    def _store(self) -> MemorySnapshotStore:
+        return MemorySnapshotStore(content=self._content)
+
+    def _fetcher(self) -> SnapshotFetcher:
+        return self._parts.fetcher(self._store(), self._keys)
+
+    def restore(
+        self, wanted: Wanted, generation: int | None = None
+    ) -> Answer | Refusal:
+        """As ``e2d snapshot fetch``."""
+        try:
+            backup, point = _result(self._fetcher().choose_point(wanted))
+        except ArchiveError as error:
+            return Refusal(words=str(error), lacks_key=isinstance(error, KeyMissing))
+        assert point is not None
+        if generation not in (None, point.base.folder.generation):
+            return Refusal(words="unsupported")
+        is_exact = isinstance(wanted, datetime) and not point.may_be_early(wanted)
+        return self._fetch(backup, point.revision, is_exact=is_exact)
+
+    def recover(self) -> Answer | Refusal:
+        """As a node without data does by itself."""
+        answer, _ = _result(self._parts.survey(self._store(), self._keys).run())
+        if answer.newest is None:
+            return Refusal(words=str(answer.doubt), lacks_key=bool(answer.advice))
+        backup = _result(self._fetcher().named(answer.newest.source.name))
+        return self._fetch(backup, answer.newest.revision or 0, is_exact=False)
+
+    def _fetch(
+        self, backup: Backup, revision: int, *, is_exact: bool
+    ) -> Answer | Refusal:
+        file = BytesIO()
+        try:
+            _result(self._fetcher().write(backup, file, lambda _done: None))
+        except ArchiveError as error:
+            lacks_key = isinstance(error, KeyMissing)
+            return Refusal(words=str(error), lacks_key=lacks_key, was_chosen=True)
+        base = SnapshotName.parse(backup.source.snapshot)
+        assert base is not None
+        return Answer(
+            base=base,
+            source=backup.source.name,
+            revision=revision,
+            state=state_in(file.getvalue()),
+            is_exact=is_exact,
+        )
+
+    def spans(self) -> list[Span]:
+        """As ``e2d snapshot list``."""
+
+        async def listed() -> list[Span]:
+            store, runs = self._store(), self._parts.runs()
+            async for catalogue in all_catalogues(store):
+                runs.add(catalogue)
+            found = runs.restorable(partial(revision_of, store))
+            return [
+                Span(run.folder, base.revision, run.last) async for base, run in found
+            ]
+
+        return _result(listed())
+
+    def undo(self, life: Life, wanted: int | datetime) -> Undone | Refusal:
+        """As ``e2d keys diff`` on a node of a cluster."""
+        clock = Clock()
+        comparison: Any = _Comparison()
+
+        async def compare() -> int:
+            client = LifeClient(clock=clock, life=life)
+            cluster = await self._parts.look_at_cluster(clock, client, _no_progress)
+            comparer = self._parts.comparer(
+                cluster=cluster,
+                backups=self._parts.backups(
+                    clock=clock,
+                    store=self._store(),
+                    fetcher=self._fetcher(),
+                    progress=_no_progress,
+                    cluster=cluster,
+                ),
+                selection=Selection(b"k", is_prefix=True),
+                comparison=comparison,
+            )
+            return (await comparer.compare_with(wanted)).revision
+
+        try:
+            revision = _result(compare(), clock)
+        except (ArchiveError, UndoError) as error:
+            return Refusal(words=str(error))
+        return Undone(revision, {k: e for k, e in comparison.past.items() if e})
+
+
+@define(eq=False)
+class _Comparison:
+    """As `e2d.undo.comparison.Comparison`, but it only keeps the past."""
+
+    past: dict[bytes, bytes | None] = field(factory=dict)
+
+    def add_past(self, rows: Iterable[PastRow]) -> None:
+        self.past |= {key: value for key, _, _, value in rows}
+
+    def forget_past(self) -> None:
+        self.past.clear()
+
+    def add_present(self, items: object) -> None:
+        """The truth knows it."""
+
+    def leases(self) -> list[int]:
+        return []
+
+
+@contextmanager
+def _no_progress(
+    _label: str, _total: int, _unit: str
+) -> Iterator[Callable[[int], None]]:
+    yield lambda _done: None
+
+
+def _result(work: Coroutine[Any, Any, _T], clock: Clock | None = None) -> _T:
+    """Of a coroutine that waits for nothing but this clock."""
+    found: list[_T | Failure] = []
+    Deferred.fromCoroutine(work).addBoth(found.append)  # type: ignore[unused-awaitable]
+    while not found:
+        assert clock is not None and clock.getDelayedCalls()
+        clock.advance(1)
+    if isinstance(found[0], Failure):
+        found[0].raiseException()
+    return found[0]

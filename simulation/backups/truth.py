@@ -1,0 +1,128 @@
+"""What each cluster held, and when. Times are true ones, in seconds of the reactor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import inf
+
+from attrs import define, field, frozen
+
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.model import ClusterID
+from simulation.backups.states import State
+
+__all__ = ["Capture", "ClockErrors", "Life", "Moment"]
+
+
+@frozen(eq=False)
+class Moment:
+    """A state, and when it began."""
+
+    at: float
+    state: State
+
+
+@define(eq=False)
+class Life:
+    """
+    A cluster, from its creation, restore or copying until its end.
+
+    :ivar past: all that led to its state, also in the clusters that it comes from.
+    :ivar reached: the first of those moments for each revision.
+    :ivar told_ttls: when etcd was asked for a lease, which one, and its answer.
+    :ivar wrote_at: when it first wrote to the store.
+    """
+
+    _clock: IReactorTime
+    name: str
+    cluster_id: ClusterID
+    past: list[Moment]
+    reached: dict[int, Moment] = field(factory=dict, init=False)
+    told_ttls: list[tuple[float, int, int]] = field(factory=list, init=False)
+    born_at: float = field(init=False)
+    ended_at: float = field(default=inf, init=False)
+    wrote_at: float = field(default=inf, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.born_at = self._clock.seconds()
+        self.reached = {each.state.revision: each for each in reversed(self.past)}
+
+    @property
+    def state(self) -> State:
+        """The present one, or the last."""
+        return self.past[-1].state
+
+    @property
+    def is_live(self) -> bool:
+        """Whether it serves."""
+        return self.ended_at == inf
+
+    def become(self, state: State) -> None:
+        """Change now."""
+        self.past.append(Moment(self._clock.seconds(), state))
+        self.reached.setdefault(state.revision, self.past[-1])
+
+    def had(self, state: State) -> bool:
+        """Whether it had these keys at this revision."""
+        own = self.reached.get(state.revision)
+        return own is not None and own.state.keys == state.keys
+
+    def at(self, time: float) -> State:
+        """The state after all that happened before a time."""
+        return next((e for e in reversed(self.past) if e.at < time), self.past[0]).state
+
+    def during(self, first: float, last: float) -> Iterator[State]:
+        """All states between two times."""
+        yield self.at(first)
+        yield from (each.state for each in self.past if first <= each.at <= last)
+
+    def overlaps(self, other: Life) -> bool:
+        """Whether another cluster has served at the same time."""
+        is_beside = self.born_at < other.ended_at and other.born_at < self.ended_at
+        return other is not self and is_beside
+
+
+@frozen(eq=False)
+class Capture:
+    """
+    What etcd has sent for a snapshot.
+
+    :param taker: the process that asked for it.
+    """
+
+    life: Life
+    at: float
+    state: State
+    taker: object
+
+
+@define(eq=False)
+class ClockErrors:
+    """The errors that wall clocks have had. Only one is wrong at a time."""
+
+    _changes: list[tuple[float, float]] = field(factory=list)
+
+    def note(self, now: float, seconds: float) -> None:
+        """From now on, a clock may be so far ahead."""
+        self._changes.append((now, seconds))
+
+    @property
+    def ahead(self) -> float:
+        """The most that one has been ahead."""
+        return max([0.0, *(seconds for _, seconds in self._changes)])
+
+    @property
+    def spread(self) -> float:
+        """The most that two readings can disagree by."""
+        return self.ahead - min([0.0, *(seconds for _, seconds in self._changes)])
+
+    def earliest_reading(self, time: float) -> float:
+        """The least that any clock has shown at this time, or later."""
+        ends = [at for at, _ in self._changes[1:]] + [inf]
+        readings = (
+            max(at, time) + seconds
+            for (at, seconds), end in zip(self._changes, ends, strict=False)
+            if end >= time
+        )
+        return min([time, *readings])
