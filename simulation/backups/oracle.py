@@ -57,8 +57,8 @@ class Oracle:
 
     _world: World
     found: dict[str, Violation] = field(factory=dict, init=False)
-    _spans: Sequence[Span] = field(default=(), init=False)
-    _listed: object = field(default=None, init=False)
+    _listed: tuple[object, Sequence[Span]] = field(default=(None, ()), init=False)
+    _checked: object = field(default=None, init=False)
 
     def fail(self, kind: str, words: str) -> None:
         """Note a violation."""
@@ -69,9 +69,8 @@ class Oracle:
     def check(self, random: Random) -> None:
         """Ask about some points near the last changes, and about the listing."""
         world = self._world
-        names = [e for e in world.bucket.content if not e.endswith("heartbeat.json")]
-        if names != self._listed:
-            self._listed, self._spans = names, world.ask().spans()
+        if self._checked is not self._spans():
+            self._checked = self._spans()
             self._check_listing(random)
         self._check_size()
         life = random.choice([*world.lives, world.lives[-1]])
@@ -197,7 +196,7 @@ class Oracle:
     def _folders_with(self, revision: int) -> set[ClusterFolder]:
         """Those in which the listing shows a revision."""
         world = self._world
-        return {e.folder for e in self._spans if e.first <= revision <= e.last} | {
+        return {e.folder for e in self._spans() if e.first <= revision <= e.last} | {
             folder
             for folder in world.writers
             if any(e.state.revision == revision for _, e in world.stored(folder))
@@ -235,11 +234,17 @@ class Oracle:
 
     # -- the store --------------------------------------------------------------------
 
+    def _spans(self) -> Sequence[Span]:
+        names = list(self._world.bucket.content)
+        if names != self._listed[0]:
+            self._listed = names, self._world.ask().spans()
+        return self._listed[1]
+
     def _check_listing(self, random: Random) -> None:
         """What is listed can be fetched, and each folder has one history."""
         world = self._world
         states = {f: [e.state for _, e in world.stored(f)] for f in world.writers}
-        spans = list(self._spans)
+        spans = self._spans()
         for span in random.sample(spans, min(2, len(spans))):
             inside = random.randint(span.first, span.last)
             revision = random.choice([span.first, inside, span.last, span.last])
