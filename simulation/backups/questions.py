@@ -18,6 +18,7 @@ from twisted.python.failure import Failure
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.rows import Selection
+from e2d.interfaces import EtcdRefused
 from e2d.snapshots.documents import revision_of
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
@@ -177,7 +178,7 @@ class Questions:
 
         try:
             revision = _result(compare(), clock)
-        except (ArchiveError, UndoError) as error:
+        except (ArchiveError, UndoError, EtcdRefused) as error:
             return Refusal(words=str(error))
         return Undone(revision, {k: e for k, e in comparison.past.items() if e})
 
