@@ -122,7 +122,9 @@ class Promises:
     def _check_answered(self, cluster: Cluster, time: float) -> None:
         world, oracle, life = self._world, self._oracle, cluster.life
         folder = cluster.daemon.folder
-        assert folder is not None
+        if folder is None:
+            oracle.fail("no answer", f"{life.name} has no lineage")
+            return
         # A clone's history stays a candidate after its end, until a person chooses.
         is_forked = any(self._rivals(each) for each in world.lives)
         generation = folder.generation if is_forked else None
