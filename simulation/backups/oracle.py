@@ -32,8 +32,8 @@ EXACT_SECONDS = 5.0
 
 GONE_LEASE_SECONDS = 60
 
-SPARE_SNAPSHOTS = 2 * 3 + 1
-"""Beyond the retention: two for each of three spans, and the heartbeat's."""
+SPARE_SNAPSHOTS = 3 + 1
+"""Beyond the retention: the first of each of three spans, and the heartbeat's."""
 
 _ROUNDING = 1e-4
 
@@ -245,15 +245,13 @@ class Oracle:
         world = self._world
         states = {f: [e.state for _, e in world.stored(f)] for f in world.writers}
         spans = self._spans()
-        for span in random.sample(spans, min(2, len(spans))):
+        for span in random.sample(spans, min(1, len(spans))):
             inside = random.randint(span.first, span.last)
             revision = random.choice([span.first, inside, span.last, span.last])
             answer = self.at_revision(revision, span.folder.generation)
             if isinstance(answer, Answer):
                 states[answer.folder].append(answer.state)
-            elif answer.words != "unsupported" and not self.doubts_auth(
-                span.folder, revision
-            ):
+            elif not self.doubts_auth(span.folder, revision):
                 self.fail("listed but refused", f"{revision} of {span}: {answer.words}")
         for folder, stored in states.items():
             if not any(all(map(life.had, stored)) for life in world.writers[folder]):

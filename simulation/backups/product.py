@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 from attrs import define, field, frozen
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
@@ -75,6 +74,23 @@ class Parts:
     look_at_cluster: Callable[..., Any] = look_at_cluster
 
 
+@define(eq=False)
+class Disk:
+    """What e2d keeps beside etcd's data. A restore by hand leaves no identity."""
+
+    identity: tuple[str, int] | None = None
+    spool: MemorySpool = field(factory=MemorySpool)
+
+    def copy(self) -> Disk:
+        """An image of it."""
+        return Disk(self.identity, self.spool.copy())
+
+    def allows(self, lineage: str | None, generation: int) -> bool:
+        """Whether these continue the identity, so that they are believed."""
+        own = self.identity
+        return own is None or (lineage == own[0] and generation >= own[1])
+
+
 @frozen(kw_only=True)
 class Surroundings:
     """What a process is given. The client stands for both of etcd's interfaces."""
@@ -86,18 +102,7 @@ class Surroundings:
     store: ISnapshotStore
     keys: Callable[[], SnapshotKeys]
     nonce: Callable[[int], bytes]
-
-
-@define(eq=False)
-class Disk:
-    """What e2d keeps beside etcd's data. A restore by hand leaves no identity."""
-
-    identity: tuple[str, int] | None = None
-    spool: MemorySpool = field(factory=MemorySpool)
-
-    def copy(self) -> Disk:
-        """An image of it."""
-        return Disk(self.identity, self.spool.copy())
+    disk: Disk
 
 
 @frozen
@@ -116,6 +121,8 @@ def _taker(given: Surroundings) -> SnapshotTaker:
     return given.parts.taker(
         clock=given.clock,
         client=given.client,
+        changes=given.client,
+        is_own=lambda folder: given.disk.allows(folder.lineage, folder.generation),
         store=given.store,
         settings=SnapshotSettings(
             cluster_name="e2d", e2d_version="0", compression=Compression.NONE
@@ -156,13 +163,13 @@ class Daemon:
     :ivar prunes_since: when the loop last began to allow it; None while it does not.
     """
 
-    def __init__(self, given: Surroundings, life: Life, disk: Disk) -> None:
-        self._given, self._life, self._disk = given, life, disk
+    def __init__(self, given: Surroundings, life: Life) -> None:
+        self._given, self._life, self._disk = given, life, given.disk
         self.folder: ClusterFolder | None = None
         self.survey: StoreAnswer | None = None
         self.prunes_since: float | None = None
         self._seen: object = None
-        self._lineage: tuple[bytes | None, int] = (b"", 0)
+        self._lineage: bytes | None = None
         self._loops = [
             Repeater(clock=given.clock, turn=each) for each in (self._turn, self._look)
         ]
@@ -191,7 +198,13 @@ class Daemon:
     def promise(self) -> Promise | None:
         """What the status says; None if that is unknown, or "cannot be restored"."""
         lag = self._changes.report().lag_seconds
-        return None if lag is None else Promise(lag, 0.0)
+        report = self._snapshots.report()
+        if lag is None or report.unrestorable or not self.survey or self.survey.doubt:
+            return None
+        return Promise(lag, report.users_unsaved_seconds or 0.0)
+
+    def _stored_revision(self, folder: ClusterFolder) -> int | None:
+        return self._changes.stored_revision(folder)
 
     def _make_heartbeats(self, taker: SnapshotTaker) -> HeartbeatService:
         given = self._given
@@ -199,6 +212,7 @@ class Daemon:
             clock=given.clock,
             writer=given.parts.heartbeat_writer(
                 observe=taker.observe,
+                generations=taker.generations,
                 store=given.store,
                 keys=given.keys,
                 run_in_pool=_at_once,
@@ -206,7 +220,7 @@ class Daemon:
                 nonce=given.nonce,
                 cluster_name="e2d",
                 interval=INTERVAL_SECONDS,
-                logged=lambda folder: self._changes.stored_revision(folder),
+                logged=self._stored_revision,
             ),
             is_responsible=lambda: True,
             content=lambda: (self._seen, self._changes.upload_fails),
@@ -263,43 +277,39 @@ class Daemon:
         )
 
     async def _turn(self) -> float:
-        """Read the keys, and write the lineage again if it is gone."""
-        state = self._life.state
-        self._seen = state.keys.get(SNAPSHOT)
+        """Read the keys, and write the lineage again unless the disk allows it."""
+        state, disk = self._life.state, self._disk
+        stored = self.survey.clusters if self.survey else ()
+        terms = [(each.generation, each.raft_term) for each in stored]
+        self._seen = state.keys.get(SNAPSHOT), terms, state.term
         item = state.keys.get(LINEAGE)
-        if item is None and self._disk.identity:
-            value = encode_lineage(self._disk.identity[0])
+        if item is not None and item.value == self._lineage:
+            return 1.0
+        keys = read_keys([] if item is None else [(LINEAGE, item.value)])
+        if item and keys.lineage and disk.allows(keys.lineage, keys.generation):
+            disk.identity, self._lineage = (keys.lineage, keys.generation), item.value
+        elif disk.identity is not None:
+            value = encode_lineage(*disk.identity)
             self._life.become(state.written([(LINEAGE, value, 0)]))
-        elif item is not None and item.value != self._lineage[0]:
-            self._lineage = item.value, 0
-            keys = read_keys([(LINEAGE, item.value)])
-            if keys.lineage is not None:
-                self._disk.identity = self._disk.identity or (keys.lineage, 1)
-                self.folder = ClusterFolder(
-                    lineage=keys.lineage,
-                    generation=keys.generation,
-                    cluster_id=self._life.cluster_id,
-                )
+        if disk.identity is not None:
+            self.folder = ClusterFolder(
+                lineage=disk.identity[0],
+                generation=disk.identity[1],
+                cluster_id=self._life.cluster_id,
+            )
         return 1.0
 
     async def _look(self) -> float:
-        """Survey the store, and allow pruning unless it has a later generation."""
+        """Survey the store, and allow pruning unless it shows another cluster."""
         given = self._given
         try:
             self.survey, _ = await given.parts.survey(given.store, given.keys()).run()
         except StoreError:
             return SURVEY_SECONDS / 6
-        own = self.folder
-        if own is None or any(
-            each.cluster_id != own.cluster_id and each.generation > own.generation
-            for each in self.survey.clusters
-        ):
+        own, stored = self.folder, self.survey.clusters
+        is_last = own and all(each.generation <= own.generation for each in stored)
+        if not is_last or self.survey.rivals:
             self.prunes_since = None
         elif self.prunes_since is None:
             self.prunes_since = given.clock.seconds()
         return SURVEY_SECONDS
-
-
-def begin(work: Coroutine[Any, Any, _T]) -> Deferred[_T]:
-    """Start a coroutine."""
-    return Deferred.fromCoroutine(work)

@@ -6,10 +6,15 @@ Note [What takes time to notice]
 - A write is noticed at the next tick, so an idle log's lag may be short by one tick.
 - A change of users or of a key file is noticed within `NOTICE_SECONDS`.
 - Only the store tells a cluster of its clone. That takes two surveys and a heartbeat.
+- A clone that has ended cannot be told from one that is cut off, nor an earlier
+  generation that runs again from the original beside a clone. So the choice stays open.
+- While the status counts users as unsaved, the newest state may lack authentication.
+  Then it is enough that the refusal offers that state by name.
 """
 
 from __future__ import annotations
 
+from math import inf
 from random import Random
 
 from attrs import frozen
@@ -49,56 +54,60 @@ class Promises:
         is_noticed = world.now > world.key_changed_at + NOTICE_SECONDS
         ask = world.ask_as_new_node() if is_noticed else world.ask()
         answer = ask.recover() if random.choice([True, False]) else ask.restore(None)
+        clusters = [each for each in world.clusters if not self._has_new_rival(each)]
         if isinstance(answer, Answer) or not answer.lacks_key:
             self._oracle.lives_of(answer, "the newest state")
-        for cluster in world.clusters:
-            promise = cluster.daemon.promise()
-            if promise is not None and not self._has_new_rival(cluster.life):
-                self._check_promise(cluster.life, promise, answer)
+        for cluster in clusters:
+            if (promise := cluster.daemon.promise()) is None:
+                continue
+            if isinstance(answer, Refusal) and promise.users:
+                answer = ask.restore_without_auth() or answer
+            self._check_promise(cluster.life, promise, answer)
 
-    def _rivals(self, life: Life) -> list[Life]:
-        return [each for each in self._world.lives if each.overlaps(life)]
-
-    def _has_new_rival(self, life: Life) -> bool:
-        world = self._world
+    def _is_forked(self, cluster: Cluster) -> bool:
+        """Whether another cluster has written elsewhere since its folder was begun."""
+        stays, own = self._world.stays, cluster.daemon.folder
+        begun = min((e.first for e in stays if e.folder == own), default=inf)
         return any(
-            world.now
-            < RIVAL_SECONDS + max(world.bucket.calm_since, e.wrote_at, life.wrote_at)
-            for e in self._rivals(life)
-            if e.wrote_at <= world.now
+            each.life is not cluster.life and each.folder != own and each.last > begun
+            for each in stays
         )
+
+    def _has_new_rival(self, cluster: Cluster) -> bool:
+        world, life = self._world, cluster.life
+        firsts = [
+            e.wrote_at for e in world.lives if e.overlaps(life) and e.wrote_at < inf
+        ]
+        if not firsts and not self._is_forked(cluster):
+            return False
+        since = max(world.bucket.calm_since, life.wrote_at, *firsts)
+        return world.now < since + RIVAL_SECONDS
 
     def _check_promise(
         self, life: Life, promise: Promise, answer: Answer | Refusal
     ) -> None:
         world, fail = self._world, self._oracle.fail
         said = f"{life.name} promises {promise.writes:.1f} s"
-        rival = " beside a clone" if self._rivals(life) else ""
         if isinstance(answer, Refusal):
-            kind = "wrong key" if answer.lacks_key else f"promised but refused{rival}"
+            kind = "wrong key" if answer.lacks_key else "promised but refused"
             fail(kind, f"{said}: {answer.words}")
             return
         since = world.now - promise.writes - TICK_SECONDS - world.clock_errors.spread
         state = answer.state
-        if since <= life.born_at and not rival:
+        if since <= life.born_at:
             return  # all that this cluster has done counts as lost
-        if not any(
-            values_of(e) == values_of(state) for e in life.during(since, world.now)
-        ):
-            kind = "greater loss" if life.had(state) else f"wrong history{rival}"
+        if values_of(state) not in map(values_of, life.during(since, world.now)):
+            kind = "greater loss" if life.had(state) else "wrong history"
             fail(kind, f"{said}, but a restore gives {answer.source}")
         since = min(since, world.now - promise.users - NOTICE_SECONDS)
         if not any(each.users == state.users for each in life.during(since, world.now)):
-            fail(
-                "users unsaved", f"{said}, users {promise.users:.1f} s: {answer.source}"
-            )
+            fail("users unsaved", f"{said}, users {promise.users:.1f}: {answer.source}")
 
     def settle(self, random: Random) -> None:
         """End all trouble. Then e2d has to answer, and not only to refuse."""
         world = self._world
         world.bucket.resume(world.now)
-        world.wait(QUIET_SECONDS + world.snapshot_seconds)
-        world.wait(self._seconds_to_record())
+        world.wait(QUIET_SECONDS + 2 * world.snapshot_seconds)
         write(world, random)
         world.wait(2.5)
         time = world.now
@@ -111,58 +120,39 @@ class Promises:
             for answer in (world.ask().restore(None), world.ask().recover()):
                 if isinstance(answer, Answer):
                     self._oracle.fail("clone takes over", f"newest: {answer.source}")
-        self._check_old_logs()
-
-    def _seconds_to_record(self) -> float:
-        """Until no snapshot is under way, whose record would be one more write."""
-        world = self._world
-        last = max((each.at for each in world.captures.values()), default=0.0)
-        return max(0.0, last + world.snapshot_seconds + 2 - world.now)
+        elif not self._is_forked(world.clusters[0]):
+            self._check_old_logs()
 
     def _check_answered(self, cluster: Cluster, time: float) -> None:
         world, oracle, life = self._world, self._oracle, cluster.life
-        folder = cluster.daemon.folder
-        if folder is None:
-            oracle.fail("no answer", f"{life.name} has no lineage")
-            return
-        # A clone's history stays a candidate after its end, until a person chooses.
-        is_forked = any(self._rivals(each) for each in world.lives)
-        generation = folder.generation if is_forked else None
-        if not is_forked and cluster.daemon.promise() is None:
-            oracle.fail(
-                "no promise", f"{life.name} does not say what a loss would cost"
-            )
-        then = life.at(time)
-        answers = [
-            (life.state, world.ask_as_new_node().restore(None, generation)),
-            (then, oracle.at_revision(then.revision, folder.generation)),
-        ]
-        if not is_forked:
-            answers.append((life.state, world.ask_as_new_node().recover()))
+        folder, then = cluster.daemon.folder, life.at(time)
+        assert folder is not None
+        generation = folder.generation if self._is_forked(cluster) else None
+        answers = {
+            "newest": (life.state, world.ask_as_new_node().restore(None, generation)),
+            "revision": (then, oracle.at_revision(then.revision, folder.generation)),
+        }
+        if generation is None:
+            answers["recovery"] = life.state, world.ask_as_new_node().recover()
+            if cluster.daemon.promise() is None:
+                oracle.fail("no promise", f"{life.name} does not say what a loss costs")
         if not world.clock_errors.spread:
-            answers.append((then, oracle.at_time(time, generation)))
-        for number, (true, answer) in enumerate(answers):
+            answers["time"] = then, oracle.at_time(time, generation)
+        for what, (true, answer) in answers.items():
             if isinstance(answer, Refusal):
-                if answer.words != "unsupported":
-                    oracle.fail(
-                        "no answer", f"{life.name}, question {number}: {answer.words}"
-                    )
-            elif (values_of(answer.state), answer.state.users) != (
-                values_of(true),
-                true.users,
-            ):
-                oracle.fail(
-                    "stale answer", f"{life.name}, question {number}: {answer.source}"
-                )
+                oracle.fail("no answer", f"{life.name}, {what}: {answer.words}")
+            elif values_of(answer.state) != values_of(true):
+                oracle.fail("stale answer", f"{life.name}, {what}: {answer.source}")
+            elif answer.state.users != true.users:
+                oracle.fail("stale users", f"{life.name}, {what}: {answer.source}")
 
     def _check_old_logs(self) -> None:
         world = self._world
-        if any(self._rivals(each) for each in world.lives):
+        horizon = world.now - _OLD_LOG_SECONDS
+        if world.clusters[0].life.born_at > horizon:
             return
-        for folder, lives in world.writers.items():
-            is_old = all(world.now - each.ended_at > _OLD_LOG_SECONDS for each in lives)
-            is_old &= world.now - world.clusters[0].life.born_at > _OLD_LOG_SECONDS
-            if is_old and any(
-                e.startswith(f"{folder}/changes/") for e in world.bucket.content
-            ):
+        for folder in world.writers:
+            is_old = all(e.last < horizon for e in world.stays if e.folder == folder)
+            prefix = f"{folder}/changes/"
+            if is_old and any(each.startswith(prefix) for each in world.bucket.content):
                 self._oracle.fail("old log kept", f"{folder} still has its log")

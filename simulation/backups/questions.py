@@ -19,6 +19,7 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused
+from e2d.model import SnapshotSource
 from e2d.snapshots.documents import revision_of
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
@@ -104,14 +105,25 @@ class Questions:
     ) -> Answer | Refusal:
         """As ``e2d snapshot fetch``."""
         try:
-            backup, point = _result(self._fetcher().choose_point(wanted))
+            backup, point = _result(self._fetcher().choose_point(wanted, generation))
         except ArchiveError as error:
             return Refusal(words=str(error), lacks_key=isinstance(error, KeyMissing))
         assert point is not None
-        if generation not in (None, point.base.folder.generation):
-            return Refusal(words="unsupported")
         is_exact = isinstance(wanted, datetime) and not point.may_be_early(wanted)
         return self._fetch(backup, point.revision, is_exact=is_exact)
+
+    def restore_without_auth(self) -> Answer | Refusal | None:
+        """The newest state by its name, if that is what its refusal offers."""
+        try:
+            _result(self._fetcher().choose_point(None))
+        except ArchiveError as error:
+            for each in getattr(error, "choices", ()):
+                if "WITHOUT authentication" in each.what:
+                    base = _result(self._fetcher().choose(each.version))
+                    source = SnapshotSource.up_to(base.source.snapshot, each.revision)
+                    backup = _result(self._fetcher().named(source.name))
+                    return self._fetch(backup, each.revision, is_exact=False)
+        return None
 
     def recover(self) -> Answer | Refusal:
         """As a node without data does by itself."""

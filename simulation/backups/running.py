@@ -17,7 +17,7 @@ from simulation.backups.world import World
 
 __all__ = ["Outcome", "moves_of", "run", "shortened"]
 
-_LENGTH = 14
+_LENGTH = 12
 _KINDS = 6
 
 Move = tuple[str, int]

@@ -9,10 +9,11 @@ from attrs import define, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.archive.names import ClusterFolder
 from e2d.model import ClusterID
 from simulation.backups.states import State
 
-__all__ = ["Capture", "ClockErrors", "Life", "Moment"]
+__all__ = ["Capture", "ClockErrors", "Life", "Moment", "Stay"]
 
 
 @frozen(eq=False)
@@ -95,6 +96,16 @@ class Capture:
     at: float
     state: State
     taker: object
+
+
+@define(eq=False)
+class Stay:
+    """The first and the last time that a cluster has written to a folder."""
+
+    life: Life
+    folder: ClusterFolder
+    first: float
+    last: float
 
 
 @define(eq=False)

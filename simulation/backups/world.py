@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -13,15 +14,17 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import Logger
 
+from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.model import ClusterID
+from e2d.snapshots.keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import Daemon, Disk, Parts, Surroundings
 from simulation.backups.questions import Questions
 from simulation.backups.states import State
 from simulation.backups.stores import Bucket, StoreConnection, keys_of
-from simulation.backups.truth import Capture, ClockErrors, Life, Moment
+from simulation.backups.truth import Capture, ClockErrors, Life, Moment, Stay
 
 __all__ = ["LINEAGE_ID", "Cluster", "Image", "World", "date_of"]
 
@@ -56,7 +59,6 @@ class Cluster:
     disk: Disk
     process: Process
     daemon: Daemon
-    started_at: float
 
 
 @frozen
@@ -91,12 +93,13 @@ class World:
     images: list[Image] = field(factory=list, init=False)
     captures: dict[str, Capture] = field(factory=dict, init=False)
     writers: dict[ClusterFolder, list[Life]] = field(factory=dict, init=False)
+    stays: list[Stay] = field(factory=list, init=False)
     clock_errors: ClockErrors = field(factory=ClockErrors, init=False)
     clock_error: float = field(default=0.0, init=False)
     snapshot_seconds: float = field(default=0.0, init=False)
     key_changed_at: float = field(default=-1e9, init=False)
-    keys: Any = field(init=False)
-    all_keys: Any = field(init=False)
+    keys: SnapshotKeys = field(init=False)
+    all_keys: SnapshotKeys = field(init=False)
     _values: int = field(default=0, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -159,16 +162,15 @@ class World:
 
     def serve(self, life: Life, disk: Disk) -> None:
         """Start the daemon of a new cluster."""
-        process = self._process(life)
-        daemon = Daemon(process.given, life, disk)
-        self.clusters.append(Cluster(life, disk, process, daemon, self.now))
+        process = self._process(life, disk)
+        daemon = Daemon(process.given, life)
+        self.clusters.append(Cluster(life, disk, process, daemon))
         daemon.start()
 
     def start_writer(self, cluster: Cluster, disk: Disk) -> None:
         """Start another daemon. The caller sees to the end of the last one."""
-        cluster.disk, cluster.process = disk, self._process(cluster.life)
-        cluster.daemon = Daemon(cluster.process.given, cluster.life, disk)
-        cluster.started_at = self.now
+        cluster.disk, cluster.process = disk, self._process(cluster.life, disk)
+        cluster.daemon = Daemon(cluster.process.given, cluster.life)
         cluster.daemon.start()
 
     def lose(self, cluster: Cluster) -> None:
@@ -187,17 +189,27 @@ class World:
         self, life: Life, command: Callable[[Surroundings], Coroutine[Any, Any, None]]
     ) -> None:
         """Begin a command on a node of a cluster."""
-        running = Deferred.fromCoroutine(command(self._process(life).given))
+        disk = next(each.disk for each in self.clusters if each.life is life)
+        running = Deferred.fromCoroutine(command(self._process(life, disk).given))
         running.addErrback(lambda failure: Logger().failure("a command", failure))  # type: ignore[unused-awaitable]
 
-    def _process(self, life: Life) -> Process:
-        def on_write(name: str) -> None:
-            life.wrote_at = min(life.wrote_at, self.now)
-            folder = ClusterFolder.parse("/".join(name.split("/")[:2]))
-            if folder is not None and not name.endswith("heartbeat.json"):
-                writers = self.writers.setdefault(folder, [])
-                writers += [] if life in writers else [life]
+    def _note_write(self, life: Life, name: str) -> None:
+        folder = ClusterFolder.parse("/".join(name.split("/")[:2]))
+        assert folder is not None
+        life.wrote_at = min(life.wrote_at, self.now)
+        stay = next(
+            (e for e in self.stays if (e.life, e.folder) == (life, folder)), None
+        )
+        if stay is None:
+            self.stays.append(Stay(life, folder, self.now, self.now))
+        else:
+            stay.last = self.now
+        if not name.endswith(HEARTBEAT_NAME) and life not in self.writers.get(
+            folder, ()
+        ):
+            self.writers.setdefault(folder, []).append(life)
 
+    def _process(self, life: Life, disk: Disk) -> Process:
         def on_snapshot(state: State) -> float:
             self.captures[store.uploading] = Capture(life, self.now, state, store)
             return self.snapshot_seconds
@@ -207,7 +219,9 @@ class World:
             return date_of(self.now + (self.clock_error if is_wrong else 0.0))
 
         store = StoreConnection(
-            content=self.bucket.content, bucket=self.bucket, on_write=on_write
+            content=self.bucket.content,
+            bucket=self.bucket,
+            on_write=partial(self._note_write, life),
         )
         client = LifeClient(clock=self.clock, life=life, on_snapshot=on_snapshot)
         given = Surroundings(
@@ -218,5 +232,6 @@ class World:
             store=store,
             keys=lambda: self.keys,
             nonce=self._random.randbytes,
+            disk=disk,
         )
         return Process(given, client, store)
