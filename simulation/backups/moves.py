@@ -292,7 +292,7 @@ def _restore(world: World, random: Random) -> str:
         life.state.written([(LINEAGE, encode_lineage(LINEAGE_ID, generation), 0)])
     )
     world.serve(life, Disk((LINEAGE_ID, generation)))
-    return f"e2d restores revision {answer.revision} as {life.name}, generation {generation}"
+    return f"e2d restores {answer.revision} as {life.name}, generation {generation}"
 
 
 def _claim(world: World, proposal: RestoreProposal) -> None:
@@ -322,7 +322,7 @@ def _by_hand(world: World, random: Random) -> str:
     _put(world, life, random, writes)
     world.serve(life, Disk())
     return (
-        f"etcdutl restores revision {revision} of {image.life.name} as {life.name}, with"
+        f"etcdutl restores {revision} of {image.life.name} as {life.name}, with"
         f" bump {bump} and {'the same' if is_same else 'another'} ID; {writes} writes"
     )
 

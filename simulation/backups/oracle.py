@@ -133,7 +133,7 @@ class Oracle:
             self.fail("authentication off", f"it was on at {last:.2f}: {answer.source}")
 
     def doubts_auth(self, folder: ClusterFolder, revision: int) -> bool:
-        """Whether the snapshots around a revision allow that it was on, and one lacks it."""
+        """Whether it may have been on at a revision, by the snapshots around it."""
         states = [each.state for _, each in self._world.stored(folder)]
         states.sort(key=lambda each: each.revision)
         return any(

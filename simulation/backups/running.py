@@ -94,8 +94,8 @@ def run(
 def shortened(seed: int, moves: Sequence[Move], kind: str) -> Outcome:
     """The run without each move that a kind of violation does not need."""
     needed = list(moves)
-    for each in [*reversed(moves), *moves]:
+    for each in reversed(moves):
         fewer = [other for other in needed if other != each]
-        if fewer != needed and kind in run(seed, fewer).kinds:
+        if kind in run(seed, fewer).kinds:
             needed = fewer
     return run(seed, needed)
