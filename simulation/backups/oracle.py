@@ -8,12 +8,15 @@ Note [What cannot be known]
   answered for that ID after the key was written.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
   the store cannot know of it; the status counts that time as unsaved.
+- A clone that has all that is stored looks like a restart. Until the next heartbeat
+  both clusters write to one folder, which then has two histories. Each state that it
+  gives must still be a true one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import pairwise
+from math import inf
 from random import Random
 
 from attrs import define, field, frozen
@@ -90,7 +93,7 @@ class Oracle:
     def lives_of(self, answer: Answer | Refusal, asked: str) -> list[Life]:
         """The clusters of the history that an answer names which had that state."""
         if isinstance(answer, Refusal):
-            if answer.was_chosen:
+            if answer.chosen and not self._is_shared(answer.chosen):
                 self.fail("chosen but not fetched", f"{asked}: {answer.words}")
             return []
         state, writers = answer.state, self._world.writers.get(answer.folder, [])
@@ -132,15 +135,27 @@ class Oracle:
         ):
             self.fail("authentication off", f"it was on at {last:.2f}: {answer.source}")
 
-    def doubts_auth(self, folder: ClusterFolder, revision: int) -> bool:
-        """Whether it may have been on at a revision, by the snapshots around it."""
-        states = [each.state for _, each in self._world.stored(folder)]
-        states.sort(key=lambda each: each.revision)
+    def _doubts_auth(self, folder: ClusterFolder, revision: int) -> bool:
+        """Whether it was switched on between the snapshots around a revision."""
+        stored = [each for _, each in self._world.stored(folder)]
+        before = [each for each in stored if each.state.revision <= revision]
+        after = (each.at for each in stored if each.state.revision > revision)
+        last = min(after, default=self._world.now)
         return any(
-            one.revision <= revision <= other.revision
-            and one.users != other.users
-            and not one.users.is_enabled
-            for one, other in pairwise(states)
+            not base.state.users.is_enabled
+            and any(each.users.is_enabled for each in life.during(base.at, last))
+            for base in before[-1:]
+            + [e for e in before if e.state.revision == revision]
+            for life in self._world.writers[folder]
+        )
+
+    def _is_shared(self, folder: ClusterFolder | None) -> bool:
+        """Whether a clone could not know that the folder was taken: see the Note."""
+        lives = [each.life for each in self._world.stays if each.folder == folder]
+        return any(
+            one.fits_store and one.born_at >= other.born_at and one.overlaps(other)
+            for one in lives
+            for other in lives
         )
 
     # -- times and revisions ----------------------------------------------------------
@@ -185,7 +200,7 @@ class Oracle:
         ):
             self.fail("other revision", f"{asked}: {answer.source}")
             return answer
-        if answer.folder not in folders:
+        if answer.folder not in folders and not self._is_shared(answer.folder):
             self.fail("not listed", f"{asked}: {answer.source}")
         if generation is None and self._has_other(revision, values_of(answer.state)):
             self.fail("ambiguous revision", f"{asked}: {answer.source}")
@@ -202,7 +217,9 @@ class Oracle:
             if any(e.state.revision == revision for _, e in world.stored(folder))
         }
 
-    def _has_other(self, revision: int, values: Mapping[bytes, bytes]) -> bool:
+    def _has_other(
+        self, revision: int, values: Mapping[bytes, bytes], latest: float = inf
+    ) -> bool:
         """Whether the store has a history in which a revision has other values."""
         return any(
             all(
@@ -211,6 +228,7 @@ class Oracle:
                 if revision in life.reached
             )
             for folder in self._folders_with(revision)
+            if folder.generation <= latest and not self._is_shared(folder)
         )
 
     def _check_undo(self, life: Life, wanted: float) -> None:
@@ -229,7 +247,7 @@ class Oracle:
         elif not isinstance(wanted, int):
             if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
                 self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")
-        elif self._has_other(wanted, past.values):
+        elif self._has_other(wanted, past.values, past.own_generation):
             self.fail("undo: ambiguous revision", asked)
 
     # -- the store --------------------------------------------------------------------
@@ -244,17 +262,19 @@ class Oracle:
         """What is listed can be fetched, and each folder has one history."""
         world = self._world
         states = {f: [e.state for _, e in world.stored(f)] for f in world.writers}
-        spans = self._spans()
+        spans = [each for each in self._spans() if not self._is_shared(each.folder)]
         for span in random.sample(spans, min(1, len(spans))):
             inside = random.randint(span.first, span.last)
             revision = random.choice([span.first, inside, span.last, span.last])
             answer = self.at_revision(revision, span.folder.generation)
             if isinstance(answer, Answer):
                 states[answer.folder].append(answer.state)
-            elif not self.doubts_auth(span.folder, revision):
+            elif not self._doubts_auth(span.folder, revision):
                 self.fail("listed but refused", f"{revision} of {span}: {answer.words}")
         for folder, stored in states.items():
-            if not any(all(map(life.had, stored)) for life in world.writers[folder]):
+            if not self._is_shared(folder) and not any(
+                all(map(life.had, stored)) for life in world.writers[folder]
+            ):
                 self.fail("mixed histories", f"{folder} has states of several clusters")
 
     def _check_size(self) -> None:

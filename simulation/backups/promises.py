@@ -8,8 +8,8 @@ Note [What takes time to notice]
 - Only the store tells a cluster of its clone. That takes two surveys and a heartbeat.
 - A clone that has ended cannot be told from one that is cut off, nor an earlier
   generation that runs again from the original beside a clone. So the choice stays open.
-- While the status counts users as unsaved, the newest state may lack authentication.
-  Then it is enough that the refusal offers that state by name.
+- While users are unsaved, the newest state may lack authentication. Then it is enough
+  that the refusal offers that state by name.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Promises:
         for cluster in clusters:
             if (promise := cluster.daemon.promise()) is None:
                 continue
-            if isinstance(answer, Refusal) and promise.users:
+            if isinstance(answer, Refusal) and not answer.lacks_key:
                 answer = ask.restore_without_auth() or answer
             self._check_promise(cluster.life, promise, answer)
 

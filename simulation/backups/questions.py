@@ -62,11 +62,11 @@ class Answer:
 
 @frozen(kw_only=True)
 class Refusal:
-    """:param was_chosen: whether a state was chosen, and only its fetching failed."""
+    """:param chosen: the folder of a state that was chosen, but could not be fetched."""
 
     words: str
     lacks_key: bool = False
-    was_chosen: bool = False
+    chosen: ClusterFolder | None = None
 
 
 @frozen
@@ -80,10 +80,15 @@ class Span:
 
 @frozen
 class Undone:
-    """The past that ``e2d keys diff`` compares with: the values of keys."""
+    """
+    The past that ``e2d keys diff`` compares with.
+
+    :param own_generation: that of the cluster that has asked, which means no later one.
+    """
 
     revision: int
     values: dict[bytes, bytes]
+    own_generation: int
 
 
 @frozen
@@ -141,7 +146,7 @@ class Questions:
             _result(self._fetcher().write(backup, file, lambda _done: None))
         except ArchiveError as error:
             lacks_key = isinstance(error, KeyMissing)
-            return Refusal(words=str(error), lacks_key=lacks_key, was_chosen=True)
+            return Refusal(words=str(error), lacks_key=lacks_key, chosen=backup.folder)
         base = SnapshotName.parse(backup.source.snapshot)
         assert base is not None
         return Answer(
@@ -171,7 +176,7 @@ class Questions:
         clock = Clock()
         comparison: Any = _Comparison()
 
-        async def compare() -> int:
+        async def compare() -> Undone:
             client = LifeClient(clock=clock, life=life)
             cluster = await self._parts.look_at_cluster(clock, client, _no_progress)
             comparer = self._parts.comparer(
@@ -186,13 +191,14 @@ class Questions:
                 selection=Selection(b"k", is_prefix=True),
                 comparison=comparison,
             )
-            return (await comparer.compare_with(wanted)).revision
+            past = await comparer.compare_with(wanted)
+            values = {key: each for key, each in comparison.past.items() if each}
+            return Undone(past.revision, values, cluster.generation)
 
         try:
-            revision = _result(compare(), clock)
+            return _result(compare(), clock)
         except (ArchiveError, UndoError, EtcdRefused) as error:
             return Refusal(words=str(error))
-        return Undone(revision, {k: e for k, e in comparison.past.items() if e})
 
 
 @define(eq=False)

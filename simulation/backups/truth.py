@@ -32,6 +32,7 @@ class Life:
     :ivar past: all that led to its state, also in the clusters that it comes from.
     :ivar reached: the first of those moments for each revision.
     :ivar told_ttls: when etcd was asked for a lease, which one, and its answer.
+    :ivar fits_store: whether its folder had nothing but its own past when it began.
     :ivar wrote_at: when it first wrote to the store.
     """
 
@@ -43,6 +44,7 @@ class Life:
     told_ttls: list[tuple[float, int, int]] = field(factory=list, init=False)
     born_at: float = field(init=False)
     ended_at: float = field(default=inf, init=False)
+    fits_store: bool = field(default=False, init=False)
     wrote_at: float = field(default=inf, init=False)
 
     def __attrs_post_init__(self) -> None:

@@ -14,9 +14,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import Logger
 
+from e2d.archive.change_log import LogName
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.names import ClusterFolder
-from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
+from e2d.cluster.etcd_keys import LINEAGE, encode_lineage, read_keys
 from e2d.model import ClusterID
 from e2d.snapshots.keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
@@ -100,6 +101,7 @@ class World:
     key_changed_at: float = field(default=-1e9, init=False)
     keys: SnapshotKeys = field(init=False)
     all_keys: SnapshotKeys = field(init=False)
+    _stored_states: dict[int, list[State]] = field(factory=dict, init=False)
     _values: int = field(default=0, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -158,6 +160,9 @@ class World:
         life = Life(self.clock, f"cluster {len(self.lives) + 1}", cluster_id, past)
         life.become(state.started())
         self.lives.append(life)
+        lineage = state.keys.get(LINEAGE)
+        own = read_keys([(LINEAGE, lineage.value)] if lineage else []).generation
+        life.fits_store = all(map(life.had, self._stored_states.get(own, ())))
         return life
 
     def serve(self, life: Life, disk: Disk) -> None:
@@ -196,6 +201,9 @@ class World:
     def _note_write(self, life: Life, name: str) -> None:
         folder = ClusterFolder.parse("/".join(name.split("/")[:2]))
         assert folder is not None
+        if (logged := LogName.parse(name)) and logged.last in life.reached:
+            states = self._stored_states.setdefault(folder.generation, [])
+            states.append(life.reached[logged.last].state)
         life.wrote_at = min(life.wrote_at, self.now)
         stay = next(
             (e for e in self.stays if (e.life, e.folder) == (life, folder)), None
