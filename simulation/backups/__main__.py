@@ -14,14 +14,12 @@ def main() -> int:
     parser = ArgumentParser(prog="python -m simulation.backups", description=__doc__)
     parser.add_argument("first", type=int, help="the first seed")
     parser.add_argument("count", type=int, nargs="?", default=1)
-    parser.add_argument(
-        "--without", nargs="+", default=[], choices=MOVES, metavar="MOVE"
-    )
+    parser.add_argument("--moves", nargs="+", default=[], choices=MOVES, metavar="MOVE")
     parser.add_argument("--stories", type=int, default=1, help="for each kind")
     options = parser.parse_args()
     seeds: dict[str, list[int]] = {}
     for seed in range(options.first, options.first + options.count):
-        moves = moves_of(seed, options.without)
+        moves = moves_of(seed, options.moves)
         for kind in run(seed, moves).kinds:
             seeds.setdefault(kind, []).append(seed)
             if len(seeds[kind]) <= options.stories:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from random import Random
 
 from attrs import frozen
@@ -42,13 +42,12 @@ class Outcome:
         return "\n".join([*self.story, *found])
 
 
-def moves_of(seed: int, without: Collection[str] = ()) -> list[Move]:
+def moves_of(seed: int, kinds: Sequence[str] = ()) -> list[Move]:
     """Each seed has only some kinds of moves, so that those meet each other often."""
     random = Random(seed)
-    names = ["write", "wait", *random.sample(list(MOVES)[2:], _KINDS)]
+    names = ["write", "wait", *(kinds or random.sample(list(MOVES)[2:], _KINDS))]
     chosen = random.choices(names, [MOVES[each][0] for each in names], k=_LENGTH)
-    moves = [(each, random.getrandbits(32)) for each in chosen]
-    return [each for each in moves if each[0] not in without]
+    return [(each, random.getrandbits(32)) for each in chosen]
 
 
 def run(

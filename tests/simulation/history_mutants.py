@@ -1,0 +1,145 @@
+"""Faults that the choice of backups has had, put back into today's code."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from attrs import asdict, frozen
+
+from simulation.backups.product import Parts
+from tests.simulation.changed import Edit, load_changed, modules_in
+
+__all__ = ["MUTANTS", "HistoryMutant"]
+
+_HISTORY, _HISTORIES = "archive.history", "archive.histories"
+_RETENTION = "archive.retention"
+_RECORDING, _UPKEEP = "snapshots.changes.recording", "snapshots.changes.upkeep"
+_UNLOGGED = "snapshots.unlogged"
+
+_COPIED = (
+    _HISTORY,
+    _HISTORIES,
+    _RETENTION,
+    *modules_in("snapshots", "keys", "changes.spool"),
+    *modules_in("undo", "scratch"),
+)
+
+
+@frozen
+class HistoryMutant:
+    """
+    :param kind: of the violation that it causes.
+    :param moves: the kinds that it needs, besides writes and waits.
+    :param seed: one that shows it, where the search begins.
+    """
+
+    name: str
+    kind: str
+    moves: Sequence[str]
+    seed: int
+    edits: Sequence[Edit]
+
+    def load(self) -> Parts:
+        """The changed parts."""
+        parts = asdict(Parts(), recurse=False)
+        homes = {k: each.__module__.removeprefix("e2d.") for k, each in parts.items()}
+        modules = load_changed(self.name, _COPIED, self.edits, homes.values())
+        return Parts(
+            **{k: getattr(modules[homes[k]], e.__name__) for k, e in parts.items()}
+        )
+
+
+def _mutant(name: str, caught: tuple[str, str, int], *edits: Edit) -> HistoryMutant:
+    kind, moves, seed = caught
+    return HistoryMutant(name, kind, moves.split(", "), seed, edits)
+
+
+MUTANTS = (
+    # -- the wrong moment
+    _mutant(
+        "a snapshot's revision counts from its beginning",
+        ("too late", "held saves", 0),
+        (
+            _HISTORY,
+            "name.taken_at, manifest.ended_at,",
+            "name.taken_at, name.taken_at,",
+        ),
+        (_HISTORY, "set(begun) - running", "begun"),
+    ),
+    _mutant(
+        "a time gets the last snapshot of its revision",
+        ("later users", "users", 0),
+        (_HISTORY, "set(begun) - running", "self.snapshots"),
+    ),
+    _mutant(
+        "a point may lack authentication",
+        ("authentication off", "auth", 2),
+        (_HISTORY, "if own and _lacks(own, was_on):", "if False:"),
+    ),
+    _mutant(
+        "a change of users is not noticed",
+        ("users unsaved", "users", 0),
+        (_UNLOGGED, "auth.revision > 1 and auth != self._saved_auth", "False"),
+    ),
+    _mutant(
+        "the log remembers the TTL of a lease",
+        ("wrong lease", "lease", 0),
+        (
+            _RECORDING,
+            "ttls[lease] = await self._source.granted_ttl(LeaseID(lease))",
+            "ttls[lease] = _TTLS.setdefault("
+            "(self, lease), await self._source.granted_ttl(LeaseID(lease)))",
+        ),
+        (_RECORDING, "_LEASES_AT_ONCE = ", "_TTLS = {}\n_LEASES_AT_ONCE = "),
+    ),
+    # -- the wrong history
+    _mutant(
+        "the latest generation is the newest",
+        ("clone takes over", "clone", 0),
+        (_HISTORIES, "elif rivals := self.rivals():", "elif rivals := []:"),
+    ),
+    _mutant(
+        "a revision is that of the latest generation",
+        ("ambiguous revision", "set back", 4),
+        (_HISTORIES, "if len(having) > 1:", "if False:"),
+    ),
+    _mutant(
+        "keys diff takes the cluster's own revision",
+        ("undo: ambiguous revision", "set back", 3),
+        ("undo.past", "generation is None and own > 1", "False"),
+    ),
+    _mutant(
+        "a bump is a mere gap",
+        ("mixed histories", "by hand", 17),
+        (_HISTORIES, " <= self.raft_index - raft_index", ""),
+        (_HISTORIES, "or self.raft_term < beat.raft_term", ""),
+        (_HISTORIES, "or 0 < self.recorded_at < beat.recorded_at", ""),
+    ),
+    _mutant(
+        "any lineage in etcd is believed",
+        ("no answer", "overwrite, save", 5),
+        ("snapshots.taking", "lambda: self._is_own(folder)", "lambda: True"),
+    ),
+    # -- the wrong key
+    _mutant(
+        "the log keeps its data key",
+        ("wrong key", "key", 0),
+        (_RECORDING, "made_for != self._made_for or ", ""),
+    ),
+    _mutant(
+        "other keys are not noticed",
+        ("wrong key", "key", 0),
+        (_UNLOGGED, "await self._compare_keys(self._last.name)", "pass"),
+    ),
+    # -- the size of the store
+    _mutant(
+        "each span keeps its snapshot",
+        ("too many snapshots", "gaps", 2),
+        (_RETENTION, "KEPT_SPANS = 3", "KEPT_SPANS = 1000"),
+    ),
+    _mutant(
+        "the logs of earlier generations stay",
+        ("old log kept", "restore, days", 3),
+        (_UPKEEP, "if hours >= kept_hours(self._keep):", "if False:"),
+    ),
+)

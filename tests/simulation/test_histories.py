@@ -1,0 +1,55 @@
+"""Whatever happens to clusters and their store, a restore gives what was asked for."""
+
+from __future__ import annotations
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from simulation.backups.moves import MOVES
+from simulation.backups.running import moves_of, run
+from tests.simulation.history_mutants import MUTANTS, HistoryMutant
+from tests.simulation.trying import LONG, failures
+
+SEEDS = range(5000 if LONG else 24)
+
+SEARCHED = 60
+"""So many seeds may be needed for a mutant, once the moves have changed."""
+
+
+def story_of(seed: int) -> str | None:
+    """The moves and the violations of a seed; None if it has no violation."""
+    outcome = run(seed)
+    return f"\n{outcome}" if outcome.violations else None
+
+
+def unnoticed(mutant: HistoryMutant) -> str | None:
+    """Why the mutant is not caught; None: it is."""
+    parts = mutant.load()
+    for seed in range(mutant.seed, mutant.seed + SEARCHED):
+        moves = moves_of(seed, mutant.moves)
+        if mutant.kind in run(seed, moves, parts).kinds:
+            unchanged = run(seed, moves) if LONG else None
+            return str(unchanged) if unchanged and unchanged.violations else None
+    return f"no seed shows {mutant.kind}"
+
+
+class HistoryTests(SynchronousTestCase):
+    """``python -m simulation.backups SEED`` prints the fewest moves that fail."""
+
+    timeout = 7200.0
+
+    def test_seeds(self) -> None:
+        """Each answer is true, the listing and the promises hold, and little is kept."""
+        self.assertEqual(failures(story_of, {f"seed {e}": e for e in SEEDS}), [])
+
+    def test_all_moves(self) -> None:
+        """The seeds make each kind of move."""
+        made = {name for seed in SEEDS for name, _ in moves_of(seed)}
+        self.assertEqual(made, set(MOVES))
+
+    def test_repeatable(self) -> None:
+        """A seed tells the same story each time."""
+        self.assertEqual(run(1), run(1))
+
+    def test_mutants(self) -> None:
+        """Each fault that is put back violates the invariant that is about it."""
+        self.assertEqual(failures(unnoticed, {e.name: e for e in MUTANTS}), [])
