@@ -104,7 +104,7 @@ class Oracle:
         if not any(e.state.users == state.users for life in lives for e in life.past):
             self.fail("false users", f"{asked}: {answer.source} has {state.users}")
         for lease in {each.lease for each in state.keys.values()} - {0}:
-            if state.leases.get(lease) not in self._ttls(lives, state, lease):
+            if state.leases.get(lease, 0) not in self._ttls(lives, state, lease):
                 ttl = state.leases.get(lease)
                 self.fail(
                     "wrong lease", f"{asked}: {answer.source}: {lease} has TTL {ttl}"

@@ -160,7 +160,7 @@ class Daemon:
 
     :ivar folder: as the loop has last read it.
     :ivar survey: the store's last answer to the loop.
-    :ivar prunes_since: when the loop last began to allow it; None while it does not.
+    :ivar prunes_since: since when the store has shown no other cluster; else None.
     """
 
     def __init__(self, given: Surroundings, life: Life) -> None:
@@ -199,7 +199,8 @@ class Daemon:
         """What the status says; None if that is unknown, or "cannot be restored"."""
         lag = self._changes.report().lag_seconds
         report = self._snapshots.report()
-        if lag is None or report.unrestorable or not self.survey or self.survey.doubt:
+        is_doubted = not self.survey or self.survey.doubt or self.prunes_since is None
+        if lag is None or report.unrestorable or is_doubted:
             return None
         return Promise(lag, report.users_unsaved_seconds or 0.0)
 

@@ -83,7 +83,7 @@ class Undone:
     """
     The past that ``e2d keys diff`` compares with.
 
-    :param own_generation: that of the cluster that has asked, which means no later one.
+    :param own_generation: that of the cluster that asks, which means no later one.
     """
 
     revision: int

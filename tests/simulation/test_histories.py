@@ -38,7 +38,7 @@ class HistoryTests(SynchronousTestCase):
     timeout = 7200.0
 
     def test_seeds(self) -> None:
-        """Each answer is true, the listing and the promises hold, and little is kept."""
+        """Answers are true, the listing and the promises hold, and little is kept."""
         self.assertEqual(failures(story_of, {f"seed {e}": e for e in SEEDS}), [])
 
     def test_all_moves(self) -> None:
