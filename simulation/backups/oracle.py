@@ -7,7 +7,8 @@ Note [What cannot be known]
 - A lease that has ended tells its TTL to nobody. So the log may have whatever etcd
   answered for that ID after the key was written.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
-  the store cannot know of it; the status counts that time as unsaved.
+  the store cannot know of it; the status counts that time as unsaved. If it is switched
+  off again before e2d has looked, it leaves no other trace than a new user would.
 - A clone that has all that is stored looks like a restart. Until the next heartbeat
   both clusters write to one folder, which then has two histories. Each state that it
   gives must still be a true one.
@@ -32,6 +33,9 @@ __all__ = ["Oracle", "Violation", "values_of"]
 
 EXACT_SECONDS = 5.0
 """A state that is not said to be early has all writes up to so long before its time."""
+
+NOTICE_SECONDS = 3.0
+"""A change of users or of a key file is noticed within this time."""
 
 GONE_LEASE_SECONDS = 60
 
@@ -130,7 +134,9 @@ class Oracle:
         """It was asked for a point between two times."""
         later = {e.life for _, e in self._world.stored(answer.folder) if e.at > last}
         if not answer.state.users.is_enabled and all(
-            life in later and all(e.users.is_enabled for e in life.during(first, last))
+            life in later
+            and all(e.users.is_enabled for e in life.during(first, last))
+            and life.seconds_with_auth(last) > NOTICE_SECONDS
             for life in lives
         ):
             self.fail("authentication off", f"it was on at {last:.2f}: {answer.source}")
@@ -247,7 +253,9 @@ class Oracle:
         elif not isinstance(wanted, int):
             if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
                 self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")
-        elif self._has_other(wanted, past.values, past.own_generation):
+        elif not past.is_unchecked and self._has_other(
+            wanted, past.values, past.own_generation
+        ):
             self.fail("undo: ambiguous revision", asked)
 
     # -- the store --------------------------------------------------------------------

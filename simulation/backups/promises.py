@@ -20,7 +20,7 @@ from random import Random
 from attrs import frozen
 
 from simulation.backups.moves import write
-from simulation.backups.oracle import Oracle, values_of
+from simulation.backups.oracle import NOTICE_SECONDS, Oracle, values_of
 from simulation.backups.product import (
     KEEP_SECONDS,
     SURVEY_SECONDS,
@@ -33,7 +33,6 @@ from simulation.backups.world import Cluster, World
 
 __all__ = ["Promises"]
 
-NOTICE_SECONDS = 3.0
 RIVAL_SECONDS = 2 * SURVEY_SECONDS + 5
 QUIET_SECONDS = 95.0
 """A failed snapshot is tried again after a minute, and a survey has to see it."""

@@ -84,11 +84,13 @@ class Undone:
     The past that ``e2d keys diff`` compares with.
 
     :param own_generation: that of the cluster that asks, which means no later one.
+    :param is_unchecked: whether it warns that other generations may have the revision.
     """
 
     revision: int
     values: dict[bytes, bytes]
     own_generation: int
+    is_unchecked: bool
 
 
 @frozen
@@ -193,7 +195,9 @@ class Questions:
             )
             past = await comparer.compare_with(wanted)
             values = {key: each for key, each in comparison.past.items() if each}
-            return Undone(past.revision, values, cluster.generation)
+            return Undone(
+                past.revision, values, cluster.generation, bool(past.unchecked)
+            )
 
         try:
             return _result(compare(), clock)

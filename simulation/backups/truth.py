@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import pairwise
 from math import inf
 
 from attrs import define, field, frozen
@@ -79,6 +80,16 @@ class Life:
         """All states between two times."""
         yield self.at(first)
         yield from (each.state for each in self.past if first <= each.at <= last)
+
+    def seconds_with_auth(self, time: float) -> float:
+        """For how long authentication was on, if it was at this time."""
+        changes = [
+            after.at
+            for before, after in pairwise(self.past)
+            if before.state.users.is_enabled != after.state.users.is_enabled
+        ]
+        began = max((each for each in changes if each <= time), default=0.0)
+        return min((each for each in changes if each > time), default=inf) - began
 
     def overlaps(self, other: Life) -> bool:
         """Whether another cluster has served at the same time."""
