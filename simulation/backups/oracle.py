@@ -27,7 +27,7 @@ from simulation.backups.product import RETENTION
 from simulation.backups.questions import Answer, Refusal, Span, Undone
 from simulation.backups.states import State
 from simulation.backups.truth import Life
-from simulation.backups.world import World, date_of
+from simulation.backups.world import LINEAGE_ID, Cluster, World, date_of
 
 __all__ = ["Oracle", "Violation", "values_of"]
 
@@ -88,9 +88,8 @@ class Oracle:
         if random.choice([True, False]):
             self.at_revision(revision, None)
         else:
-            self._check_undo(
-                random.choice(world.clusters).life, random.choice([revision, time])
-            )
+            cluster = random.choice(world.clusters)
+            self._check_undo(cluster, random.choice([revision, time]))
 
     # -- any answer -------------------------------------------------------------------
 
@@ -237,13 +236,16 @@ class Oracle:
             if folder.generation <= latest and not self._is_shared(folder)
         )
 
-    def _check_undo(self, life: Life, wanted: float) -> None:
+    def _check_undo(self, cluster: Cluster, wanted: float) -> None:
+        life = cluster.life
         world, asked = self._world, f"keys diff in {life.name} for {wanted}"
         past = world.ask().undo(
             life, wanted if isinstance(wanted, int) else date_of(wanted)
         )
         if not isinstance(past, Undone):
             return
+        if not cluster.disk.allows(LINEAGE_ID, past.own_generation):
+            return  # it believes /.e2d/lineage, which the loop is about to correct
         moments = (
             e.reached[past.revision] for e in world.lives if past.revision in e.reached
         )
