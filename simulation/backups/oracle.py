@@ -12,6 +12,8 @@ Note [What cannot be known]
 - A clone that has all that is stored looks like a restart. Until the next heartbeat
   both clusters write to one folder, which then has two histories. Each state that it
   gives must still be a true one.
+- The same holds for a cluster that has passed the end of the log and has compacted
+  it, before its daemon could compare the two.
 """
 
 from __future__ import annotations
@@ -142,9 +144,9 @@ class Oracle:
 
     def _doubts_auth(self, folder: ClusterFolder, revision: int) -> bool:
         """Whether it was switched on between the snapshots around a revision."""
-        stored = [each for _, each in self._world.stored(folder)]
-        before = [each for each in stored if each.state.revision <= revision]
-        after = (each.at for each in stored if each.state.revision > revision)
+        stored = dict(self._world.stored(folder))
+        before = [each for each in stored.values() if each.state.revision <= revision]
+        after = (e.at for k, e in stored.items() if k > f"{folder}/{revision + 1:020d}")
         last = min(after, default=self._world.now)
         return any(
             not base.state.users.is_enabled
@@ -155,9 +157,9 @@ class Oracle:
         )
 
     def _is_shared(self, folder: ClusterFolder | None) -> bool:
-        """Whether a clone could not know that the folder was taken: see the Note."""
+        """Whether a cluster could not know that its folder was taken: see the Note."""
         lives = [each.life for each in self._world.stays if each.folder == folder]
-        return any(
+        return folder in self._world.compacted_forks or any(
             one.fits_store and one.born_at >= other.born_at and one.overlaps(other)
             for one in lives
             for other in lives
@@ -172,6 +174,8 @@ class Oracle:
         lives = self.lives_of(answer, asked)
         if isinstance(answer, Refusal) or not lives:
             return answer
+        if self._is_shared(answer.folder):
+            return answer  # the times may be those of the other cluster
         errors, state = world.clock_errors, answer.state
         reached = min(each.reached[state.revision].at for each in lives)
         if errors.earliest_reading(reached) > time + _ROUNDING:
@@ -209,8 +213,12 @@ class Oracle:
             self.fail("not listed", f"{asked}: {answer.source}")
         if generation is None and self._has_other(revision, values_of(answer.state)):
             self.fail("ambiguous revision", f"{asked}: {answer.source}")
-        at = lives[0].reached[revision].at
-        self._check_auth(answer, lives, at, at)
+        moments = (
+            e for life in lives for e in life.past if e.state.revision == revision
+        )
+        if not any(each.state.users == answer.state.users for each in moments):
+            at = lives[0].reached[revision].at
+            self._check_auth(answer, lives, at, at)
         return answer
 
     def _folders_with(self, revision: int) -> set[ClusterFolder]:
@@ -244,8 +252,11 @@ class Oracle:
         )
         if not isinstance(past, Undone):
             return
-        if not cluster.disk.allows(LINEAGE_ID, past.own_generation):
-            return  # it believes /.e2d/lineage, which the loop is about to correct
+        # It believes /.e2d/lineage, also while the daemon has yet to correct that.
+        own = past.own_generation
+        is_settled = cluster.disk.allows(LINEAGE_ID, own) and any(
+            each.life is life and each.folder.generation == own for each in world.stays
+        )
         moments = (
             e.reached[past.revision] for e in world.lives if past.revision in e.reached
         )
@@ -255,8 +266,10 @@ class Oracle:
         elif not isinstance(wanted, int):
             if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
                 self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")
-        elif not past.is_unchecked and self._has_other(
-            wanted, past.values, past.own_generation
+        elif (
+            is_settled
+            and not past.is_unchecked
+            and self._has_other(wanted, past.values, own)
         ):
             self.fail("undo: ambiguous revision", asked)
 

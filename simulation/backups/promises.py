@@ -10,6 +10,7 @@ Note [What takes time to notice]
   generation that runs again from the original beside a clone. So the choice stays open.
 - While users are unsaved, the newest state may lack authentication. Then it is enough
   that the refusal offers that state by name.
+- Until a heartbeat is signed with a new secret, only a command restores the cluster.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ RIVAL_SECONDS = 2 * SURVEY_SECONDS + 5
 QUIET_SECONDS = 95.0
 """A failed snapshot is tried again after a minute, and a survey has to see it."""
 
+_HEARTBEAT_RETRY_SECONDS = 6.0
 _OLD_LOG_SECONDS = KEEP_SECONDS + 4.5 * 86400
 
 
@@ -52,7 +54,8 @@ class Promises:
         world = self._world
         is_noticed = world.now > world.key_changed_at + NOTICE_SECONDS
         ask = world.ask_as_new_node() if is_noticed else world.ask()
-        answer = ask.recover() if random.choice([True, False]) else ask.restore(None)
+        by_itself = random.choice([True, False]) and not self._has_old_signature()
+        answer = ask.recover() if by_itself else ask.restore(None)
         clusters = [each for each in world.clusters if not self._has_new_rival(each)]
         if isinstance(answer, Answer) or not answer.lacks_key:
             self._oracle.lives_of(answer, "the newest state")
@@ -62,6 +65,12 @@ class Promises:
             if isinstance(answer, Refusal) and not answer.lacks_key:
                 answer = ask.restore_without_auth() or answer
             self._check_promise(cluster.life, promise, answer)
+
+    def _has_old_signature(self) -> bool:
+        """Whether the store's trouble may have kept the heartbeat from a new secret."""
+        world = self._world
+        is_troubled = world.now < world.bucket.calm_since + _HEARTBEAT_RETRY_SECONDS
+        return is_troubled and world.key_names[-1].startswith("secret ")
 
     def _is_forked(self, cluster: Cluster) -> bool:
         """Whether another cluster has written elsewhere since its folder was begun."""
@@ -74,9 +83,10 @@ class Promises:
 
     def _has_new_rival(self, cluster: Cluster) -> bool:
         world, life = self._world, cluster.life
-        firsts = [
-            e.wrote_at for e in world.lives if e.overlaps(life) and e.wrote_at < inf
-        ]
+        rivals = [e for e in world.lives if e.overlaps(life) and e.wrote_at < inf]
+        firsts = [each.wrote_at for each in rivals]
+        if any(each.fits_store for each in (life, *rivals)):  # they part first
+            firsts += [each.first for each in world.stays if each.life in rivals]
         if not firsts and not self._is_forked(cluster):
             return False
         since = max(world.bucket.calm_since, life.wrote_at, *firsts)

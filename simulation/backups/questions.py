@@ -62,7 +62,7 @@ class Answer:
 
 @frozen(kw_only=True)
 class Refusal:
-    """:param chosen: the folder of a state that was chosen, but could not be fetched."""
+    """:param chosen: the folder of a state that was chosen, but not fetched."""
 
     words: str
     lacks_key: bool = False
@@ -84,7 +84,7 @@ class Undone:
     The past that ``e2d keys diff`` compares with.
 
     :param own_generation: that of the cluster that asks, which means no later one.
-    :param is_unchecked: whether it warns that other generations may have the revision.
+    :param is_unchecked: whether it warns that other generations may have that one.
     """
 
     revision: int

@@ -79,6 +79,8 @@ class World:
     :ivar clusters: those that serve; a second one is a clone.
     :ivar captures: what each snapshot holds, by its name.
     :ivar writers: the clusters that have stored snapshots or changes in each folder.
+    :ivar compacted_forks: folders with another history that a cluster has continued
+        after it had compacted the difference.
     :ivar key_names: all that were configured, today's last; see `keys_of`.
     :ivar snapshot_seconds: how long etcd takes to send one.
     :ivar clock_error: of the clock of the first cluster's writer.
@@ -101,6 +103,8 @@ class World:
     key_changed_at: float = field(default=-1e9, init=False)
     keys: SnapshotKeys = field(init=False)
     all_keys: SnapshotKeys = field(init=False)
+    compacted_forks: set[ClusterFolder] = field(factory=set, init=False)
+    _log_ends: dict[ClusterFolder, LogName] = field(factory=dict, init=False)
     _stored_states: dict[int, list[State]] = field(factory=dict, init=False)
     _values: int = field(default=0, init=False)
 
@@ -201,7 +205,18 @@ class World:
     def _note_write(self, life: Life, name: str) -> None:
         folder = ClusterFolder.parse("/".join(name.split("/")[:2]))
         assert folder is not None
+        end, known = (
+            self._log_ends.get(folder),
+            self._stored_states.get(folder.generation, ()),
+        )
+        is_first = not any((e.life, e.folder) == (life, folder) for e in self.stays)
+        is_hidden = (
+            end and end.first <= life.state.compacted and end.last in life.reached
+        )
+        if is_first and is_hidden and not all(map(life.had, known)):
+            self.compacted_forks.add(folder)
         if (logged := LogName.parse(name)) and logged.last in life.reached:
+            self._log_ends[folder] = logged
             states = self._stored_states.setdefault(folder.generation, [])
             states.append(life.reached[logged.last].state)
         life.wrote_at = min(life.wrote_at, self.now)
