@@ -7,4 +7,5 @@ and ``questions`` wire the services, ``moves`` disturb a ``world``, and ``oracle
 ``promises`` judge the answers after each move. To run seeds::
 
     python -m simulation.backups 0 5000
+    python -m simulation.backups 0 200 --moves clone writer store
 """

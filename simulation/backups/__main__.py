@@ -14,7 +14,9 @@ def main() -> int:
     parser = ArgumentParser(prog="python -m simulation.backups", description=__doc__)
     parser.add_argument("first", type=int, help="the first seed")
     parser.add_argument("count", type=int, nargs="?", default=1)
-    parser.add_argument("--moves", nargs="+", default=[], choices=MOVES, metavar="MOVE")
+    parser.add_argument(
+        "--moves", nargs="+", default=[], choices=MOVES, help="only these"
+    )
     parser.add_argument("--stories", type=int, default=1, help="for each kind")
     options = parser.parse_args()
     seeds: dict[str, list[int]] = {}

@@ -178,7 +178,7 @@ def _save(world: World, random: Random) -> str:
 
 def _held_saves(world: World, random: Random) -> str:
     life, count = world.clusters[0].life, random.choice([1, 2, 2, 3])
-    world.bucket.hold([random.choice(["upload", "upload", "complete"])])
+    world.bucket.hold([random.choice(["upload", "upload", "complete"])], world.now)
     for _ in range(count):
         world.run_command(life, product.save)
         world.wait(random.choice([0.2, 1.5]))
@@ -207,7 +207,7 @@ def _store(world: World, random: Random) -> str:
         world.bucket.resume(world.now)
         return "the store answers again"
     verb, calls = random.choice(["holds", "refuses"]), random.choice([_ALL, _WRITING])
-    (world.bucket.hold if verb == "holds" else world.bucket.refuse)(calls)
+    (world.bucket.hold if verb == "holds" else world.bucket.refuse)(calls, world.now)
     return f"the store {verb} {'all calls' if calls is _ALL else 'writes'}"
 
 

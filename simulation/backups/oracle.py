@@ -8,7 +8,8 @@ Note [What cannot be known]
   answered for that ID after the key was written.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
   the store cannot know of it; the status counts that time as unsaved. If it is switched
-  off again before e2d has looked, it leaves no other trace than a new user would.
+  off again before e2d has looked and could write to the store, it leaves no other
+  trace than a new user would.
 - A clone that has all that is stored looks like a restart. Until the next heartbeat
   both clusters write to one folder, which then has two histories. Each state that it
   gives must still be a true one.
@@ -137,7 +138,8 @@ class Oracle:
         if not answer.state.users.is_enabled and all(
             life in later
             and all(e.users.is_enabled for e in life.during(first, last))
-            and life.seconds_with_auth(last) > NOTICE_SECONDS
+            and self._world.bucket.calm_seconds(*life.time_with_auth(last))
+            > NOTICE_SECONDS
             for life in lives
         ):
             self.fail("authentication off", f"it was on at {last:.2f}: {answer.source}")

@@ -86,7 +86,9 @@ class Promises:
         rivals = [e for e in world.lives if e.overlaps(life) and e.wrote_at < inf]
         firsts = [each.wrote_at for each in rivals]
         if any(each.fits_store for each in (life, *rivals)):  # they part first
-            firsts += [each.first for each in world.stays if each.life in rivals]
+            firsts += [
+                each.first for each in world.stays if each.life in (life, *rivals)
+            ]
         if not firsts and not self._is_forked(cluster):
             return False
         since = max(world.bucket.calm_since, life.wrote_at, *firsts)

@@ -34,16 +34,19 @@ class Bucket:
 
     content: dict[str, bytes] = field(factory=dict)
     calm_since: float = 0.0
+    _calm: list[tuple[float, float]] = field(factory=list)
     _held: frozenset[str] = frozenset()
     _refused: frozenset[str] = frozenset()
     _waiting: list[Deferred[None]] = field(factory=list)
 
-    def hold(self, calls: Sequence[str]) -> None:
+    def hold(self, calls: Sequence[str], now: float) -> None:
         """Let these calls wait."""
+        self._calm.append((self.calm_since, now))
         self._held, self.calm_since = self._held | set(calls), inf
 
-    def refuse(self, calls: Sequence[str]) -> None:
+    def refuse(self, calls: Sequence[str], now: float) -> None:
         """Let these calls fail."""
+        self._calm.append((self.calm_since, now))
         self._refused, self.calm_since = self._refused | set(calls), inf
 
     def resume(self, now: float) -> None:
@@ -54,6 +57,13 @@ class Bucket:
         for each in waiting:
             if not each.called:
                 each.callback(None)
+
+    def calm_seconds(self, first: float, last: float) -> float:
+        """The longest time between two others in which it has answered all calls."""
+        if last == inf:
+            return inf
+        periods = (*self._calm, (self.calm_since, inf))
+        return max(min(last, end) - max(first, begin) for begin, end in periods)
 
     async def admit(self, call: str) -> None:
         """Wait or fail."""

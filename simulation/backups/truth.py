@@ -81,15 +81,15 @@ class Life:
         yield self.at(first)
         yield from (each.state for each in self.past if first <= each.at <= last)
 
-    def seconds_with_auth(self, time: float) -> float:
-        """For how long authentication was on, if it was at this time."""
+    def time_with_auth(self, time: float) -> tuple[float, float]:
+        """When authentication was switched on and off, if it was on at this time."""
         changes = [
             after.at
             for before, after in pairwise(self.past)
             if before.state.users.is_enabled != after.state.users.is_enabled
         ]
         began = max((each for each in changes if each <= time), default=0.0)
-        return min((each for each in changes if each > time), default=inf) - began
+        return began, min((each for each in changes if each > time), default=inf)
 
     def overlaps(self, other: Life) -> bool:
         """Whether another cluster has served at the same time."""
