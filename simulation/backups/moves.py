@@ -309,8 +309,9 @@ def _claim(world: World, proposal: RestoreProposal) -> None:
 def _by_hand(world: World, random: Random) -> str:
     image = random.choice(world.images[-6:])
     bump, is_same = random.choice([0, 0, 1000, _BILLION]), random.choice([True, False])
-    if LINEAGE not in image.life.past[image.moments - 1].state.keys:
-        return "no restore by hand"
+    lineage = image.life.past[image.moments - 1].state.keys.get(LINEAGE)
+    if lineage is None or LINEAGE_ID.encode() not in lineage.value:
+        return "no restore by hand"  # nothing would tie it to these backups
     _lose_all(world)
     world.wait(random.choice([2, 20]))
     past = image.life.past[: image.moments]

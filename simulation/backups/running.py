@@ -85,6 +85,9 @@ def run(
         for cluster in list(world.clusters):
             world.lose(cluster)
         world.wait(60)
+    except BaseException as error:
+        error.add_note("\n".join([f"seed {seed}", *story]))
+        raise
     finally:
         globalLogPublisher.removeObserver(observe)  # type: ignore[arg-type]
     return Outcome(story, list(oracle.found.values()))
