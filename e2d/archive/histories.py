@@ -60,7 +60,8 @@ class Progress:
     def is_behind(self, beat: ClusterHeartbeat | None) -> bool:
         """Whether the last heartbeat in its folder cannot be from its own past."""
         return beat is not None and (
-            not self.may_follow(beat.revision, beat.raft_index)
+            beat.is_shared
+            or not self.may_follow(beat.revision, beat.raft_index)
             or self.raft_term < beat.raft_term
             or 0 < self.recorded_at < beat.recorded_at
         )
@@ -160,8 +161,10 @@ class Histories:
     def must_move(self, folder: ClusterFolder, progress: Progress) -> bool:
         """Whether a running cluster is not the one whose backups are in its folder."""
         history = self.of(folder)
-        if self._contents.catalogue.newest_in(folder) is None:
-            same = [e.folder for e in self.all if e.folder.lineage == folder.lineage]
+        catalogue = self._contents.catalogue
+        if catalogue.newest_in(folder) is None:
+            others = {*catalogue.folders, *catalogue.with_heartbeat} - {folder}
+            same = [each for each in others if each.lineage == folder.lineage]
             if any(each.generation >= folder.generation for each in same):
                 return True
         elif not progress.may_follow(history.last_revision):

@@ -110,6 +110,7 @@ class Point:
     :param following: for a time that was asked for, the next mark with later changes;
         None if the revision is known to have lasted until that time.
     :param was_idle: whether the revision is known to have lasted until that time.
+    :param held_at: up to when it has all writes, if that is before ``reached_at``.
     :param is_replaced: whether the store has a later generation.
     :param other_users: the next snapshot, if its users or roles differ.
     """
@@ -120,6 +121,7 @@ class Point:
     reached_at: datetime | None = None
     following: Mark | None = None
     was_idle: bool = False
+    held_at: datetime | None = None
     is_replaced: bool = False
     other_users: SnapshotName | None = None
 
@@ -131,7 +133,7 @@ class Point:
 
     def may_be_early(self, moment: datetime) -> bool:
         """Whether it may lack writes from well before the time that was asked for."""
-        at = self.reached_at
+        at = self.held_at or self.reached_at
         return not self.was_idle and (at is None or moment - at > EXACT)
 
 
@@ -305,7 +307,8 @@ class History:
         if point is None:
             return None
         if point.revision == mark.revision:
-            point = evolve(point, reached_at=mark.ended_at)
+            held_at = max(e.began_at for e in before if e.revision == mark.revision)
+            point = evolve(point, reached_at=mark.ended_at, held_at=held_at)
         if any(e.revision == point.revision and e.began_at >= moment for e in known):
             return evolve(point, was_idle=True)
         known += map(mark_of, self.snapshots)

@@ -9,20 +9,21 @@ they do not fit, it gives the cluster the next generation.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
+from math import inf
 
 from attrs import define, evolve, field
 
 from e2d.archive.catalogue import Catalogue
+from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories, Progress
-from e2d.archive.history import History, Table
-from e2d.archive.manifest import ClusterHeartbeat
+from e2d.archive.history import Table
+from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
-from e2d.archive.segments import Segment
+from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LINEAGE, SNAPSHOT, encode_lineage
 from e2d.files import RunInPool
 from e2d.interfaces import (
@@ -36,11 +37,19 @@ from e2d.interfaces import (
     Put,
     StoreError,
 )
-from e2d.snapshots.changes.reading import LogReader
+from e2d.model.changes import Change
+from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.changes.recording import SEGMENT_BYTES
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import catalogue_in, heartbeat_in
+
+_BEFORE, _AFTER = 5, 20
+"""
+So many revisions around the end of the log, as a node finds it, are compared with etcd.
+
+The original of a clone writes behind that end until its next heartbeat, if that comes.
+"""
 
 
 @define(eq=False, kw_only=True)
@@ -60,12 +69,17 @@ class GenerationCheck:
     _run_in_pool: RunInPool
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
+    _compared: int = field(default=0, init=False)
+    _until: int = field(default=0, init=False)
 
     async def check(self, folder: ClusterFolder) -> None:
         """Accept a folder, or begin the next generation."""
         histories = await self._histories()
         history = histories.of(folder)
-        if await self._must_move(histories, folder) or await self._differs(history):
+        must_move = await self._must_move(histories, folder)
+        end = history.last_revision
+        self._compared, self._until = max(1, end - _BEFORE), end + _AFTER
+        if must_move or await self._differs(folder):
             await self.move(folder)
         else:
             self.checked, self.heartbeat = folder, history.heartbeat
@@ -75,11 +89,16 @@ class GenerationCheck:
         if folder != self.checked:
             return False
         beat = await self._readable_heartbeat(folder) or self.heartbeat
-        if (await self._progress()).is_behind(beat):
-            await self.move(folder)
-            return False
-        self.heartbeat = beat
-        return True
+        if beat is not None and (await self._progress()).is_behind(beat):
+            # Both clusters may have written here, so the other one has to leave, too.
+            keys = await self._run_in_pool(self._keys)
+            shared = encode_heartbeat(evolve(beat, is_shared=True), keys.signing_key)
+            await self._store.write(heartbeat_path(folder), shared)
+        elif not await self._differs(folder):
+            self.heartbeat = beat
+            return True
+        await self.move(folder)
+        return False
 
     async def owns(self, folder: ClusterFolder, catalogue: Catalogue) -> bool:
         """Whether nothing in a listing shows that `check` would leave the folder."""
@@ -134,19 +153,40 @@ class GenerationCheck:
             recorded_at=page.items[0].mod_revision if page.items else 0,
         )
 
-    async def _differs(self, history: History) -> bool:
-        """Whether etcd has other changes than the log's last, if both can be read."""
-        source, name = self._changes, history.last_object
-        if source is None or name is None:
+    async def _differs(self, folder: ClusterFolder) -> bool:
+        """Whether the log has changes that etcd has not, as far as both can be read."""
+        source, after = self._changes, self._compared
+        if source is None or after >= self._until:
             return False
-        reader = LogReader(self._store, await self._run_in_pool(self._keys))
-        last = deque[Segment](maxlen=1)
-        with suppress(ArchiveError, StoreError, EtcdRefused):
-            await reader.read(name, last.append)
-            stored = await self._run_in_pool(partial(reader.open, last[0]))
-            after = last[0].header.start.revision
-            found = await source.changes(after + 1, name.last, SEGMENT_BYTES)
-            # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
-            if await source.has_history(after):
-                return found.changes != stored.changes[: len(found.changes)]
+        with suppress(StoreError, EtcdRefused):
+            listed = await list_log(self._store, folder, after, bool)
+            stored = await self._changes_in(each.name for each in listed)
+            last = max((each.name.last for each in listed), default=after)
+            if last > await source.revision():
+                return True
+            self._compared = last = min(last, self._until)
+            if stored:
+                own = (await source.changes(after + 1, last, SEGMENT_BYTES)).changes
+                others = (each.revision for each in stored.difference(own))
+                differs = min(others, default=inf) <= own[-1].revision
+                # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
+                return differs and await source.has_history(after)
         return False
+
+    async def _changes_in(self, names: Iterable[LogName]) -> set[Change]:
+        """Those that are still to be compared."""
+        reader = LogReader(self._store, await self._run_in_pool(self._keys))
+        found, after, until = set[Change](), self._compared, self._until
+
+        def is_near(header: Header) -> bool:
+            return after < header.end.revision and header.start.revision < until
+
+        def take(segment: Segment) -> None:
+            changes = reader.open(segment).changes
+            found.update(each for each in changes if after < each.revision <= until)
+
+        for name in names:
+            if name.first <= until:
+                with suppress(ArchiveError):
+                    await reader.read(name, take, is_near)
+        return found

@@ -6,9 +6,9 @@ import click
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.history import Point
 from e2d.archive.segments import Mark
 from e2d.cli.points import local_time, parse_moment, point_lines
-from e2d.archive.history import Point
 
 NOW = datetime(2026, 3, 3, 12, tzinfo=UTC)
 

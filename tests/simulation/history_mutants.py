@@ -124,7 +124,7 @@ MUTANTS = (
     _mutant(
         "the log keeps its data key",
         ("wrong key", "key", 0),
-        (_RECORDING, "made_for != self._made_for or ", ""),
+        (_RECORDING, "keys.identity != self._made_for or ", ""),
     ),
     _mutant(
         "other keys are not noticed",

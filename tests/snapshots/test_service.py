@@ -15,6 +15,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.snapshots.listing import named_by_heartbeat
+from e2d.snapshots.service import WATCH_SECONDS
 from tests.snapshots.saved import INTERVAL, OURS, Saving
 
 DAY = 24 * 3600.0
@@ -98,7 +99,7 @@ class ScheduleTests(SavingCase):
         self.start()
         self.saving.etcd.users += 1
         self.saving.pass_seconds(2.5 * INTERVAL)
-        self.assertEqual(self.saving.ages(), [0, INTERVAL])
+        self.assertEqual(self.saving.ages(), [0, WATCH_SECONDS])
 
     def test_member(self) -> None:
         """A new member is saved at the next interval, although it has no revision."""
