@@ -21,11 +21,11 @@ from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
 
-from e2d.archive.history import Contents, History, Point, too_old
+from e2d.archive.history import Contents, History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Choice, Refusal
-from e2d.model import GIVEN_FILE, ClusterID, SnapshotSource
+from e2d.model import GIVEN_FILE, ClusterID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8
 """The heartbeats of so many of the latest generations are read."""
@@ -247,7 +247,7 @@ class Histories:
                 choices.append(Choice(f"the last snapshot of {what}", name.version))
             else:
                 choices.append(Choice(what, generation=number))
-        return Refusal(f"{why}, so you have to name one", choices)
+        return Refusal(f"{why}, so a restore has to name one", choices)
 
     # -- which state -----------------------------------------------------------------
 
@@ -274,14 +274,13 @@ class Histories:
 
     def newest(self, generation: int | None = None) -> Point:
         """The newest state, with its users."""
-        later = self._without_snapshots() if generation is None else []
-        for each in later:
+        for each in self._without_snapshots() if generation is None else ():
             each.newest_snapshot()
         history = self._meant(generation)[-1]
         point = history.newest()
         history.require_auth(point)
-        for each in later:
-            self._require_same_source(each.folder, point)
+        if generation is None and (restore := self._last_restore(history.folder)):
+            self._require_same_source(restore, point)
         return self._placed(point)
 
     def _without_snapshots(self) -> list[History]:
@@ -291,11 +290,19 @@ class Histories:
         later = [each for each in catalogue.with_heartbeat if each.generation > last]
         return [self.of(each) for each in sorted(later, reverse=True)[:MAX_WATCHED]]
 
-    def _require_same_source(self, folder: ClusterFolder, newest: Point) -> None:
+    def _last_restore(self, folder: ClusterFolder) -> RestoreProposal | None:
+        """The last one from a backup, if it is later than a cluster."""
+        later = (e for e in self._contents.catalogue.claimed if e > folder.generation)
+        for number in sorted(later, reverse=True)[:MAX_WATCHED]:
+            restore = self._contents.restores[folder.lineage, number]
+            if restore is not None and isinstance(restore.source, SnapshotSource):
+                return restore
+        return None
+
+    def _require_same_source(self, restore: RestoreProposal, newest: Point) -> None:
         """A rollback is not undone unasked if its cluster is lost at once."""
-        restore = self._contents.restores[folder]
-        source = restore.source if restore and restore.ordered else None
-        if not isinstance(source, SnapshotSource):
+        source = restore.source
+        if not restore.ordered or not isinstance(source, SnapshotSource):
             return
         alone = self.of(newest.base.folder).manifest(newest.base).revision
         is_same = source.snapshot == str(newest.base)
@@ -307,8 +314,8 @@ class Histories:
             choices.append(Choice("the same again", source.version, source.revision))
         what = "a file" if source.name == GIVEN_FILE else source.title
         raise Refusal(
-            f"the cluster was restored from {what} as generation {folder.generation},"
-            " which has no snapshot yet",
+            f"the cluster was restored from {what} as generation"
+            f" {restore.generation}, which has no snapshot yet",
             choices,
         )
 
@@ -335,9 +342,13 @@ class Histories:
 
     def _nearest(self, revision: int, generation: int | None) -> History:
         """Its manifest may have the revision, and else its refusal says most."""
-        found = self._meant(generation)
-        begun = [each for each in found if each.snapshots[0].revision <= revision]
-        return self.require_one(revision, generation) or (begun or found[:1])[-1]
+
+        def distance(history: History) -> int:
+            first = history.snapshots[0].revision
+            return max(first - revision, revision - history.last_revision)
+
+        one = self.require_one(revision, generation)
+        return one or min(reversed(self._meant(generation)), key=distance)
 
     def containing(self, revision: int, generation: int | None) -> SnapshotName | None:
         """The first snapshot that may have a revision in etcd's own history."""
@@ -356,7 +367,7 @@ class Histories:
             if point is not None:
                 self._require_ended(found[:index], history, point)
                 return point
-        raise too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}", found[0].snapshots[0])
+        raise found[0].too_old(f"{moment:%Y-%m-%d %H:%M:%S %Z}")
 
     def _require_ended(
         self, earlier: Sequence[History], history: History, point: Point

@@ -82,7 +82,7 @@ class Contents:
     What is known of a store.
 
     :param catalogue: has each cluster and its newest backup, and may lack the rest.
-    :param restores: the claim by which e2d has made a cluster, if any.
+    :param restores: the claims by lineage and generation, unless they are withdrawn.
     :param snapshots: all of a cluster, the oldest first.
     :param is_listed: whether a second look finds a snapshot that the catalogue lacks.
     :param manifests: each checked, or else what is wrong with it.
@@ -91,7 +91,7 @@ class Contents:
 
     catalogue: Catalogue
     heartbeats: Table[ClusterFolder, ClusterHeartbeat | None]
-    restores: Table[ClusterFolder, RestoreProposal | None]
+    restores: Table[tuple[str, int], RestoreProposal | None]
     snapshots: Table[ClusterFolder, Sequence[SnapshotName]]
     is_listed: Table[SnapshotName, bool]
     manifests: Table[SnapshotName, Manifest | ArchiveError]
@@ -269,12 +269,12 @@ class History:
 
     def _not_held(self, revision: int, before: Point | None) -> Refusal:
         if before is None and self.snapshots[0].revision > revision:
-            return too_old(f"revision {revision}", self.snapshots[0])
+            return self.too_old(f"revision {revision}")
         nearest = [] if before is None else [before.revision]
         around = _around(self.snapshots, revision)
         later = [e.revision for e in map(self._manifest_if_valid, around) if e]
         nearest += sorted(each for each in later if each > revision)[:1]
-        choices = [Choice.at(f"revision {e}", self.folder, e) for e in nearest]
+        choices = list(map(self._choice, nearest))
         if nearest[-1] < revision:
             return Refusal(
                 f"revision {revision} cannot be restored: the change log ends at"
@@ -287,6 +287,23 @@ class History:
             f" store has {'are' if len(nearest) > 1 else 'is'} {listed}",
             choices,
         )
+
+    def too_old(self, what: str) -> Refusal:
+        """The refusal of a revision or a time that is before all its backups."""
+        oldest = self.snapshots[0]
+        revision = (self._manifest_if_valid(oldest) or oldest).revision
+        return Refusal(
+            f"{what} is before the oldest snapshot was complete: it has revision"
+            f" {revision} and began at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
+            [self._choice(revision)],
+        )
+
+    def _choice(self, revision: int) -> Choice:
+        if len(self._contents.catalogue.folders) == 1:
+            return Choice(f"revision {revision}", revision=revision)
+        number = self.folder.generation
+        what = f"revision {revision} of generation {number}"
+        return Choice(what, revision=revision, generation=number)
 
     # -- a time ----------------------------------------------------------------------
 
@@ -414,15 +431,6 @@ def first_base(
 def mark_of(name: SnapshotName) -> Mark:
     """What the name of a snapshot proves."""
     return Mark(name.taken_at, name.taken_at + _SECOND, name.revision)
-
-
-def too_old(what: str, oldest: SnapshotName) -> Refusal:
-    """The refusal of a revision or a time that is before all backups."""
-    return Refusal(
-        f"{what} is before the oldest snapshot was complete: it has revision"
-        f" {oldest.revision} and began at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
-        [Choice("that snapshot", oldest.version)],
-    )
 
 
 def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[SnapshotName]:

@@ -24,12 +24,6 @@ class Choice:
     revision: int | None = None
     generation: int | None = None
 
-    @classmethod
-    def at(cls, what: str, folder: ClusterFolder, revision: int) -> Choice:
-        """A revision. After a restore, several generations may have that number."""
-        generation = folder.generation if folder.generation > 1 else None
-        return cls(what, revision=revision, generation=generation)
-
     @property
     def arguments(self) -> list[str]:
         """What a command is given for it."""
@@ -63,9 +57,12 @@ class LogBroken(Refusal):
     """The change log cannot be applied beyond a revision."""
 
     def __init__(self, folder: ClusterFolder, reached: int, why: str) -> None:
+        # After a restore, several generations may have that revision.
+        generation = folder.generation if folder.generation > 1 else None
+        what = "that revision, without the later changes"
         super().__init__(
             f"the change log can be restored only up to revision {reached}: {why}",
-            [Choice.at("that revision, without the later changes", folder, reached)],
+            [Choice(what, revision=reached, generation=generation)],
         )
         self.reached = reached
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from itertools import islice
 from math import ceil
 
 from attrs import frozen
@@ -84,8 +85,8 @@ def needed_by_log(
 ) -> set[SnapshotName]:
     """The snapshots that stay whatever the policy says; arguments as `first_base`."""
     runs = (LogName.joined([e.name for e in span]) for span in spans_of(log))
-    bases = [first_base(each, snapshots, revisions) for each in [*runs][-KEPT_SPANS:]]
-    return set(filter(None, bases))
+    bases = (first_base(each, snapshots, revisions) for each in reversed([*runs]))
+    return set(islice(filter(None, bases), KEPT_SPANS))
 
 
 def logged_hours(log: Iterable[LogObject]) -> list[datetime]:

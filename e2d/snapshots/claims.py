@@ -23,7 +23,7 @@ from zope.interface import implementer
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import check_signature, encode_signed, parse_document
-from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder
+from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM
 from e2d.archive.signatures import (
     MAX_SIGNATURES,
     is_replacement_signed,
@@ -116,19 +116,21 @@ def _name(lineage: str, generation: int) -> str:
 
 
 async def read_restore(
-    store: ISnapshotStore, folder: ClusterFolder
+    store: ISnapshotStore, generation: tuple[str, int]
 ) -> RestoreProposal | None:
     """
-    The restore that has made a cluster, by its claim; no signature is checked.
+    The restore that claims a generation of a lineage; no signature is checked.
 
     :raises StoreError: the store did not answer.
     """
-    name = _name(folder.lineage, folder.generation)
+    name = _name(*generation)
     try:
-        content = await read_document(store, name)
+        claim = decode_restore_claim(
+            name, await read_document(store, name), SnapshotKeys()
+        )
     except ObjectMissing:
         return None
-    return decode_restore_claim(name, content, SnapshotKeys()).proposal
+    return None if claim.withdrawn else claim.proposal
 
 
 async def mark_as_used(store: ISnapshotStore, keys: SnapshotKeys) -> None:

@@ -110,7 +110,9 @@ class StoreSurvey:
             return evolve(
                 found,
                 doubt=error.reason,
-                choices=tuple((e.what, e.restore_command) for e in error.choices),
+                choices=tuple(
+                    (e.what, f"{e.restore_command} -c CONFIG") for e in error.choices
+                ),
                 unlisted=str(error.name) if isinstance(error, NotListed) else None,
             )
         except KeyMissing as error:

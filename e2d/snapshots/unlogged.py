@@ -57,6 +57,7 @@ class UnloggedChanges:
     _saved_auth: AuthState | None = field(default=None, init=False)
     _saved_at: float | None = field(default=None, init=False)
     _users_differ: bool = field(default=False, init=False)
+    _is_unrecorded: bool = field(default=False, init=False)
 
     @property
     def users_unsaved_seconds(self) -> float | None:
@@ -68,11 +69,11 @@ class UnloggedChanges:
     @property
     def needs_snapshot(self) -> bool:
         """As of the last `look`."""
-        return self._users_differ or self.keys_differ
+        return self._users_differ or self.keys_differ or self._is_unrecorded
 
     def forget(self) -> None:
         """Another node has the duty now."""
-        self._users_differ = self.keys_differ = False
+        self._users_differ = self.keys_differ = self._is_unrecorded = False
         self._raft_index = self._saved_at = self.unrestorable = None
         self._compared = "", None
 
@@ -93,6 +94,7 @@ class UnloggedChanges:
             before = self._last  # a client may delete its record
             is_own = before and before.name.startswith(f"{state.folder}/")
             self._last = state.last_snapshot or (before if is_own else None)
+            self._is_unrecorded = self._last != state.last_snapshot
             self._compare_users(state)
             self._raft_index = None if state.auth is None else index
         if not self._users_differ:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from tests.harness.cluster_node import Places
 from tests.harness.clusters import FORMING, long
+from tests.harness.daemon import E2D
 from tests.harness.histories import rows
 from tests.harness.lines import newest, on_each_line
 from tests.harness.logged import LOGGED, PASSWORD
@@ -139,6 +140,22 @@ class OtherHistoryTests(ChoiceCase):
         for each in (self.node, clone):
             await_code(each, "E2D-H26")
         command(self.node, "snapshot", "verify", code=1)
+
+    def test_rollback_then_loss(self) -> None:
+        """Only the claim is left of the rollback, which is not undone unasked."""
+        self.begin(newest())
+        node, good = self.node, self.write(numbered(5))
+        self.stored(self.delete(b"/k/"), node)
+        command(node, "snapshot", "restore", f"--revision={good}", "--yes")
+        lose(node)
+        self.gateway.close()
+        for each in self.store.glob("*/000002-*"):
+            shutil.rmtree(each)
+        node.start()
+        remedy = await_code(node, "E2D-H23", "no snapshot yet")["remedy"]
+        words = [*advised(remedy, "the same again"), "--yes", "--now"]
+        self.assertEqual(node.run(*E2D, *words, seconds=FORMING).code, 0)
+        self.assertEqual(self.content(b"/k/"), numbered(5))
 
     def test_bump(self) -> None:
         """A restore that keeps the cluster ID begins a generation."""

@@ -398,18 +398,25 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
             "The member with the newest log is the source for restoring"
             f" {_cluster(situation, order.cluster_id)}."
         )
-        names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
-        yield f"Will be lost: writes that no remaining node ({names}) has received."
-        stored, backup = view.competing_backup
-        if backup is not None:
-            source = describe_source(situation, backup)
-            yield f"If the backup is newer, it is restored instead: {source}."
-        elif stored is not None:
-            why = unusable_backup(view, stored.backup_revision)
-            yield f"WARNING: nothing is restored if {why}"
+        yield from _survivors_or_backup(situation, order)
     elif order.cluster_id is not None:
         yield f"Will be kept: {generation_of(situation, order.cluster_id)}."
     yield from _who_is_given_up(situation, order)
+
+
+def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
+    view, nor = situation.recovery, ""
+    stored, backup = view.competing_backup
+    if backup is not None:
+        source, nor = describe_source(situation, backup), " and that the backup lacks"
+        yield f"If the backup is newer, it is restored instead: {source}."
+    elif stored is not None:
+        why = unusable_backup(view, stored.backup_revision)
+        yield f"WARNING: nothing is restored if {why}"
+    elif order.chosen and (newest := view.store.newest):
+        yield f"The backup (revision {newest.revision}) is not used, even if newer."
+    names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
+    yield f"Will be lost: writes that no remaining node ({names}) has received{nor}."
 
 
 def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

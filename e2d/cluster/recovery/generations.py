@@ -16,6 +16,7 @@ class Generation:
 
     :param names: of its voters, or else of the nodes that have restored it.
     :param idle_seconds: since its last write, at least.
+    :param peer_url: one of them, where a clone may have the same ID and names.
     """
 
     cluster_id: ClusterID
@@ -23,6 +24,7 @@ class Generation:
     names: tuple[str, ...]
     revision: int | None
     idle_seconds: float | None = None
+    peer_url: str | None = None
 
     def __str__(self) -> str:
         """A phrase for messages."""
@@ -34,6 +36,7 @@ class Generation:
         )
         known = ", ".join(map(str, filter(None, facts))) or "not in the snapshot store"
         where = f" on {list_names(self.names)}" if self.names else ""
+        where += f" at {self.peer_url}" if self.peer_url else ""
         return f"cluster {format_id(self.cluster_id)}{where} ({known})"
 
 
@@ -60,7 +63,10 @@ def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
 def stored_generation(situation: Situation, stored: StoredCluster) -> Generation:
     """Describe a cluster by what the store has of it."""
     written_at, now_at = stored.last_write_at, situation.observation.now_at
+    ids = [each.cluster_id for each in situation.recovery.store.clusters]
+    urls = [url for each in stored.voters for url in each.peer_urls]
     return Generation(
+        peer_url=min(urls, default=None) if ids.count(stored.cluster_id) > 1 else None,
         cluster_id=stored.cluster_id,
         names=tuple(sorted(each.name for each in stored.voters)),
         number=stored.generation,

@@ -164,6 +164,9 @@ class ChangeLogService(Service):
         tried = self._clock.seconds() - self._writing_since
         late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
         failing = self._problems.get("upload") or self._problems.get("record")
+        if self._gap is not None or self._taker.unlogged.keys_differ:
+            after = "a change of keys" if self._gap is None else "a gap"
+            failing = failing or f"it waits for a snapshot after {after}"
         return ChangeLogReport(
             revision=None if stored is None else stored.revision,
             lag_seconds=lag,

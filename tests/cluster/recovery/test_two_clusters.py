@@ -211,7 +211,7 @@ class CloneTests(SynchronousTestCase):
         """It names the other generation as given up."""
         for own, other in self.SIDES:
             lines = " ".join(typed(cloned(own, other), keep="n1").lines)
-            self.assertRegex(lines, rf"given up[^.]*\(generation {other}")
+            self.assertRegex(lines, rf"given up.* at http\S+ \(generation {other}")
 
     def test_other_still_writes(self):
         """Nothing stops until the other side has been silent for three heartbeats."""

@@ -11,14 +11,18 @@ from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase
 from e2d.archive.refusals import Refusal
 from e2d.archive.retention import KEPT_SPANS, RetentionPolicy
+from e2d.model import RestoreClaim, SnapshotSource
 from e2d.model.changes import Changes
 from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.changes.upkeep import log_bases
+from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.maintenance import Pruner
+from tests.cluster.restores import PROPOSAL
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
+from tests.snapshots.saved import OURS
 
 
 def phrase(words):
@@ -84,6 +88,13 @@ class MomentTests(PointCase):
         self.store.refusal = None
         self.saving.pass_seconds(65)
         self.assertIsNone(self.saving.service.report().users_unsaved_seconds)
+
+    def test_record_deleted(self) -> None:
+        """A snapshot follows at once, since the status goes by that record."""
+        self.saving.pass_seconds(10)
+        result(self.saving.etcd.delete(b"/.e2d/snapshot", None))
+        self.saving.pass_seconds(3)
+        self.assertIsNotNone(result(self.saving.taker.observe()).last_snapshot)
 
     def test_users_never_rest(self) -> None:
         """They do not keep etcd busy with snapshots."""
@@ -156,6 +167,15 @@ class GenerationTests(PointCase):
         self.log.write(130)
         self.assertEqual(self.chosen(None).base.folder.generation, 2)
 
+    def test_nearest(self) -> None:
+        """A revision just before a generation is not sent to the one before that."""
+        self.log.history.store.revision += 1000
+        self.saving.forget_history()
+        self.log.write(5)
+        first = self.saving.names()[-1].revision
+        [choice] = self.assertRaises(Refusal, self.chosen, first - 3).choices
+        self.assertEqual((choice.revision, choice.generation), (first, 2))
+
     def test_bump(self) -> None:
         """More revisions than Raft has entries are no mere gap."""
         self.log.history.store.revision += 1000
@@ -174,6 +194,39 @@ class GenerationTests(PointCase):
             self.saving.pass_seconds(3600)
             kept.append(self.log.names()[0].folder.generation)
         self.assertEqual(kept, [1, 1, 2, 2])
+
+
+class RollbackTests(PointCase):
+    """The cluster is lost before a restore has written anything but its claim."""
+
+    def claim(self, revision, **others):
+        """An operator has restored the first snapshot up to a revision."""
+        [first] = self.saving.names()
+        source = SnapshotSource.up_to(str(first), revision)
+        proposal = evolve(PROPOSAL, lineage=OURS, source=source, ordered=True)
+
+        async def keys():
+            return SnapshotKeys()
+
+        claim = evolve(RestoreClaim.of(proposal), **others)
+        result(StoreClaims(self.store, keys).claim(claim))
+
+    def test_not_undone(self) -> None:
+        """Both states are offered, and none is restored automatically."""
+        self.log.write(5)
+        self.claim(self.revision - 2)
+        refusal = self.assertRaises(Refusal, self.chosen, None)
+        before, again = refusal.choices
+        self.assertEqual((before.generation, again.revision), (1, self.revision - 2))
+        self.assertIsNone(self.log.survey().newest)
+
+    def test_no_rollback(self) -> None:
+        """A restore of the newest state needs no question, nor a withdrawn one."""
+        self.log.write(5)
+        self.claim(self.revision)
+        self.assertEqual(self.chosen(None).revision, self.revision)
+        self.claim(self.revision - 2, withdrawn=True)
+        self.assertEqual(self.chosen(None).revision, self.revision)
 
 
 class KeyTests(PointCase):

@@ -345,7 +345,9 @@ class DamageTests(LogCase):
         answer = self.log.survey()
         self.assertIsNone(answer.newest)
         [(_, command)] = answer.choices
-        self.assertEqual(command, f"e2d snapshot restore --revision {self.good}")
+        self.assertEqual(
+            command, f"e2d snapshot restore --revision {self.good} -c CONFIG"
+        )
 
 
 def disturb(log, random) -> None:
