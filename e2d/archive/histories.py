@@ -314,7 +314,7 @@ class Histories:
             choices.append(Choice("the same again", source.version, source.revision))
         what = "a file" if source.name == GIVEN_FILE else source.title
         raise Refusal(
-            f"the cluster was restored from {what} as generation"
+            f"a restore from {what} has begun generation"
             f" {restore.generation}, which has no snapshot yet",
             choices,
         )

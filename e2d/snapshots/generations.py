@@ -16,12 +16,19 @@ from math import inf
 
 from attrs import define, evolve, field
 
+from twisted.internet.defer import DeferredLock
+
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories, Progress
 from e2d.archive.history import Table
-from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
+from e2d.archive.manifest import (
+    ClusterHeartbeat,
+    decode_heartbeat,
+    encode_heartbeat,
+    heartbeat_path,
+)
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LINEAGE, SNAPSHOT, encode_lineage
@@ -41,6 +48,7 @@ from e2d.model.changes import Change
 from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.changes.recording import SEGMENT_BYTES
 from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import catalogue_in, heartbeat_in
 
@@ -69,11 +77,17 @@ class GenerationCheck:
     _run_in_pool: RunInPool
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
 
     async def check(self, folder: ClusterFolder) -> None:
         """Accept a folder, or begin the next generation."""
+        async with self._lock:
+            if folder != self.checked:
+                await self._check(folder)
+
+    async def _check(self, folder: ClusterFolder) -> None:
         histories = await self._histories()
         history = histories.of(folder)
         must_move = await self._must_move(histories, folder)
@@ -86,19 +100,31 @@ class GenerationCheck:
 
     async def confirm(self, folder: ClusterFolder) -> bool:
         """A short `check` for a folder that has passed one. True if it still does."""
-        if folder != self.checked:
+        async with self._lock:
+            if folder != self.checked:
+                return False
+            beat = await self._readable_heartbeat(folder) or self.heartbeat
+            if (await self._progress()).is_behind(beat):
+                await self._mark_shared(folder)
+            elif not await self._differs(folder):
+                self.heartbeat = beat
+                return True
+            await self.move(folder)
             return False
-        beat = await self._readable_heartbeat(folder) or self.heartbeat
-        if beat is not None and (await self._progress()).is_behind(beat):
-            # Both clusters may have written here, so the other one has to leave, too.
-            keys = await self._run_in_pool(self._keys)
-            shared = encode_heartbeat(evolve(beat, is_shared=True), keys.signing_key)
-            await self._store.write(heartbeat_path(folder), shared)
-        elif not await self._differs(folder):
-            self.heartbeat = beat
-            return True
-        await self.move(folder)
-        return False
+
+    async def _mark_shared(self, folder: ClusterFolder) -> None:
+        """Both clusters may have written here, so the other one has to leave, too."""
+        keys, path = await self._run_in_pool(self._keys), heartbeat_path(folder)
+        with suppress(ArchiveError, StoreError):
+            content = await read_document(self._store, path)
+            beat = evolve(
+                decode_heartbeat(content, folder, keys.required), is_shared=True
+            )
+            await self._store.write(path, encode_heartbeat(beat, keys.signing_key))
+
+    async def is_replaced(self, folder: ClusterFolder) -> bool:
+        """Whether the store tells of a later generation."""
+        return (await self._histories()).next_generation(folder) > folder.generation + 1
 
     async def owns(self, folder: ClusterFolder, catalogue: Catalogue) -> bool:
         """Whether nothing in a listing shows that `check` would leave the folder."""
@@ -158,20 +184,24 @@ class GenerationCheck:
         source, after = self._changes, self._compared
         if source is None or after >= self._until:
             return False
-        with suppress(StoreError, EtcdRefused):
+        try:
             listed = await list_log(self._store, folder, after, bool)
             stored = await self._changes_in(each.name for each in listed)
-            last = max((each.name.last for each in listed), default=after)
-            if last > await source.revision():
-                return True
-            self._compared = last = min(last, self._until)
-            if stored:
-                own = (await source.changes(after + 1, last, SEGMENT_BYTES)).changes
-                others = (each.revision for each in stored.difference(own))
-                differs = min(others, default=inf) <= own[-1].revision
-                # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
-                return differs and await source.has_history(after)
-        return False
+        except StoreError:
+            return False
+        last = max((each.name.last for each in listed), default=after)
+        if last > await source.revision():
+            return True
+        last, differs = min(last, self._until), False
+        with suppress(EtcdRefused):  # it has compacted them
+            found = stored and await source.changes(after + 1, last, SEGMENT_BYTES)
+            if found and found.changes:
+                others = (each.revision for each in stored.difference(found.changes))
+                differs = min(others, default=inf) <= found.changes[-1].revision
+        # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
+        differs = differs and await source.has_history(after)
+        self._compared = after if differs else last
+        return differs
 
     async def _changes_in(self, names: Iterable[LogName]) -> set[Change]:
         """Those that are still to be compared."""

@@ -58,6 +58,11 @@ class SnapshotKeys:
         return self.signing_keys[0] if self.signing_keys else None
 
     @property
+    def required(self) -> tuple[bytes, ...]:
+        """One of these must have signed a document; none if nothing is signed here."""
+        return self.trusted_keys if self.signing_keys else ()
+
+    @property
     def identity(self) -> object:
         """A value that changes when backups are sealed or signed with other keys."""
         sealing = [e if isinstance(e, Passphrase) else e.name for e in self.recipients]

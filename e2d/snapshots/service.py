@@ -208,6 +208,15 @@ class SnapshotService(Service):
 
         await self._run_exclusively(save)
 
+    async def save_keys(self) -> None:
+        """Like `save`, unless the last snapshot has the configured keys by then."""
+
+        async def save() -> None:
+            if not await self._taker.unlogged.look():
+                await self._take(await self._taker.read_state())
+
+        await self._run_exclusively(save)
+
     async def save_with_hash(self) -> TakenSnapshot:
         """Like `save`, with a hash of the keys in the manifest. Removes old ones."""
 
@@ -316,7 +325,7 @@ class SnapshotService(Service):
         """
         state = await self._taker.read_state()
         wait = await self._seconds_until_due(state)
-        if wait > 0 and self._is_due_early():
+        if self._is_due_early():
             self._early.append(self._clock.seconds())
             await self._on_taken()  # the heartbeat tells at once that auth is on
             wait = 0.0

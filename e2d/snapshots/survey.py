@@ -222,10 +222,9 @@ class StoreSurvey:
 
     def _check_signature(self, folder: ClusterFolder, content: bytes | None) -> None:
         """:raises ArchiveError: the heartbeat is not valid."""
-        keys = self._keys.trusted_keys if self._keys.signing_keys else ()
         try:
             if content is not None:
-                decode_heartbeat(content, folder, keys)
+                decode_heartbeat(content, folder, self._keys.required)
         except ArchiveError as error:
             raise error.about(heartbeat_path(folder)) from None
 

@@ -77,13 +77,19 @@ class UnloggedChanges:
         self._raft_index = self._saved_at = self.unrestorable = None
         self._compared = "", None
 
-    async def look(self) -> None:
-        """Find out what can be found. A failure is left to snapshots to report."""
+    async def look(self) -> bool:
+        """
+        Find out what can be found. A failure is left to snapshots to report.
+
+        :return: False if the last snapshot has other keys, or its manifest is unread.
+        """
         with suppress(SnapshotFailed, EtcdError, StoreError):
             await self._look_at_etcd()
         with suppress(StoreError):
             if self._last is not None:
                 await self._compare_keys(self._last.name)
+            return not self.keys_differ
+        return False
 
     async def _look_at_etcd(self) -> None:
         began = self._clock.seconds()
@@ -142,8 +148,7 @@ def _is_for(content: bytes, keys: SnapshotKeys) -> bool:
 
 def _why_not_opened(content: bytes, keys: SnapshotKeys) -> str | None:
     try:
-        trusted = keys.trusted_keys if keys.signing_keys else ()
-        wrapped = decode_manifest(content, trusted).keys
+        wrapped = decode_manifest(content, keys.required).keys
         if wrapped and not keys.only_seals:
             keys.opening_keys.unwrap(wrapped)
     except KeyMissing:

@@ -96,7 +96,7 @@ LOG_MUTANTS = (
     _mutant(
         "the segments after a gap are uploaded before the snapshot",
         ("log_gap", 3, "hole"),
-        (_SERVICE, "if lacks and not await self._save_unless_recent():", "if False:"),
+        (_SERVICE, "if lacks and not await", "if False and not await"),
     ),
     _mutant(
         "a segment whose upload has failed is dropped",

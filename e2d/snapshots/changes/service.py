@@ -23,7 +23,7 @@ there is such a snapshot. So at each moment, one set of keys opens the newest st
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import datetime, timedelta
 from itertools import accumulate, takewhile
@@ -304,19 +304,25 @@ class ChangeLogService(Service):
     async def _may_upload(self, segment: Spooled) -> bool:
         """Whether the store has the snapshot that a segment needs."""
         folder, start = segment.header.folder, segment.header.start
+        generations = self._taker.generations
+        # A late upload would look as if the cluster had outlived its successor.
+        if self._writing != folder and await generations.is_replaced(folder):
+            await self._discard()
+            return False
         # One that was recorded without the store may be of another history than that.
-        is_unchecked = self._writing == folder != self._taker.generations.checked
+        is_unchecked = self._writing == folder != generations.checked
         if is_unchecked and await self._state_of(folder) is None:
             return False
         if start.hash is None and not await self._reach(folder, start):
             return False
-        if segment.has_new_keys:  # see Note [Other keys]
-            await self._taker.unlogged.look()
-            if self._taker.unlogged.keys_differ:
-                if self._writing is None:
-                    await self._discard()  # the next writer records it with its keys
-                return False
-        return True
+        if not segment.has_new_keys or await self._taker.unlogged.look():
+            return True
+        # See Note [Other keys].
+        if self._writing is not None:
+            await self._save_unless_recent(self._snapshots.save_keys)
+        elif self._taker.unlogged.keys_differ:
+            await self._discard()  # the next writer records it with its own keys
+        return False
 
     async def _write(self, name: str, content: bytes) -> None:
         seconds = self._upload_seconds + len(content) / UPLOAD_BYTES_PER_SECOND
@@ -424,12 +430,12 @@ class ChangeLogService(Service):
             return await self._last_snapshot(folder)
         raise NotReady("the change log begins with the cluster's first snapshot")
 
-    async def _save_unless_recent(self) -> bool:
+    async def _save_unless_recent(self, save: Callable[[], Awaitable[object]]) -> bool:
         began = self._clock.seconds()
         if began < self._snapshot_due:
             return False
         try:
-            await self._snapshots.save()
+            await save()
         finally:
             now = self._clock.seconds()
             self._snapshot_due = now + max(SNAPSHOT_RETRY_SECONDS, now - began)
@@ -442,7 +448,7 @@ class ChangeLogService(Service):
             return False
         last = state.last_snapshot
         lacks = last is None or last.revision < start.revision or state.unfound
-        if lacks and not await self._save_unless_recent():
+        if lacks and not await self._save_unless_recent(self._snapshots.save):
             return False
         if self._gap is not None and self._gap.revision <= start.revision:
             self._gap = None

@@ -11,7 +11,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.segments import Header, read_segments
@@ -47,7 +47,8 @@ class Spool:
             each = self._load(name)
             if each is None:
                 break
-            found.append(each)
+            is_same = bool(found) and found[-1].header.keys == each.header.keys
+            found.append(evolve(each, has_new_keys=not is_same))
         for name in names[len(found) :]:
             os.unlink(os.path.join(self.directory, name))
         return found

@@ -97,9 +97,10 @@ class MomentTests(PointCase):
         self.assertIsNotNone(result(self.saving.taker.observe()).last_snapshot)
 
     def test_users_never_rest(self) -> None:
-        """They do not keep etcd busy with snapshots."""
+        """Neither they nor deletes of the record keep etcd busy with snapshots."""
         for _ in range(500):
             self.saving.etcd.users += 1
+            result(self.saving.etcd.delete(b"/.e2d/snapshot", None))
             self.saving.pass_seconds(1)
         self.assertLess(self.saving.etcd.sent, 25)
 
@@ -166,6 +167,28 @@ class GenerationTests(PointCase):
         self.store.refused.clear()
         self.log.write(130)
         self.assertEqual(self.chosen(None).base.folder.generation, 2)
+
+    def test_late_upload(self) -> None:
+        """Another node's old segments do not make the parent look alive."""
+        self.log.writers = {1}
+        self.log.start(1)
+        self.log.write(3)
+        self.log.nodes[1]._repeaters["upload"].stop()
+        self.log.write(3)
+        self.log.writers = {0}
+        self.next_generation()
+        self.log.nodes[1]._repeaters["upload"].start()
+        self.log.write(3)
+        self.assertEqual(self.log.survey().rivals, ())
+
+    def test_checked_once(self) -> None:
+        """Services that begin together share one check of the store."""
+        self.saving.taker.generations.checked = None
+        self.store.delays["objects"] = lambda: self.saving.after(0.01)
+        self.store.calls.clear()
+        for _ in range(3):
+            Deferred.fromCoroutine(self.saving.taker.observe())
+        self.assertEqual(self.store.calls, ["objects"])
 
     def test_nearest(self) -> None:
         """A revision just before a generation is not sent to the one before that."""
@@ -259,10 +282,27 @@ class KeyTests(PointCase):
         """All have the same name."""
         self.change(phrase("old"), phrase("new"))
 
+    def restart(self) -> None:
+        """With the spool that it had."""
+        self.log.kill(0)
+        self.log.start(0)
+
     def test_restart(self) -> None:
         """The new e2d has never seen the old one."""
-        restart = lambda: (self.log.kill(0), self.log.start(0))  # noqa: E731 - short
-        self.change(phrase("old"), phrase("new"), restart)
+        self.change(phrase("old"), phrase("new"), self.restart)
+
+    def test_restart_while_waiting(self) -> None:
+        """The segments in the spool go on waiting."""
+        self.change(
+            phrase("old"), phrase("new"), lambda: (self.log.write(3), self.restart())
+        )
+
+    def test_writer_without_the_duty(self) -> None:
+        """It takes the snapshot that its segments wait for."""
+        self.saving.appointed = False
+        self.log.keys = self.saving.keys = phrase("new")
+        self.log.write(6)
+        self.assertEqual(self.newest(phrase("new")), self.revision)
 
     def test_signing_key(self) -> None:
         """A merge joins segments of both keys, and the new one needs only its own."""
