@@ -95,7 +95,7 @@ class BackupParts(Feature):
             # Until the store has answered, only the last snapshot counts.
             behind = unsaved_for(observation) if lag is None else lag
             last = observation.keys and observation.keys.snapshot
-            if last and not own_snapshot(observation):  # it may have joined only now
+            if lag is None and last and not own_snapshot(observation):  # just restored
                 behind = (now_at - last.taken_at).total_seconds()
             changes = evolve(changes, writer=observation.local_name, lag_seconds=behind)
         elif changes is not None:

@@ -91,7 +91,12 @@ class DefaultTests(DrillCase):
         node.ctl("user", "grant-role", "root", "root")
         command(node, "snapshot", "save")
         node.ctl("auth", "enable")
-        until("a snapshot follows", lambda: backups(node)["taken"] > 1, FORMING, POLL)
+
+        def has_auth():
+            newest = max(self.store.glob("*/*/0*.json"))
+            return json.loads(newest.read_text())["auth"]["enabled"]
+
+        until("a snapshot follows", has_auth, FORMING, POLL)
         self.recover(node)
         self.assertNotEqual(node.etcdctl("get", "first").code, 0)
 

@@ -232,13 +232,16 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
 
 
 def _failed(name: str, problem: str) -> Halt:
+    other = (
+        "run the command above"
+        if "--key" in problem or "--unsigned" in problem  # older ones need it too
+        else "choose an older snapshot from e2d snapshot list and run e2d snapshot"
+        " restore VERSION"
+    )
     return Halt(
         code=Code.RESTORE_FAILED,
         reason=f"{name} could not restore the cluster: {problem}",
-        remedy=log_advice(problem)
-        or "run the command that this names, or fix the cause, and e2d retries; if the"
-        " snapshot is damaged, choose an older one from e2d snapshot list and run e2d"
-        " snapshot restore VERSION",
+        remedy=log_advice(problem) or f"fix the cause, and e2d retries; or {other}",
     )
 
 
