@@ -399,4 +399,5 @@ def _is_as_noted(history: History, note: object) -> bool:
         case [beat, int(revision)]:
             is_silent = history.heartbeat is None or history.heartbeat.beat == beat
             return is_silent and history.last_revision <= revision
-    return False
+        case _:
+            return False
