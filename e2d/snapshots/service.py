@@ -193,11 +193,12 @@ class SnapshotService(Service):
 
         :raises SnapshotFailed: none was taken.
         """
+        return await self._run_exclusively(self._save_out_of_turn)
 
-        async def save() -> TakenSnapshot:
-            return await self._take(await self._taker.read_state())
-
-        return await self._run_exclusively(save)
+    async def _save_out_of_turn(self) -> TakenSnapshot:
+        taken = await self._take(await self._taker.read_state())
+        self._repeater.wake()  # to prune: the log may ask for many within one interval
+        return taken
 
     async def save_first(self) -> None:
         """Like `save`, unless the cluster has a snapshot, or is getting one."""
@@ -213,7 +214,7 @@ class SnapshotService(Service):
 
         async def save() -> None:
             if not await self._taker.unlogged.look():
-                await self._take(await self._taker.read_state())
+                await self._save_out_of_turn()
 
         await self._run_exclusively(save)
 

@@ -153,6 +153,7 @@ class OtherHistoryTests(ChoiceCase):
             shutil.rmtree(each)
         node.start()
         remedy = await_code(node, "E2D-H23", "no snapshot yet")["remedy"]
+        remedy = remedy.replace("CONFIG", str(node.config))
         words = [*advised(remedy, "the same again"), "--yes", "--now"]
         self.assertEqual(node.run(*E2D, *words, seconds=FORMING).code, 0)
         self.assertEqual(self.content(b"/k/"), numbered(5))

@@ -248,6 +248,7 @@ class UpkeepTests(LogCase):
         policy = RetentionPolicy(last=1, hourly=9, daily=0, weekly=0)
         self.saving.may_prune, revisions = False, []
         pruner = Pruner(self.store, policy, lambda each: log_bases(self.store, each))
+        self.patch(self.saving.service, "_pruner", pruner)
         for _ in range(11):
             self.log.write(3)
             revisions.append(self.revision - 1)
@@ -406,7 +407,7 @@ class SimulationTests(SynchronousTestCase):
         """Each rule is needed."""
         name = "snapshots.changes.service"
         for expected, old, new in [
-            ("a hole behind the newest snapshot", "first.start.hash is None", "False"),
+            ("a hole behind the newest snapshot", "if start.hash is None", "if False"),
             ("the lag is too low", "if not waiting and self._gap is None", "if True"),
         ]:
             code = load_changed(expected, [name], [(name, old, new)], [name])[name]
