@@ -193,7 +193,10 @@ class GenerationCheck:
         if last > await source.revision():
             return True
         last, differs = min(last, self._until), False
-        with suppress(EtcdRefused):  # it has compacted them
+        with suppress(EtcdRefused):  # it is compacting them
+            while after < last and not await source.has_history(after):
+                after += 1
+            stored = {each for each in stored if each.revision > after}
             found = stored and await source.changes(after + 1, last, SEGMENT_BYTES)
             if found and found.changes:
                 others = (each.revision for each in stored.difference(found.changes))

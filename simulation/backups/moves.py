@@ -285,6 +285,7 @@ def _restore(world: World, random: Random) -> str:
         ordered=True,
     )
     _claim(world, proposal)
+    world.claimed.add(generation)
     past = [e for e in sources[0].past if e.state.revision <= answer.revision]
     state = answer.state.restored(first - answer.revision)
     life = world.new_life(past, state, proposal.cluster_id)

@@ -129,10 +129,18 @@ class Promises:
             self._check_answered(cluster, time)
         if len(world.clusters) > 1:
             for answer in (world.ask().restore(None), world.ask().recover()):
-                if isinstance(answer, Answer):
+                if isinstance(answer, Answer) and not self._has_fenced_others(answer):
                     self._oracle.fail("clone takes over", f"newest: {answer.source}")
         elif not self._is_forked(world.clusters[0]):
             self._check_old_logs()
+
+    def _has_fenced_others(self, answer: Answer) -> bool:
+        """A real daemon stops once e2d has restored a later generation than its own."""
+        world, own = self._world, answer.folder.generation
+        folders = [each.daemon.folder for each in world.clusters]
+        others = [each.generation for each in folders if each and each != answer.folder]
+        is_alone = len(others) == len(folders) - 1 and max(others) < own
+        return is_alone and own in world.claimed
 
     def _check_answered(self, cluster: Cluster, time: float) -> None:
         world, oracle, life = self._world, self._oracle, cluster.life

@@ -81,6 +81,7 @@ class World:
     :ivar writers: the clusters that have stored snapshots or changes in each folder.
     :ivar compacted_forks: folders with another history that a cluster has continued
         after it had compacted the difference.
+    :ivar claimed: the generations that e2d has restored.
     :ivar key_names: all that were configured, today's last; see `keys_of`.
     :ivar snapshot_seconds: how long etcd takes to send one.
     :ivar clock_error: of the clock of the first cluster's writer.
@@ -104,6 +105,7 @@ class World:
     keys: SnapshotKeys = field(init=False)
     all_keys: SnapshotKeys = field(init=False)
     compacted_forks: set[ClusterFolder] = field(factory=set, init=False)
+    claimed: set[int] = field(factory=set, init=False)
     _log_ends: dict[ClusterFolder, LogName] = field(factory=dict, init=False)
     _stored_states: dict[int, list[State]] = field(factory=dict, init=False)
     _values: int = field(default=0, init=False)
