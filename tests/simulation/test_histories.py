@@ -9,7 +9,7 @@ from simulation.backups.running import moves_of, run
 from tests.simulation.history_mutants import MUTANTS, HistoryMutant
 from tests.simulation.trying import LONG, failures
 
-SEEDS = range(5000) if LONG else [*range(21), 805, 2588, 2823]
+SEEDS = range(5000) if LONG else [*range(22), 805, 2588, 2823]
 """The last ones have found rare faults: late pruning, and a partly compacted fork."""
 
 SEARCHED = 60
