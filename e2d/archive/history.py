@@ -47,7 +47,11 @@ _SECOND = timedelta(seconds=1)
 """The times in names are rounded down to this."""
 
 _OVERLAPPING = 3
-"""So many snapshots may be under way at once, and end in another order."""
+"""
+So many neighbouring snapshots are compared, since they may have ended in another order.
+
+If more have overlapped, an answer may be earlier than it need be, but is never later.
+"""
 
 
 class Table(dict[_K, _V]):
@@ -243,14 +247,14 @@ class History:
 
     def at_revision(self, revision: int) -> Point:
         """Exactly this revision. :raises Refusal: it cannot be restored."""
-        point = self._up_to(revision, self.snapshots)
+        point = self._up_to(revision, reversed(self.snapshots))
         if point is None or point.revision < revision:
             raise self._not_held(revision, point)
         # A change of users may have followed the revision, and then a snapshot.
         last = self.manifest(point.base)
         before = [each for each in self.snapshots if each < point.base]
         if last.revision == revision and last.auth and last.auth.revision > 1:
-            first = self._up_to(revision, before)
+            first = self._up_to(revision, reversed(before))
             auth = first and self.manifest(first.base).auth
             is_other = auth and auth != last.auth and not _lacks(auth, last.auth_was_on)
             if first and first.revision == revision and is_other:
@@ -258,9 +262,9 @@ class History:
         return evolve(point, reached_at=None)
 
     def _up_to(self, revision: int, bases: Iterable[SnapshotName]) -> Point | None:
-        """The last state that is not after a revision, from the latest snapshot."""
+        """The last state that is not after a revision; the latest base comes first."""
         points: list[Point] = []
-        for name in sorted(bases, reverse=True):
+        for name in bases:
             if name.revision <= revision and self.manifest(name).revision <= revision:
                 points.append(self.from_snapshot(name, revision))
                 if points[-1].revision == revision or len(points) == _OVERLAPPING:
@@ -319,8 +323,8 @@ class History:
         if not before:
             return None
         mark = max(before, key=lambda each: (each.revision, each.ended_at))
-        running = {e for e in begun[-_OVERLAPPING:] if self._ended_at(e) > moment}
-        point = self._up_to(mark.revision, set(begun) - running)
+        ended = (each for each in reversed(begun) if self._ended_at(each) <= moment)
+        point = self._up_to(mark.revision, ended)
         if point is None:
             return None
         if point.revision == mark.revision:
@@ -341,7 +345,9 @@ class History:
             manifest = self._manifest_if_valid(name)
             if manifest is not None and manifest.ended_at is not None:
                 marks.append(Mark(name.taken_at, manifest.ended_at, manifest.revision))
-        after = snapshots[-2:][0].revision - 1  # the one before the last has a mark
+        # The last one may have begun too late for a mark, but not the one before it.
+        marked = snapshots[-2] if len(snapshots) > 1 else snapshots[0]
+        after = marked.revision - 1
         for span in spans_of(self._contents.logs[LogPart(self.folder, after, moment)]):
             ended = list(takewhile(lambda e: e.name.ended_at + _SECOND <= moment, span))
             for each in span[max(0, len(ended) - 1) :]:
@@ -441,7 +447,7 @@ def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[Snapsh
 
 def _lacks(auth: AuthState, was_on: int) -> bool:
     """Whether authentication is off in a snapshot, and was on after it."""
-    return not auth.enabled and 0 < was_on >= auth.revision
+    return not auth.enabled and was_on > 0 and was_on >= auth.revision
 
 
 def _unprotected(point: Point) -> Choice:

@@ -22,6 +22,7 @@ from e2d.cli.terminal import Failed, WrongUsage
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config import needs
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.records import read_identity
 from e2d.interfaces import EtcdUnavailable
 from e2d.status.text import printable
 from e2d.tap.stores import make_store
@@ -94,12 +95,13 @@ def with_session(
 ) -> None:
     """Run a coroutine, and turn its errors into lines."""
     configuration = load_or_refuse(file_or_packaged(path), needs.UNDO).configuration
+    on_disk = read_identity(f"{configuration.data_dir}/e2d")
     has_store = configuration.snapshot.file is not None
 
     async def run(pool: SnapshotThreads, client: EtcdClient) -> None:
         cluster = backups = None
         try:
-            cluster = await look_at_cluster(pool.reactor, client, progress)
+            cluster = await look_at_cluster(pool.reactor, client, progress, on_disk)
         except EtcdUnavailable as error:
             if needs_cluster or not has_store:
                 raise

@@ -19,7 +19,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import Selection, changes_in, compacted_revision
-from e2d.cluster.etcd_keys import LINEAGE, read_keys
+from e2d.cluster.etcd_keys import LINEAGE, continues, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.key_scan import KeyScan
 from e2d.interfaces import ISnapshotStore, KeyValue
@@ -62,7 +62,7 @@ class ServingCluster:
 
     @property
     def generation(self) -> int:
-        """As etcd has it."""
+        """The first, unless it is known to be another."""
         return 1 if self.folder is None else self.folder.generation
 
     async def keys(
@@ -84,23 +84,32 @@ class ServingCluster:
 
 
 async def look_at_cluster(
-    clock: IReactorTime, client: EtcdClient, progress: Progress
+    clock: IReactorTime,
+    client: EtcdClient,
+    progress: Progress,
+    on_disk: ClusterFolder | None = None,
 ) -> ServingCluster:
     """
     Read linearizably, so that the member has all that was written before.
 
+    :param on_disk: the node's own record, since a client may have changed the key.
     :raises EtcdError: it does not serve.
     """
     page = await client.page(LINEAGE, b"", 1, None)
     keys = read_keys((each.key, each.value) for each in page.items)
     status = await client.status()
+    folder = folder_of(keys, status)
+    if on_disk is not None and on_disk.cluster_id == status.cluster_id:
+        in_etcd = keys.lineage, keys.generation
+        if not continues((on_disk.lineage, on_disk.generation), in_etcd):
+            folder = on_disk
     return ServingCluster(
         clock=clock,
         client=client,
         progress=progress,
         revision=page.revision,
         cluster_id=status.cluster_id,
-        folder=folder_of(keys, status),
+        folder=folder,
     )
 
 

@@ -177,7 +177,7 @@ def _save(world: World, random: Random) -> str:
 
 
 def _held_saves(world: World, random: Random) -> str:
-    life, count = world.clusters[0].life, random.choice([1, 2, 2, 3])
+    life, count = world.clusters[0].life, random.choice([1, 2, 3, 6])
     world.bucket.hold([random.choice(["upload", "upload", "complete"])], world.now)
     for _ in range(count):
         world.run_command(life, product.save)

@@ -250,13 +250,15 @@ class Oracle:
         life = cluster.life
         world, asked = self._world, f"keys diff in {life.name} for {wanted}"
         past = world.ask().undo(
-            life, wanted if isinstance(wanted, int) else date_of(wanted)
+            life, cluster.disk, wanted if isinstance(wanted, int) else date_of(wanted)
         )
         if not isinstance(past, Undone):
             return
-        # It believes /.e2d/lineage, also while the daemon has yet to correct that.
         own = past.own_generation
-        is_settled = cluster.disk.allows(LINEAGE_ID, own) and any(
+        if not cluster.disk.allows(LINEAGE_ID, own):
+            self.fail("undo: wrong generation", f"{asked}: it believes {own}")
+        # A disk that was set back has a generation once its daemon has seen the store.
+        is_settled = any(
             each.life is life and each.folder.generation == own for each in world.stays
         )
         moments = (

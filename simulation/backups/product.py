@@ -85,6 +85,15 @@ class Disk:
         """An image of it."""
         return Disk(self.identity, self.spool.copy())
 
+    def folder(self, life: Life) -> ClusterFolder | None:
+        """The identity as it is on record."""
+        if self.identity is None:
+            return None
+        lineage, generation = self.identity
+        return ClusterFolder(
+            lineage=lineage, generation=generation, cluster_id=life.cluster_id
+        )
+
     def allows(self, lineage: str | None, generation: int) -> bool:
         """Whether these continue the identity, so that they are believed."""
         own = self.identity
@@ -292,12 +301,7 @@ class Daemon:
         elif disk.identity is not None:
             value = encode_lineage(*disk.identity)
             self._life.become(state.written([(LINEAGE, value, 0)]))
-        if disk.identity is not None:
-            self.folder = ClusterFolder(
-                lineage=disk.identity[0],
-                generation=disk.identity[1],
-                cluster_id=self._life.cluster_id,
-            )
+        self.folder = disk.folder(self._life)
         return 1.0
 
     async def _look(self) -> float:

@@ -27,7 +27,7 @@ from e2d.snapshots.listing import all_catalogues
 from e2d.undo.comparison import PastRow
 from e2d.undo.scratch import UndoError
 from simulation.backups.etcd import LifeClient
-from simulation.backups.product import Parts
+from simulation.backups.product import Disk, Parts
 from simulation.backups.states import State, state_in
 from simulation.backups.truth import Life
 from simulation.snapshot_store import MemorySnapshotStore
@@ -173,14 +173,16 @@ class Questions:
 
         return _result(listed())
 
-    def undo(self, life: Life, wanted: int | datetime) -> Undone | Refusal:
+    def undo(self, life: Life, disk: Disk, wanted: int | datetime) -> Undone | Refusal:
         """As ``e2d keys diff`` on a node of a cluster."""
         clock = Clock()
         comparison: Any = _Comparison()
 
         async def compare() -> Undone:
             client = LifeClient(clock=clock, life=life)
-            cluster = await self._parts.look_at_cluster(clock, client, _no_progress)
+            cluster = await self._parts.look_at_cluster(
+                clock, client, _no_progress, disk.folder(life)
+            )
             comparer = self._parts.comparer(
                 cluster=cluster,
                 backups=self._parts.backups(

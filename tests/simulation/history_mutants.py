@@ -64,12 +64,12 @@ MUTANTS = (
             "name.taken_at, manifest.ended_at,",
             "name.taken_at, name.taken_at,",
         ),
-        (_HISTORY, "set(begun) - running", "begun"),
+        (_HISTORY, "revision, ended)", "revision, reversed(begun))"),
     ),
     _mutant(
         "a time gets the last snapshot of its revision",
         ("later users", "users", 0),
-        (_HISTORY, "set(begun) - running", "self.snapshots"),
+        (_HISTORY, "revision, ended)", "revision, reversed(self.snapshots))"),
     ),
     _mutant(
         "a point may lack authentication",
@@ -107,6 +107,11 @@ MUTANTS = (
         "keys diff takes the cluster's own revision",
         ("undo: ambiguous revision", "set back", 3),
         ("undo.past", "generation is None and own > 1", "False"),
+    ),
+    _mutant(
+        "keys diff believes any lineage in etcd",
+        ("undo: wrong generation", "overwrite, set back", 11),
+        ("undo.sources", "if not continues(", "if False and not continues("),
     ),
     _mutant(
         "a bump is a mere gap",

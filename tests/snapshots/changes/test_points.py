@@ -69,6 +69,20 @@ class MomentTests(PointCase):
         self.log.write(8)
         self.assertEqual(self.log.restorable(moment), revision)
 
+    def test_many_overlapping(self) -> None:
+        """However many were still running, none gives its users to that time."""
+        self.log.write(3)
+        [first] = self.saving.names()
+        self.store.delays["upload"] = lambda: self.saving.after(4.5)
+        for _ in range(6):
+            state = result(self.saving.taker.observe())
+            Deferred.fromCoroutine(self.saving.taker.take(state))
+            self.saving.pass_seconds(0.1)
+        self.saving.pass_seconds(2)
+        moment = self.saving.wall_clock()
+        self.saving.pass_seconds(8)
+        self.assertEqual(self.chosen(moment).base, first)
+
     def test_same_revision_later(self) -> None:
         """A snapshot of an idle cluster has the users of its own time."""
         self.log.write(3)
