@@ -68,7 +68,7 @@ from e2d.model import (
 )
 from e2d.model.changes import Changes
 from e2d.rpc import methods
-from e2d.rpc.errors import is_auth_disabled, is_compacted
+from e2d.rpc.errors import is_auth_disabled, is_compacted, is_denial
 from e2d.rpc.methods import Fields, Method, Reply
 
 _MAX_PAGE = 10_000
@@ -204,7 +204,10 @@ class EtcdClient:
         try:
             await self._call(methods.AUTHENTICATE, {"name": _NOBODY, "password": "-"})
         except EtcdRefused as refusal:
-            return not is_auth_disabled(refusal.message)
+            if is_auth_disabled(refusal.message):
+                return False
+            if not is_denial(refusal.message):
+                raise
         return True
 
     async def hash_kv(self, revision: Revision | None) -> tuple[int, Revision]:

@@ -10,6 +10,7 @@ from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.interfaces import EtcdRefused
 from e2d.model import Address
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.etcd.client.test_peers import AtOnce, response
@@ -41,3 +42,25 @@ class AuthRevisionTests(SynchronousTestCase):
         """Without an answer the revision is not known."""
         self.reactor.advance(3)
         self.assertIsNone(self.successResultOf(self.asked))
+
+
+class AuthEnabledTests(SynchronousTestCase):
+    """`EtcdClient.auth_enabled`."""
+
+    def after(self, message):
+        """The result, if etcd refuses the login with these words."""
+
+        class Refused(EtcdClient):
+            async def _call(self, *_):
+                raise EtcdRefused("UNKNOWN", f"etcdserver: {message}")
+
+        client = Refused(MemoryDaemonReactor(), AtOnce(), Address("127.0.0.1", 2379))
+        return Deferred.fromCoroutine(client.auth_enabled())
+
+    def test_refusals(self) -> None:
+        """Only a failed login shows that it is on, which backups then remember."""
+        self.assertTrue(self.successResultOf(self.after("authentication failed")))
+        self.assertFalse(
+            self.successResultOf(self.after("authentication is not enabled"))
+        )
+        self.failureResultOf(self.after("rpc not supported for learner"), EtcdRefused)
