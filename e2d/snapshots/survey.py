@@ -93,7 +93,7 @@ class StoreSurvey:
             except LogBroken:  # the log of a live cluster has moved since the listing
                 contents = evolve(contents, logs=fetcher.contents(catalogue).logs)
         found = await answer(partial(self._with_newest, found, contents, heartbeats))
-        if has_original and not heartbeats:
+        if has_original and not heartbeats and all(each.proposal for each in claims):
             original = NewestBackup(source=SnapshotSource(ORIGINAL))
             found = evolve(found, newest=original, doubt=None)
         return await answer(

@@ -9,7 +9,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.interfaces import JobFailed, StoreError
+from e2d.interfaces import JobFailed, StoredObject, StoreError
 from e2d.model import FoundingClaim, RestoreClaim, StoreState
 from e2d.snapshots.claims import (
     StoreClaims,
@@ -83,6 +83,18 @@ class SurveyTests(SynchronousTestCase):
         self.saving.store.refused = {"original": StoreError("503")}
         answer = self.look()
         self.assertEqual((answer.words, answer.claims), ("503", (CLAIM,)))
+
+    def test_original_and_unknown_claim(self):
+        """Go e2d's snapshot is not the newest if a restore may have followed it."""
+
+        class WithOriginal(MemorySnapshotStore):
+            async def original(self):
+                return StoredObject("original", 5)
+
+        store = WithOriginal(content={CLAIM_NAME: b'{"format": 99}'})
+        self.check = StoreCheck(clock=self.saving.clock, store=store, on_change=tuple)
+        self.assertIsNone(self.look().newest)
+        self.assertIn("later restore", self.look().doubt)
 
     def test_hang_after_claims(self):
         """Claims count, and wake the loop, while the rest of the look still hangs."""
