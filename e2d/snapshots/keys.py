@@ -108,7 +108,7 @@ def load_keys(
     enough = snapshot.key_files or snapshot.passphrase_file or not snapshot.encryption
     keys, given = {}, list[Passphrase]()
     for path, content in found.items():
-        if path not in configured and b"-----BEGIN" not in content:
+        if path not in configured and _may_be_passphrase(content):
             given.append(Passphrase(_first_line(path, content), nonce(_SALT_BYTES)))
         elif path != ca or not enough:
             keys[path] = _parse(path, content)
@@ -177,6 +177,10 @@ class _KeyFiles:
         """Read a secret from the first line; None if no file is configured or found."""
         content = None if path is None else self.read(path)
         return None if content is None else _first_line(path, content)
+
+
+def _may_be_passphrase(content: bytes) -> bool:
+    return b"-----BEGIN" not in content and not content.startswith((b"\r", b"\n"))
 
 
 def _first_line(path: str | None, content: bytes) -> str:

@@ -65,6 +65,7 @@ class HistoryReader:
     sources: dict[str, Span] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
     _snapshots: list[SnapshotName] = field(factory=list, init=False)
+    _key_missing: KeyMissing | None = field(default=None, init=False)
     _opens: Callable[[Span], bool] = field(default=lambda _span: True, init=False)
 
     async def read(self, since: int | datetime) -> None:
@@ -103,7 +104,8 @@ class HistoryReader:
             self._backups, why = None, str(error)
             if isinstance(error, KeyMissing):
                 why = f"{error.reason}; see --key and --unsigned"
-            self.problems.append(f"the backups were not read: {why}")
+            which = "some" if self.sources.keys() - {CLUSTER} else "the"
+            self.problems.append(f"{which} backups were not read: {why}")
 
     async def _begin_with_store(
         self, backups: Backups, since: int | datetime, oldest: int | None
@@ -139,6 +141,8 @@ class HistoryReader:
             await self._from_log(backups, only_missing=True)
         for gap in self.history.missing(self.span):
             await self._from_snapshots(backups, gap)
+        if self._key_missing is not None:  # only now: later changes may have other keys
+            raise self._key_missing
 
     async def _from_cluster(self, cluster: ServingCluster, oldest: int) -> None:
         for after, last in self.history.missing(
@@ -208,8 +212,8 @@ class HistoryReader:
                     self.span = self.span[0], max(self.span[1], each.name.last)
                 try:
                     await reader.read(each.name, partial(self._take, reader))
-                except KeyMissing:
-                    raise
+                except KeyMissing as error:
+                    self._key_missing = error
                 except ArchiveError as error:
                     if str(error) not in self.problems:
                         self.problems.append(str(error))
@@ -223,7 +227,11 @@ class HistoryReader:
         self.history.add_mark(end.mark)
         span = max(start.revision, self.span[0]), min(end.revision, self.span[1])
         if self._opens(span) and self.history.missing(span):
-            changes = reader.open(segment).changes
+            try:
+                changes = reader.open(segment).changes
+            except KeyMissing as error:
+                self._key_missing = error
+                return
             self.history.next_source()
             self.history.add(e for e in changes if e.revision <= span[1])
             self._covered(LOG, span)

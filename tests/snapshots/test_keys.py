@@ -138,6 +138,13 @@ class KeyTests(SynchronousTestCase):
                 self.assertEqual(keys.opening_keys.unwrap([wrapped]), b"k" * 32)
             self.assertEqual(keys.recipients, (Passphrase("new", b""),))
 
+    def test_secret_after_empty_line(self) -> None:
+        """Such a file is no passphrase, and still a key."""
+        keys = self.loaded(
+            "snapshot: {}", self.file(b"\n" + b"ab" * 32), only_to_open=True
+        )
+        self.assertEqual(len(keys.opening_keys.keys), 1)
+
     def test_other_passphrase(self) -> None:
         """The message does not ask for what the node has."""
         keys = self.loaded(f"snapshot: {{passphraseFile: {self.file(b'new')}}}")
