@@ -16,7 +16,7 @@ newest: they only show that an operator has to decide.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
@@ -25,7 +25,7 @@ from e2d.archive.history import Contents, History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.refusals import Choice, Refusal
-from e2d.model import GIVEN_FILE, ClusterID, RestoreProposal, SnapshotSource
+from e2d.model import GIVEN_FILE, ClusterID, MemberID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8
 """The heartbeats of so many of the latest generations are read."""
@@ -41,12 +41,16 @@ class Progress:
 
     :param raft_index: read after the revision.
     :param recorded_at: the revision of its record of the last snapshot; 0 without one.
+    :param member_id: of the member that was asked.
+    :param address: that member's configured peer address, if it is known.
     """
 
     revision: int
     raft_term: int
     raft_index: int
     recorded_at: int
+    member_id: MemberID
+    address: str | None
 
     def may_follow(self, revision: int, raft_index: int = 0) -> bool:
         """
@@ -64,7 +68,14 @@ class Progress:
             or not self.may_follow(beat.revision, beat.raft_index)
             or self.raft_term < beat.raft_term
             or 0 < self.recorded_at < beat.recorded_at
+            or self._is_elsewhere(beat)
         )
+
+    def _is_elsewhere(self, beat: ClusterHeartbeat) -> bool:
+        """A copy of the only voter has quorum anywhere, and need not be behind."""
+        is_alone = [each.member_id for each in beat.members] == [self.member_id]
+        is_known = self.address is not None and beat.address is not None
+        return is_alone and is_known and self.address != beat.address
 
 
 @frozen
@@ -95,9 +106,12 @@ class Histories:
 
         See Note [Successors and forks]. Several lineages are no rivals.
         """
-        found = self.all[-MAX_WATCHED:]
         if len({each.folder.lineage for each in self.all}) != 1:
             return []
+        return self._rivals_in(self.all)
+
+    def _rivals_in(self, found: Sequence[History]) -> list[ClusterFolder]:
+        found = found[-MAX_WATCHED:]
         others = [each.folder for each in found[:-1] if self._outlives(each, found[-1])]
         return [*others, found[-1].folder] if others else []
 
@@ -171,6 +185,14 @@ class Histories:
             return True
         return progress.is_behind(history.heartbeat)
 
+    def is_replaced(self, folder: ClusterFolder) -> bool:
+        """Whether a later generation has begun, or a restore is about to begin one."""
+        catalogue = self._contents.catalogue
+        for each in (*catalogue.folders, *catalogue.with_heartbeat):
+            if each.lineage == folder.lineage and each.generation > folder.generation:
+                return True
+        return any(self._restores_after(folder))
+
     def next_generation(self, folder: ClusterFolder) -> int:
         """One that nothing in the store has used."""
         catalogue = self._contents.catalogue
@@ -198,9 +220,10 @@ class Histories:
         own = self._own
         if own and not generation and all(each.folder != own for each in found):
             found.append(self.of(own))  # it has no snapshot yet
-        for each in found:
+        for index, each in enumerate(found):
             is_claimed = each.folder.generation in self._contents.catalogue.claimed
-            if not groups or not is_claimed:
+            # A restore may have kept either of two rivals.
+            if not groups or not is_claimed or self._rivals_in(found[:index]):
                 groups.append([])
             groups[-1] += each.snapshots
         return groups
@@ -292,12 +315,15 @@ class Histories:
 
     def _last_restore(self, folder: ClusterFolder) -> RestoreProposal | None:
         """The last one from a backup, if it is later than a cluster."""
+        later = self._restores_after(folder)
+        return next((e for e in later if isinstance(e.source, SnapshotSource)), None)
+
+    def _restores_after(self, folder: ClusterFolder) -> Iterator[RestoreProposal]:
+        """The latest comes first."""
         later = (e for e in self._contents.catalogue.claimed if e > folder.generation)
         for number in sorted(later, reverse=True)[:MAX_WATCHED]:
-            restore = self._contents.restores[folder.lineage, number]
-            if restore is not None and isinstance(restore.source, SnapshotSource):
-                return restore
-        return None
+            if restore := self._contents.restores[folder.lineage, number]:
+                yield restore
 
     def _require_same_source(self, restore: RestoreProposal, newest: Point) -> None:
         """A rollback is not undone unasked if its cluster is lost at once."""
@@ -374,11 +400,13 @@ class Histories:
     ) -> None:
         """An earlier generation may have gone on beside the one that has a time."""
         at = point.reached_at or point.base.taken_at
-        alive = [
-            each
-            for each in earlier[-MAX_WATCHED:]
-            if max(each.backup_times() + each.logged_times()) > at
-        ]
+        alive = []
+        for each in earlier[-MAX_WATCHED:]:
+            times = each.backup_times() + each.logged_times()
+            if each.heartbeat and self._outlives(each, history):
+                times.append(each.heartbeat.written_at)
+            if max(times) > at:
+                alive.append(each)
         if alive:
             why = "two or more generations of the cluster may have served at that time"
             raise self._ambiguous(why, [*alive, history])

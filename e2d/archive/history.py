@@ -252,9 +252,9 @@ class History:
             raise self._not_held(revision, point)
         # A change of users may have followed the revision, and then a snapshot.
         last = self.manifest(point.base)
-        before = [each for each in self.snapshots if each < point.base]
+        before = (each for each in reversed(self.snapshots) if each < point.base)
         if last.revision == revision and last.auth and last.auth.revision > 1:
-            first = self._up_to(revision, reversed(before))
+            first = self._up_to(revision, takewhile(self._manifest_if_valid, before))
             auth = first and self.manifest(first.base).auth
             is_other = auth and auth != last.auth and not _lacks(auth, last.auth_was_on)
             if first and first.revision == revision and is_other:

@@ -346,6 +346,7 @@ class ClusterHeartbeat:
     :param auth_was_on: as in `Manifest`.
     :param follows: for each earlier generation's folder, its ``beat`` and last revision
         at this cluster's first heartbeat; None if that is not known.
+    :param address: the writer's configured peer address; None if it does not say.
     :param is_shared: whether a second cluster has found this one in its folder.
     """
 
@@ -365,6 +366,7 @@ class ClusterHeartbeat:
     recorded_at: int = 0
     auth_was_on: int = 0
     follows: Mapping[str, object] | None = None
+    address: str | None = None
     is_shared: bool = False
 
 
@@ -393,6 +395,7 @@ def encode_heartbeat(heartbeat: ClusterHeartbeat, signing_key: bytes | None) -> 
         "recorded_at": heartbeat.recorded_at,
         "auth_was_on": heartbeat.auth_was_on,
         "follows": heartbeat.follows,
+        **({"address": heartbeat.address} if heartbeat.address else {}),
         **({"shared": True} if heartbeat.is_shared else {}),
         "voters": [
             {
@@ -451,6 +454,7 @@ def decode_heartbeat(
             recorded_at=fields.get("recorded_at", _number, 0),
             auth_was_on=fields.get("auth_was_on", _number, 0),
             follows=fields.optional("follows", _object),
+            address=fields.optional("address", check.string),
             is_shared=fields.document.get("shared") is True,
             instances=tuple(
                 (each.required("member_id", _member_id), instance_id)

@@ -17,6 +17,7 @@ from math import inf
 from attrs import define, evolve, field
 
 from twisted.internet.defer import DeferredLock
+from twisted.logger import Logger
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
@@ -46,7 +47,7 @@ from e2d.interfaces import (
 )
 from e2d.model.changes import Change
 from e2d.snapshots.changes.reading import LogReader, list_log
-from e2d.snapshots.changes.recording import SEGMENT_BYTES
+from e2d.snapshots.changes.recording import MAX_BACKLOG, SEGMENT_BYTES
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
@@ -66,6 +67,7 @@ class GenerationCheck:
     Its methods raise `EtcdError` and `StoreError`.
 
     :param changes: of the same member; None to compare no changes with the log.
+    :param address: as of `Progress`.
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: the last one that was read there.
     """
@@ -75,6 +77,8 @@ class GenerationCheck:
     _store: ISnapshotStore
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
+    address: str | None = None
+    _log: Logger = field(factory=Logger)
     checked: ClusterFolder | None = field(default=None, init=False)
     heartbeat: ClusterHeartbeat | None = field(default=None, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
@@ -124,7 +128,7 @@ class GenerationCheck:
 
     async def is_replaced(self, folder: ClusterFolder) -> bool:
         """Whether the store tells of a later generation."""
-        return (await self._histories()).next_generation(folder) > folder.generation + 1
+        return await answer(partial((await self._histories()).is_replaced, folder))
 
     async def owns(self, folder: ClusterFolder, catalogue: Catalogue) -> bool:
         """Whether nothing in a listing shows that `check` would leave the folder."""
@@ -137,7 +141,14 @@ class GenerationCheck:
         before = encode_lineage(folder.lineage, folder.generation)
         as_read = Compare(LINEAGE, CompareTarget.VALUE, CompareResult.EQUAL, before)
         put = Put(LINEAGE, encode_lineage(folder.lineage, generation))
-        await self._client.transact([as_read], [put], [])
+        if (await self._client.transact([as_read], [put], [])).succeeded:
+            self._log.warn(
+                "Backups continue as generation {new}, because those of generation"
+                " {old} may be of another cluster: a disk was set back, restored by"
+                " hand, or started at another address. See e2d snapshot list",
+                new=generation,
+                old=folder.generation,
+            )
 
     async def follows(self, folder: ClusterFolder) -> Mapping[str, object] | None:
         """That field for the next heartbeat in a folder that was just confirmed."""
@@ -177,6 +188,8 @@ class GenerationCheck:
             raft_term=status.raft_term,
             raft_index=status.raft_index,
             recorded_at=page.items[0].mod_revision if page.items else 0,
+            member_id=status.member_id,
+            address=self.address,
         )
 
     async def _differs(self, folder: ClusterFolder) -> bool:
@@ -190,8 +203,12 @@ class GenerationCheck:
         except StoreError:
             return False
         last = max((each.name.last for each in listed), default=after)
-        if last > await source.revision():
+        revision = await source.revision()
+        if last > revision:
             return True
+        if revision - after > MAX_BACKLOG:
+            self._compared = self._until
+            return False
         last, differs = min(last, self._until), False
         with suppress(EtcdRefused):  # it is compacting them
             while after < last and not await source.has_history(after):

@@ -115,6 +115,7 @@ class HeartbeatWriter:
             recorded_at=state.recorded_at,
             auth_was_on=max(state.auth_was_on, before.auth_was_on if before else 0),
             follows=follows,
+            address=self._generations.address,
             instances=tuple(
                 (member.member_id, instance_id)
                 for member, instance_id in instances.items()

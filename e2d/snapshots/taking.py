@@ -162,7 +162,7 @@ class SnapshotTaker:
     :param run_in_pool: runs the packing in a thread.
     :param wall_clock: the current time as an aware datetime.
     :param nonce: returns random bytes, given their number.
-    :param changes: as of `GenerationCheck`.
+    :param changes: as of `GenerationCheck`; likewise ``address``.
     :param is_own: whether this node's disk agrees with a folder; called in a thread.
     :ivar cannot_open: whether this node can't open the last snapshot that it sealed.
     :ivar stalls: knows whether the store hangs.
@@ -177,6 +177,7 @@ class SnapshotTaker:
     _wall_clock: Callable[[], datetime]
     _nonce: Callable[[int], bytes]
     _changes: IChangeSource | None = None
+    _address: str | None = None
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     cannot_open: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
@@ -191,6 +192,7 @@ class SnapshotTaker:
         self.generations = GenerationCheck(
             client=self._client,
             changes=self._changes,
+            address=self._address,
             store=self._store,
             keys=self._keys,
             run_in_pool=self._run_in_pool,

@@ -13,8 +13,9 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import decode_manifest
-from e2d.archive.names import MANIFEST_SUFFIX
+from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
 from e2d.archive.recipients import Passphrase, unwrap_key
+from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.files import RunInPool
 from e2d.interfaces import (
@@ -24,11 +25,17 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
+from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import snapshots_in
 
 _OTHER_KEYS = "the keys for backups have changed, and no snapshot has the new ones yet"
+_MIXED_KEYS = "another node has written the change log with other keys"
+
+_LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
+"""After a snapshot with new keys: see Note [Other keys] of the change log's service."""
 
 
 @define(eq=False, kw_only=True)
@@ -52,6 +59,7 @@ class UnloggedChanges:
     keys_differ: bool = field(default=False, init=False)
     unrestorable: str | None = field(default=None, init=False)
     _compared: tuple[str, object] = field(default=("", None), init=False, repr=False)
+    _log_checks: list[float] = field(factory=list, init=False)
     _raft_index: int | None = field(default=None, init=False)
     _last: LastSnapshot | None = field(default=None, init=False)
     _saved_auth: AuthState | None = field(default=None, init=False)
@@ -75,12 +83,13 @@ class UnloggedChanges:
         """Another node has the duty now."""
         self._users_differ = self.keys_differ = self._is_unrecorded = False
         self._raft_index = self._saved_at = self.unrestorable = None
-        self._compared = "", None
+        self._compared, self._log_checks = ("", None), []
 
-    async def look(self) -> bool:
+    async def look(self, folder: ClusterFolder | None = None) -> bool:
         """
         Find out what can be found. A failure is left to snapshots to report.
 
+        :param folder: where the last snapshot is looked for if etcd does not name it.
         :return: False if the last snapshot has other keys, or its manifest is unread.
         """
         with suppress(SnapshotFailed, EtcdError, StoreError):
@@ -88,6 +97,9 @@ class UnloggedChanges:
         with suppress(StoreError):
             if self._last is not None:
                 await self._compare_keys(self._last.name)
+                await self._check_log(self._last)
+            elif folder and (names := await snapshots_in(self._store, folder)):
+                await self._compare_keys(str(names[-1]))
             return not self.keys_differ
         return False
 
@@ -131,7 +143,37 @@ class UnloggedChanges:
             if not await self._run_in_pool(lambda: _is_for(content, keys)):
                 differ = True
                 why = await self._run_in_pool(lambda: _why_not_opened(content, keys))
+        are_new = self.keys_differ or self._compared[1] != keys.identity
+        if are_new and pair == self.sealed and (keys.recipients or keys.signing_keys):
+            now = self._clock.seconds()
+            self._log_checks = [now + each for each in _LOG_CHECK_SECONDS]
         self.keys_differ, self.unrestorable, self._compared = differ, why, pair
+
+    async def _check_log(self, last: LastSnapshot) -> None:
+        """If it is due, find out whether the keys open the log after a snapshot."""
+        now, name = self._clock.seconds(), SnapshotName.parse(last.name)
+        is_due = any(each <= now for each in self._log_checks)
+        if not is_due or name is None or self.keys_differ:
+            return
+        keys = await self._run_in_pool(self._keys)
+        reader = LogReader(self._store, keys)
+
+        def is_needed(header: Header) -> bool:
+            return header.end.revision > last.revision
+
+        def try_keys(segment: Segment) -> None:
+            if not keys.only_seals:
+                reader.data_key(segment.header)
+
+        for stored in await list_log(self._store, name.folder, last.revision):
+            try:
+                await reader.read(stored.name, try_keys, is_needed)
+            except KeyMissing:
+                self.keys_differ, self.unrestorable = True, _MIXED_KEYS
+                break
+            except ArchiveError:
+                continue  # damage is left to the log's upkeep
+        self._log_checks = [each for each in self._log_checks if each > now]
 
 
 def _is_for(content: bytes, keys: SnapshotKeys) -> bool:

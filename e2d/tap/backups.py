@@ -73,7 +73,8 @@ def backup_parts(
     duties = SnapshotDuties(loop)
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
     store = make_store(configuration, store_pool.run, for_ticks=True)
-    taker = make_taker(configuration, client, store, pool)
+    address = str(configuration.peer.advertise)
+    taker = make_taker(configuration, client, store, pool, address)
     keys = partial(load_keys, configuration, secrets.token_bytes)
     heartbeats = HeartbeatService(
         clock=reactor,
@@ -242,6 +243,7 @@ def make_taker(
     client: EtcdClient,
     store: ISnapshotStore,
     pool: SnapshotThreads,
+    address: str | None = None,
 ) -> SnapshotTaker:
     """Make the part that takes snapshots of one member."""
     settings = SnapshotSettings(
@@ -254,6 +256,7 @@ def make_taker(
         clock=pool.reactor,
         client=client,
         changes=client,
+        address=address,
         store=store,
         settings=settings,
         keys=lambda: load_keys(configuration, secrets.token_bytes),

@@ -329,11 +329,13 @@ def _by_hand(world: World, random: Random) -> str:
     )
 
 
-def _boot_image(world: World, random: Random) -> str:
+def _boot_image(world: World, random: Random, *, elsewhere: bool = False) -> str:
     image, writes = random.choice(world.images[-6:]), random.choice([0, 0, 3, 15])
     past = image.life.past[: image.moments]
     revision = past[-1].state.revision
     life = world.new_life(past, past[-1].state, image.life.cluster_id)
+    if elsewhere:
+        life.address, life.fits_store = f"copy{len(world.lives)}:2380", False
     _put(world, life, random, writes)
     world.serve(life, image.disk.copy())
     return f"revision {revision} of {image.life.name} as {life.name}; {writes} writes"
@@ -350,7 +352,9 @@ def _clone(world: World, random: Random) -> str:
         cluster = random.choice([*world.clusters, world.clusters[1]])
         world.lose(cluster)
         return f"{cluster.life.name} is stopped"
-    return f"a clone starts from {_boot_image(world, random)}"
+    if random.choice([True, False]):
+        return f"a clone starts from {_boot_image(world, random)}"
+    return f"a clone starts elsewhere from {_boot_image(world, random, elsewhere=True)}"
 
 
 MOVES: Mapping[str, tuple[int, Callable[[World, Random], str]]] = {

@@ -10,9 +10,9 @@ Note [What cannot be known]
   the store cannot know of it; the status counts that time as unsaved. If it is switched
   off again before e2d has looked and could write to the store, it leaves no other
   trace than a new user would.
-- A clone that has all that is stored looks like a restart. Until the next heartbeat
-  both clusters write to one folder, which then has two histories. Each state that it
-  gives must still be a true one.
+- A clone at the same address that has all that is stored looks like a restart. Until
+  the next heartbeat both clusters write to one folder, which then has two histories.
+  Each state that it gives must still be a true one.
 - The same holds for a cluster that has passed the end of the log and has compacted
   it, before its daemon could compare the two.
 """
@@ -267,6 +267,8 @@ class Oracle:
         times = [each.at for each in moments if values_of(each.state) == past.values]
         if not times:
             self.fail("undo: false state", f"{asked}: revision {past.revision}")
+        elif self._is_shared(past.timed_by):
+            return  # as in `at_time`
         elif not isinstance(wanted, int):
             if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
                 self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")

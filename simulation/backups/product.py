@@ -126,11 +126,12 @@ async def _at_once(function: Callable[[], _T]) -> _T:
     return function()
 
 
-def _taker(given: Surroundings) -> SnapshotTaker:
+def _taker(given: Surroundings, address: str | None = None) -> SnapshotTaker:
     return given.parts.taker(
         clock=given.clock,
         client=given.client,
         changes=given.client,
+        address=address,
         is_own=lambda folder: given.disk.allows(folder.lineage, folder.generation),
         store=given.store,
         settings=SnapshotSettings(
@@ -182,7 +183,7 @@ class Daemon:
         self._loops = [
             Repeater(clock=given.clock, turn=each) for each in (self._turn, self._look)
         ]
-        taker = _taker(given)
+        taker = _taker(given, life.address)
         self._heartbeats = self._make_heartbeats(taker)
         self._snapshots = self._make_snapshots(taker)
         self._changes = self._make_changes(taker)

@@ -83,12 +83,14 @@ class Undone:
     """
     The past that ``e2d keys diff`` compares with.
 
+    :param timed_by: the folder whose backups gave the revision for a time.
     :param own_generation: that of the cluster that asks, which means no later one.
     :param is_unchecked: whether it warns that other generations may have that one.
     """
 
     revision: int
     values: dict[bytes, bytes]
+    timed_by: ClusterFolder | None
     own_generation: int
     is_unchecked: bool
 
@@ -197,8 +199,9 @@ class Questions:
             )
             past = await comparer.compare_with(wanted)
             values = {key: each for key, each in comparison.past.items() if each}
+            folder = None if past.point is None else past.point.base.folder
             return Undone(
-                past.revision, values, cluster.generation, bool(past.unchecked)
+                past.revision, values, folder, cluster.generation, bool(past.unchecked)
             )
 
         try:

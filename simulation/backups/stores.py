@@ -123,7 +123,11 @@ class MemorySpool:
     def load(self) -> list[Spooled]:
         """See `Spool.load`."""
         files = (self._files[each] for each in sorted(self._files))
-        return [Spooled(header, len(content)) for header, content in files]
+        found: list[Spooled] = []
+        for header, content in files:
+            is_same = bool(found) and found[-1].header.keys == header.keys
+            found.append(Spooled(header, len(content), has_new_keys=not is_same))
+        return found
 
     def add(self, header: Header, content: bytes) -> Spooled:
         """See `Spool.add`."""

@@ -33,7 +33,8 @@ class Life:
     :ivar past: all that led to its state, also in the clusters that it comes from.
     :ivar reached: the first of those moments for each revision.
     :ivar told_ttls: when etcd was asked for a lease, which one, and its answer.
-    :ivar fits_store: whether its folder had nothing but its own past when it began.
+    :ivar fits_store: whether its folder had nothing but its own past, from its own
+        address, when it began.
     :ivar wrote_at: when it first wrote to the store.
     """
 
@@ -41,6 +42,7 @@ class Life:
     name: str
     cluster_id: ClusterID
     past: list[Moment]
+    address: str = "n1:2380"
     reached: dict[int, Moment] = field(factory=dict, init=False)
     told_ttls: list[tuple[float, int, int]] = field(factory=list, init=False)
     born_at: float = field(init=False)

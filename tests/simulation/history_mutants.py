@@ -78,7 +78,7 @@ MUTANTS = (
     ),
     _mutant(
         "a change of users is not noticed",
-        ("users unsaved", "users", 0),
+        ("users unsaved", "users", 3),
         (_UNLOGGED, "auth.revision > 1 and auth != self._saved_auth", "False"),
     ),
     _mutant(
@@ -114,6 +114,11 @@ MUTANTS = (
         ("undo.sources", "if not continues(", "if False and not continues("),
     ),
     _mutant(
+        "a clone at another address stays in its original's folder",
+        ("listed but refused", "clone", 27),
+        (_HISTORIES, "or self._is_elsewhere(beat)", ""),
+    ),
+    _mutant(
         "a bump is a mere gap",
         ("mixed histories", "by hand", 17),
         (_HISTORIES, " <= self.raft_index - raft_index", ""),
@@ -128,7 +133,7 @@ MUTANTS = (
     # -- the wrong key
     _mutant(
         "the log keeps its data key",
-        ("wrong key", "key", 0),
+        ("wrong key", "key", 3),
         (_RECORDING, "keys.identity != self._made_for or ", ""),
     ),
     _mutant(

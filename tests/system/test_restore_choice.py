@@ -134,12 +134,19 @@ class OtherHistoryTests(ChoiceCase):
         command(node, "snapshot", "prune", "--yes", code=1)
 
     def test_clone_of_idle(self) -> None:
-        """It has the same revision, and yet the two do not share a folder for long."""
+        """It is not behind, and yet its writes stay out of the original's backups."""
         self.begin(newest())
+        self.stored(self.write({b"/k/a": b"real"}), self.node)
         clone = self.clone_of(self.image())
+        clone.ctl("put", "/k/a", "cloned")
         for each in (self.node, clone):
             await_code(each, "E2D-H26")
         command(self.node, "snapshot", "verify", code=1)
+        path = Path(self.mktemp()).absolute()
+        command(self.node, "snapshot", "fetch", "--generation=1", f"--output={path}")
+        self.assertIn(b"real", path.read_bytes())
+        self.assertNotIn(b"cloned", path.read_bytes())
+        self.assertNotIn("Backups continue as generation", self.node.log())
 
     def test_rollback_then_loss(self) -> None:
         """Only the claim is left of the rollback, which is not undone unasked."""
@@ -249,6 +256,19 @@ class KeyTests(ChoiceCase):
         self.recover(self.node)
         self.assertEqual(self.content(b"/k/"), numbered(5))
 
+    def test_history(self) -> None:
+        """It has the changes that the new one opens, and says that it lacks others."""
+        self.begin(newest(), snapshot=self.passphrase())
+        self.stored(self.write({b"/k/before": b"x"}), self.node)
+        self.phrase.write_text("the second one\n")
+        command(self.node, "snapshot", "save")
+        self.stored(self.write({b"/k/after": b"x"}), self.node)
+        self.stored(last := self.gateway.put("other", "x"), self.node)
+        self.node.ctl("compact", str(last))
+        told = self.keys("history", "--prefix=/k/")
+        self.assertIn("/k/after", told.out)
+        self.assertIn("some backups were not read", told.err)
+
     def test_together(self) -> None:
         """An undo, a rollback and a total loss, on three nodes with TLS and users."""
         etcd = newest()
@@ -275,7 +295,9 @@ class KeyTests(ChoiceCase):
         self.with_users(first, "user delete ann")
         old = Path(self.mktemp()).absolute()
         old.write_text("the first one\n")
-        command(first, "snapshot", "rekey", f"--key={old}")
+        self.assertIn(
+            "changing", command(first, "snapshot", "rekey", f"--key={old}").err
+        )
         self.keys("restore", key, f"--time={moment}", "--yes")
         cluster.check(*nodes)
         done = command(first, "snapshot", "restore", f"--time={moment}", "--yes")

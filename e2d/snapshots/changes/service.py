@@ -19,6 +19,9 @@ Note [Other keys]
 The key files are read for each segment, after its mark. So a snapshot with new keys
 never needs a segment with the old ones. Segments with new keys stay in the spool until
 there is such a snapshot. So at each moment, one set of keys opens the newest state.
+
+That holds for one writer. The one before may go on for some seconds with its old keys,
+so `e2d.snapshots.unlogged` also tries the keys on the log behind that snapshot.
 """
 
 from __future__ import annotations
@@ -315,7 +318,7 @@ class ChangeLogService(Service):
             return False
         if start.hash is None and not await self._reach(folder, start):
             return False
-        if not segment.has_new_keys or await self._taker.unlogged.look():
+        if not segment.has_new_keys or await self._taker.unlogged.look(folder):
             return True
         # See Note [Other keys].
         if self._writing is not None:

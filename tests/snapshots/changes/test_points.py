@@ -7,17 +7,22 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
+from e2d.archive.histories import Histories
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase
 from e2d.archive.refusals import Refusal
 from e2d.archive.retention import KEPT_SPANS, RetentionPolicy
+from e2d.interfaces import EtcdUnavailable
 from e2d.model import RestoreClaim, SnapshotSource
 from e2d.model.changes import Changes
 from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.listing import catalogue_in
 from e2d.snapshots.maintenance import Pruner
 from tests.cluster.restores import PROPOSAL
 from tests.snapshots.changes.logged import result
@@ -167,6 +172,43 @@ class GenerationTests(PointCase):
             (self.log.survey().newest, self.log.survey().rivals), (None, (1, 2))
         )
 
+    def test_kept_beside_clone(self) -> None:
+        """After a restore, neither of two rivals is taken for the cluster's past."""
+        self.next_generation()
+        moment = self.saving.wall_clock()
+        self.log.write(30)
+        name = heartbeat_path(self.first)
+        beat = decode_heartbeat(self.store.content[name], self.first, ())
+        beat = evolve(beat, beat="x", written_at=self.saving.wall_clock())
+        self.store.content[name] = encode_heartbeat(beat, None)
+        self.next_generation()
+        self.store.content[f"{OURS}/000003.json"] = b"{}"
+        self.assertEqual(self.chosen(None).base.folder.generation, 3)
+        self.assertRaisesRegex(Refusal, "at that time", self.chosen, moment)
+        contents = contents_of(self.store, result(catalogue_in(self.store)))
+        *_, own = result(answer(Histories(contents).lines))
+        self.assertEqual({each.folder.generation for each in own}, {3})
+
+    def test_other_address(self) -> None:
+        """The only voter may be a copy there, although it is not behind the store."""
+        generations, found = self.saving.taker.generations, []
+        with capturedLogs() as events:
+            for address in ("here:2380", "here:2380", "there:2380", "there:2380"):
+                generations.checked, generations.address = None, address
+                result(self.saving.heartbeats.beat())
+                found.append(generations.checked.generation)
+        self.assertEqual(found, [1, 1, 2, 2])
+        self.assertIn("as generation 2", "".join(map(formatEvent, events)))
+
+    def test_far_ahead(self) -> None:
+        """A watch from so far back would hold up etcd, and may never end."""
+        self.log.kill(0)
+        self.log.history.store.revision += 2_000_000
+        self.saving.etcd.skipped += 2_000_000
+        self.log.history.changes = lambda *_: Deferred()
+        taker = evolve(self.saving.taker, changes=self.log.history)
+        self.assertEqual(result(taker.observe()).folder, self.first)
+
     def test_parent_writes_on(self) -> None:
         """Its log shows that before its next heartbeat does."""
         self.next_generation()
@@ -257,6 +299,18 @@ class RollbackTests(PointCase):
         self.assertEqual((before.generation, again.revision), (1, self.revision - 2))
         self.assertIsNone(self.log.survey().newest)
 
+    def test_withdrawn_keeps_spool(self) -> None:
+        """A former writer still uploads what it has recorded."""
+        self.log.write(3)
+        self.claim(self.revision, withdrawn=True)
+        self.store.refusal = AWAY
+        self.log.write(5)
+        self.log.writers = set()
+        self.saving.pass_seconds(3)
+        self.store.refusal = None
+        self.saving.pass_seconds(5)
+        self.assertEqual(self.log.restorable(), self.revision)
+
     def test_no_rollback(self) -> None:
         """A restore of the newest state needs no question, nor a withdrawn one."""
         self.log.write(5)
@@ -310,6 +364,46 @@ class KeyTests(PointCase):
         self.change(
             phrase("old"), phrase("new"), lambda: (self.log.write(3), self.restart())
         )
+
+    def test_restart_without_etcd(self) -> None:
+        """Then the store tells which keys the last snapshot has."""
+
+        class Down:
+            async def status(self):
+                raise EtcdUnavailable("n1", "it is down")
+
+        self.log.keys = self.saving.keys = sealing(b"a")
+        self.log.write(5)
+        before = self.revision
+        self.log.keys = self.saving.keys = sealing(b"b")
+        self.store.refused["upload"] = AWAY
+        self.log.write(5)
+        self.saving.appointed, self.log.writers = False, set()
+        self.saving.taker = evolve(self.saving.taker, client=Down())
+        self.restart()
+        self.saving.pass_seconds(3)
+        self.assertEqual(self.newest(sealing(b"a")), before)
+
+    def test_writers_overlap(self) -> None:
+        """The one with the old keys goes on behind the other's first snapshot."""
+        old, new = sealing(b"a"), sealing(b"b")
+        self.log.keys = self.saving.keys = old
+        self.log.write(130)
+        self.log.nodes[0]._recorder._keys = lambda: old
+        self.log.nodes[0]._taker = evolve(self.saving.taker, keys=lambda: old)
+        self.log.keys = self.saving.keys = new
+        self.saving.pass_seconds(0.3)
+        self.log.writers = {0, 1}
+        self.log.start(1)
+        for _ in range(40):
+            self.saving.put()
+            self.saving.pass_seconds(0.1)
+        self.log.writers = {1}
+        self.log.write(5)
+        self.assertEqual(self.newest(new), self.revision)
+        taken = self.saving.etcd.sent
+        self.log.write(130)
+        self.assertEqual(self.saving.etcd.sent, taken)
 
     def test_writer_without_the_duty(self) -> None:
         """It takes the snapshot that its segments wait for."""
