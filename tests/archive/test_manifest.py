@@ -223,6 +223,7 @@ WITH_RAFT = evolve(
     recorded_at=40,
     auth_was_on=4,
     follows={str(FOLDER): ["0badf00d", 47]},
+    address="10.0.0.1:2380",
 )
 
 
