@@ -8,6 +8,7 @@ from e2d.cluster.etcd_keys import (
     CHANGE,
     JOINING,
     LINEAGE,
+    PUT_BACK,
     RESTORED,
     SIZE,
     VOLATILE,
@@ -15,6 +16,7 @@ from e2d.cluster.etcd_keys import (
     VOLATILE_MARKER,
     SizeInForce,
     encode_lineage,
+    encode_put_back,
     encode_restored,
     encode_size,
 )
@@ -49,6 +51,7 @@ async def mark_restored(
             Delete(VOLATILE_MARKER + b"\0", VOLATILE_END),
             Put(VOLATILE_MARKER, f"{now_at:%Y-%m-%dT%H:%M:%SZ}".encode()),
             Put(LINEAGE, encode_lineage(proposal.lineage, proposal.generation)),
+            Put(PUT_BACK, encode_put_back(proposal.cluster_id, proposal.lineage)),
             Put(SIZE, encode_size(size)),
             Put(RESTORED, restored),
             Delete(CHANGE),

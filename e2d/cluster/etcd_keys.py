@@ -187,7 +187,7 @@ class ClusterKeys:
     All keys of e2d in etcd, at one moment.
 
     :param generation: how many clusters this lineage has had, this one included.
-    :param overruled: the lineage and generation in etcd, if those above are the disk's.
+    :param overruled: the lineage and generation in etcd, if the key is to be rewritten.
     :param put_back: the value of `PUT_BACK`.
     :param restored: the cluster whose volatile keys were last cleared; None if none.
     :param size: None if nobody has written it yet.

@@ -98,6 +98,7 @@ class Observation:
     :param ring_problem: why this node does not gossip although it should, one line.
     :param bootstrap_record: this node's bootstrap record; None if it cannot be read.
     :param lineage: the lineage of this disk's cluster, as recorded on the disk.
+    :param generation: likewise; None if the disk has no record of it.
     :param data_at_start: the data that etcd was last started on, as it was then. If
         there was none: the member that etcd writes, as far as its log says.
     :param published_in_snapshot: whether etcd has installed a snapshot that has its own
@@ -170,6 +171,7 @@ class Observation:
     ring_problem: str | None = None
     bootstrap_record: BootstrapRecord | None = None
     lineage: str | None = None
+    generation: int | None = None
     data_at_start: HoldsMember | None = None
     published_in_snapshot: bool | None = None
     voter_list: VoterList | None = None

@@ -4,10 +4,26 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from e2d.archive.names import ClusterFolder
-from e2d.cluster.etcd_keys import ClusterKeys, continues, encode_put_back
+from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.cluster.etcd_keys import PREFIX, ClusterKeys, continues, encode_put_back
 from e2d.cluster.restarts.record import read_restart
-from e2d.model import RestoreProposal
+from e2d.model import ClusterID, RestoreProposal
+
+
+def first_identity(
+    keys: ClusterKeys, cluster_id: ClusterID, lineage: str | None
+) -> ClusterFolder | None:
+    """
+    The identity of a disk that has none on record; None to believe the key.
+
+    :param lineage: with which the member was bootstrapped, or has joined.
+    """
+    last = keys.snapshot and SnapshotName.parse(keys.snapshot.name)
+    if last and last.folder.cluster_id == cluster_id:
+        return last.folder
+    if lineage is None or keys.lineage in {None, lineage}:
+        return None
+    return ClusterFolder(lineage=lineage, generation=1, cluster_id=cluster_id)
 
 
 def believed_keys(
@@ -15,9 +31,11 @@ def believed_keys(
 ) -> ClusterKeys:
     """The keys, with the disk's identity in place of one that does not continue it."""
     found = (keys.lineage, keys.generation)
-    if continues((own.lineage, own.generation), found):
-        return keys
     from_a_disk = keys.put_back == encode_put_back(own.cluster_id, keys.lineage)
+    if continues((own.lineage, own.generation), found):
+        # Without the mark, a single disk with another lineage would convert all.
+        is_marked = from_a_disk or PREFIX in keys.undecodable
+        return keys if is_marked else evolve(keys, overruled=found)
     if from_a_disk and keys.lineage not in {None, own.lineage}:
         return keys  # the disks disagree, and another one came first
     return evolve(

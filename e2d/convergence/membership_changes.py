@@ -180,7 +180,7 @@ class MembershipChanger:
         new = SizeInForce(size=step.size, configured=step.configured)
         then = [Put(SIZE, encode_size(new))]
         if await self._client.get(LINEAGE) is None:
-            then.append(Put(LINEAGE, encode_lineage(step.lineage)))
+            then += await self._lineage_puts(step.lineage, 1)
         found = await self._client.get(SIZE)
         if found is not None and read_size(found.value) == new:
             return  # written by another node, or by this one and the answer was lost
@@ -195,12 +195,13 @@ class MembershipChanger:
         keys = read_keys([(LINEAGE, found.value)] if found else [])
         if (keys.lineage, keys.generation) != step.before:
             return
-        then = [Put(LINEAGE, encode_lineage(step.lineage, step.generation))]
-        if keys.lineage not in {None, step.lineage}:
-            cluster_id = (await self._client.status()).cluster_id
-            then.append(Put(PUT_BACK, encode_put_back(cluster_id, step.lineage)))
+        then = await self._lineage_puts(step.lineage, step.generation)
         as_read = key_equal(LINEAGE, found.value) if found else key_absent(LINEAGE)
         await self._client.transact([as_read], then, [])
+
+    async def _lineage_puts(self, lineage: str, generation: int) -> list[Put]:
+        mark = encode_put_back((await self._client.status()).cluster_id, lineage)
+        return [Put(LINEAGE, encode_lineage(lineage, generation)), Put(PUT_BACK, mark)]
 
     async def forget(self, step: ForgetMembers) -> None:
         """

@@ -44,7 +44,7 @@ from e2d.cluster.restarts.reported import ReportedRecord
 from e2d.cluster.restarts.rules import restart_reasons
 from e2d.cluster.situation import Membership, Situation
 from e2d.convergence.etcd_queries import Answers, EtcdQueries
-from e2d.convergence.identity import believed_keys
+from e2d.convergence.identity import believed_keys, first_identity
 from e2d.interfaces import (
     DataDirectoryError,
     IEtcdDataDirectory,
@@ -219,6 +219,7 @@ class Observer:
             ring_problem=None if ring is None else ring.problem,
             bootstrap_record=bootstrap_record,
             lineage=await self._lineage(),
+            generation=self._identity.generation if self._identity else None,
             data_at_start=self._data_at_start,
             published_in_snapshot=await self._published_in_snapshot(child),
             voter_list=self._own_voters.update(
@@ -289,6 +290,8 @@ class Observer:
             return answers
         known = (self._identity or await self._directory.identity(), record.committed)
         own = next((e for e in known if e and e.cluster_id == member.cluster_id), None)
+        if keys is not None and not any(known):
+            own = first_identity(keys, member.cluster_id, await self._lineage())
         if keys is not None and own is not None:
             keys = believed_keys(keys, own)
         source = keys if keys is not None and keys.lineage else own

@@ -16,6 +16,7 @@ from e2d.cluster import etcd_keys as keys
 from e2d.cluster.etcd_keys import LINEAGE, encode_lineage
 from e2d.cluster.peers import own_lineage
 from e2d.cluster.restarts.record import RESTART, RestartRecord, encode_restart
+from e2d.convergence.identity import first_identity
 from e2d.interfaces import IEtcdClient, Put
 from e2d.model import ClusterID, MemberID, NodeID, Pause
 from simulation.recovery.run import RecoveryRun
@@ -175,6 +176,35 @@ def disks_disagree(run: RecoveryRun) -> None:
     cluster.expect_kept()
 
 
+def one_wrong_disk(run: RecoveryRun) -> None:
+    """It converts nobody, also if an older e2d has written the key."""
+    cluster = Damaged.restored(run)
+    for host in run.hosts[:2]:
+        run.simulation.kill(host)
+        host.machine.mount.disk.identity = evolve(cluster.own, lineage=OTHER)
+        run.switch_on([host])
+        cluster.expect_kept()
+        cluster.done(cluster.client.delete(keys.PUT_BACK, keys.PUT_BACK + b"\0"))
+        run.simulation.run(10.0)
+
+
+def upgraded_beside_wrong_key(run: RecoveryRun) -> None:
+    """The only e2d that runs has no record yet, and finds another lineage."""
+    host = run.form()[-1]
+    assert run.store is not None
+    cluster = Damaged(run, run.store.backups()[-1].folder)
+    for damage in (lambda: None, cluster.delete_all):
+        for each in run.hosts:
+            run.simulation.kill(each)
+        host.machine.mount.disk.identity = None
+        damage()
+        cluster.put(LINEAGE, encode_lineage(OTHER))
+        run.switch_on([host])
+        run.simulation.run(20.0)
+        run.switch_on(each for each in run.hosts if each is not host)
+        cluster.expect_kept()
+
+
 def mirrored(run: RecoveryRun) -> None:
     """All keys get the values of another cluster."""
     cluster = Damaged.restored(run)
@@ -245,6 +275,27 @@ class IdentityTests(SynchronousTestCase):
         """See `disks_disagree`."""
         self.holds(disks_disagree)
 
+    def test_one_wrong_disk(self) -> None:
+        """See `one_wrong_disk`."""
+        self.holds(one_wrong_disk)
+
+    def test_upgraded_beside_wrong_key(self) -> None:
+        """See `upgraded_beside_wrong_key`."""
+        self.holds(upgraded_beside_wrong_key)
+
+    def test_upgrade_keeps_the_folder(self) -> None:
+        """Backups stay where an older e2d wrote them, whatever the bootstrap said."""
+        own = ClusterFolder(lineage=OTHER, generation=2, cluster_id=ClusterID(1))
+        last = keys.LastSnapshot(
+            name=f"{own}/{7:020d}-20260101T115500Z-0badf00d",
+            revision=7,
+            taken_at=datetime(2026, 1, 1, tzinfo=UTC),
+            stored_bytes=1,
+            state="x",
+        )
+        found = keys.ClusterKeys(lineage=OTHER, generation=2, snapshot=last)
+        self.assertEqual(first_identity(found, own.cluster_id, "a" * 16), own)
+
     @long
     def test_crowded(self) -> None:
         """See `crowded`."""
@@ -280,5 +331,7 @@ class IdentityMutantTests(SynchronousTestCase):
 
     def test_nobody_gives_way(self) -> None:
         """Nodes whose disks disagree overwrite each other for ever."""
-        old = "keys.lineage not in {None, step.lineage}"
-        self.caught(disks_disagree, "convergence.membership_changes", old, "False")
+        old = "believed_keys(keys, own)"
+        unmarked = "believed_keys(evolve(keys, put_back=None), own)"
+        new = f"{old} if keys.lineage == own.lineage else {unmarked}"
+        self.caught(disks_disagree, "convergence.observe", old, new)
