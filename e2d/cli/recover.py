@@ -91,7 +91,8 @@ def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "--now",
         is_flag=True,
         help="Treat all unreachable voters as gone, and do not first watch the old"
-        " cluster's heartbeat, unless it has written one since the quorum was lost.",
+        " cluster's heartbeat, unless it has written to the store since the quorum was"
+        " lost.",
     )
     @click.option("--dry-run", is_flag=True, help="Only show what would be lost.")
     @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")

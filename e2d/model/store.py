@@ -55,7 +55,7 @@ class StoredCluster:
     :param written_after: when the store was last asked and still had the heartbeat
         before this one; None if that was not seen, or the store has failed since.
     :param last_write_at: the latest time at which its keys can have changed, by its own
-        clock and only for messages; None if it is not known.
+        clock, so it never permits anything; None if it is not known.
     """
 
     lineage: str

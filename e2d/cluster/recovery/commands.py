@@ -20,9 +20,9 @@ from e2d.cluster.recovery.fencing import (
     unaccounted,
     unproved,
 )
-from e2d.cluster.recovery.generations import generation_of
+from e2d.cluster.recovery.generations import generation_of, may_be_alive
 from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_stop
-from e2d.cluster.recovery.orders import new_order, unusable_backup
+from e2d.cluster.recovery.orders import new_order, other_history, unusable_backup
 from e2d.cluster.recovery.promises import CAN_PROMISE
 from e2d.cluster.recovery.two_clusters import other_cluster, other_generation
 from e2d.cluster.situation import Situation
@@ -364,13 +364,15 @@ def _of_order(
             return refusal
         order = evolve(order, now=True)  # all was checked: no store holds it up now
     ordered = _with(situation, order)
+    if why := other_history(ordered):
+        return Refusal(why)
     return RecoveryPreview(
         record=ordered.recovery.record,
         action=order.kind.value,
         lines=(
             *_what_is_lost(ordered, order),
             *_last_failure(situation, order),
-            *_who_is_fenced(ordered),
+            *_who_is_fenced(ordered, order),
         ),
         unnamed=unaccounted(fences(ordered)),
         replaces=ordered.recovery.to_replace,
@@ -410,6 +412,7 @@ def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator
     if backup is not None:
         source, nor = describe_source(situation, backup), " and that the backup lacks"
         yield f"If the backup is newer, it is restored instead: {source}."
+        yield "Users, roles and authentication then go back to that snapshot."
     elif stored is not None:
         why = unusable_backup(view, stored.backup_revision)
         yield f"WARNING: nothing is restored if {why}"
@@ -464,7 +467,7 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
         yield f"Will be given up, with the writes that only it has: {clone}."
 
 
-def _who_is_fenced(situation: Situation) -> Iterator[str]:
+def _who_is_fenced(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     view, found = situation.recovery, fences(situation)
     size = situation.policy.required_size
     yield (
@@ -487,6 +490,8 @@ def _who_is_fenced(situation: Situation) -> Iterator[str]:
     elif seconds := round(seconds_to_watch(situation, found) or 0):
         lives = "The old cluster may still be running, so even with --now, "
         yield (
-            f"{lives if view.order and view.order.now else ''}e2d first watches the old"
+            f"{lives if order.now else ''}e2d first watches the old"
             f" cluster's heartbeat in the snapshot store for {duration_text(seconds)}."
         )
+    elif seconds_to_watch(_with(situation, evolve(order, now=False)), found):
+        yield may_be_alive(situation)

@@ -51,6 +51,7 @@ HURRIED_INTERVALS = 1.5
 
 _FIRST_HEARTBEAT_SECONDS = 60.0
 _ANSWER_SECONDS = 10.0
+_LAST_SEGMENT_SECONDS = 5.0
 
 
 class Account(Enum):
@@ -374,7 +375,7 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
         interval = each.interval or policy.snapshot_interval
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known
-        if each.moved and suspect and hurried and _outlives_quorum(situation, each):
+        if suspect and hurried and _outlives_quorum(situation, each):
             yield HURRIED_INTERVALS * interval - each.still_for - max(0.0, store_down)
         elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
             yield WATCHED_INTERVALS * interval - each.still_for
@@ -385,10 +386,15 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
 
 
 def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:
-    """Whether a heartbeat has moved since the quorum was lost, or is a rival's."""
+    """Whether a cluster has written since the quorum was lost, or a rival at all."""
     view, since = situation.recovery, situation.observation.since.get(QuorumUnheard())
     if since is None or (view.held and not view.holders(stored.cluster_id)):
-        return True
+        return stored.moved
+    if stored.last_write_at is not None:  # a clock that is ahead only causes a wait
+        seen = situation.observation
+        age = (seen.now_at - stored.last_write_at).total_seconds()
+        if seen.now - age > since + _LAST_SEGMENT_SECONDS:
+            return True
     return stored.written_after is not None and stored.written_after >= since
 
 

@@ -73,3 +73,16 @@ def stored_generation(situation: Situation, stored: StoredCluster) -> Generation
         revision=stored.revision,
         idle_seconds=(now_at - written_at).total_seconds() if written_at else None,
     )
+
+
+def may_be_alive(situation: Situation) -> str:
+    """The warning for a restore that does not wait for the next heartbeat."""
+    view = situation.recovery
+    ages = [view.store.watched_for, *(each.still_for for each in view.stored)]
+    idle = (stored_generation(situation, each).idle_seconds for each in view.stored)
+    silence = duration_text(max(0.0, min([*ages, *filter(None, idle)])))
+    return (
+        "WARNING: the old cluster may still be running, cut off from this node. e2d has"
+        f" seen no sign of life in the snapshot store for only {silence}, and --now"
+        " does not wait for the next one. Check that its machines are off."
+    )

@@ -161,6 +161,8 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     stored, backup = view.competing_backup
     if not (order and last and stored) or (backup and backup == order.snapshot):
         return None
+    if why := other_history(situation):
+        return give_up(situation, order, why)
     saved = stored.backup_revision
     if saved <= revision and (order.snapshot or last.term >= stored.raft_term):
         return None
@@ -174,6 +176,24 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         return give_up(situation, order, or_keep(view, why))
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
     return _record(situation, newer, f"use {backup.title}: the survivors are behind it")
+
+
+def other_history(situation: Situation) -> str | None:
+    """Why this node's data cannot be compared with the backup, and what to do."""
+    view, found = situation.recovery, situation.recovery.competing
+    if not found or view.local.holds != found[0].cluster_id:
+        return None
+    own = situation.observation.generation or found[0].generation
+    has_rival = any(each.generation in view.store.rivals for each in found[:-1])
+    if own == found[-1].generation and not has_rival:
+        return None
+    ways = "".join(
+        f"; for generation {each.generation} (revision {each.backup_revision}), run"
+        f" e2d snapshot restore --generation {each.generation} -c CONFIG"
+        for each in found[-2:]
+    )
+    why = "a backup is of another generation than the survivors, so either may be newer"
+    return or_keep(view, f"{why} (see e2d snapshot list){ways}")
 
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:

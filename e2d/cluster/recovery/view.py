@@ -308,15 +308,17 @@ class RecoveryView:
         return tuple(c for c in self.store.clusters if c.lineage == self.lineage)
 
     @property
-    def competing_backup(self) -> tuple[StoredCluster | None, SnapshotSource | None]:
-        """The cluster of an order for survivors, and its backup if that is usable."""
-        order, newest = self.order, self.store.newest
+    def competing(self) -> list[StoredCluster]:
+        """The backups with the cluster ID of an order for survivors, oldest first."""
+        order = self.order
         wanted = None if order is None or order.chosen else order.cluster_id
-        own = [c for c in self.stored if c.cluster_id == wanted and c.backup_revision]
-        # Earlier generations with this ID are another history, unless they went on.
-        own = own if self.store.rivals else own[-1:]
-        stored = max(own, key=lambda each: each.backup_revision, default=None)
-        if newest and own and stored is own[-1] and newest.cluster_id == wanted:
+        return [c for c in self.stored if c.cluster_id == wanted and c.backup_revision]
+
+    @property
+    def competing_backup(self) -> tuple[StoredCluster | None, SnapshotSource | None]:
+        """The last of those, and its backup if that is usable."""
+        stored, newest = next(reversed(self.competing), None), self.store.newest
+        if stored and newest and newest.cluster_id == stored.cluster_id:
             return stored, newest.source
         return stored, None
 

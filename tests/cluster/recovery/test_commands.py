@@ -225,6 +225,7 @@ class NewerBackupTests(SynchronousTestCase):
             return " ".join(typed(survivor(answer), gone=self.GONE, **command).lines)
 
         self.assertRegex(said(store(1, 2, 3)), "instead: snapshot 0badf00d")
+        self.assertIn("Users, roles and authentication", said(store(1, 2, 3)))
         self.assertRegex(said(self.DAMAGED), "WARNING.* --keep n1 --gone n2,n3")
         self.assertNotIn("0badf00d", said(store(1, 2, 3), keep="n1"))
 
@@ -285,12 +286,59 @@ class NewerBackupTests(SynchronousTestCase):
         self.assertRegex(problem, "restore --gone n2,n3 -c CONFIG;.* --keep n1 --gone")
 
 
+class OtherGenerationTests(SynchronousTestCase):
+    """Generations 1 and 2 have the survivor's cluster ID. It is at revision 50."""
+
+    ASKS = (
+        "restore --now --generation 1 -c CONFIG;.* --now --generation 2 -c CONFIG;"
+        ".* e2d recover --keep n1 --now$"
+    )
+
+    def both(self, saved=7, **more):
+        """The store, in which generation 2 has a later term."""
+        answer = store(1, 2, 3, revision=saved, backup_revision=saved, raft_term=3)
+        later = evolve(answer.clusters[0], generation=2)
+        return evolve(answer, clusters=(*store(1, 2, 3).clusters, later), **more)
+
+    def decided(self, answer, generation, **command):
+        """The record of a restorer that sees the store only after the command."""
+        seen = stopped(ordered(survivor(store(1, 2, 3)), now=True, **command))
+        seen = evolve(seen, store=answer, generation=generation)
+        return step(built(seen, evolve(DATA, revision=50)), POLICY).record
+
+    def test_refused(self):
+        """The command stops nothing, and names each choice."""
+        seen = evolve(survivor(self.both()), generation=1)
+        self.assertRegex(typed(seen, now=True).reason, self.ASKS)
+
+    def test_not_compared(self):
+        """Neither the term nor the revision of another generation counts."""
+        self.assertRegex(self.decided(self.both(7), 1).order.problem, self.ASKS)
+        self.assertRegex(self.decided(self.both(60), 1).order.problem, self.ASKS)
+        self.assertRegex(self.decided(self.both(60), 3).order.problem, self.ASKS)
+
+    def test_not_sure(self):
+        """The disk has no record, or the earlier generation has gone on."""
+        self.assertRegex(self.decided(self.both(), None).order.problem, self.ASKS)
+        rivals = self.both(rivals=(1, 2), newest=None)
+        self.assertRegex(self.decided(rivals, 2).order.problem, self.ASKS)
+
+    def test_own_past(self):
+        """An earlier generation that has ended is no obstacle."""
+        self.assertEqual(self.decided(self.both(60), 2).order.snapshot, SOURCE)
+
+    def test_keep(self):
+        """The advised command takes the survivor."""
+        (proposal,) = self.decided(self.both(60), 1, keep="n1").promises
+        self.assertEqual(proposal.source.last_entry.term, 2)
+
+
 class HurryTests(SynchronousTestCase):
     """``--now``, a minute after the quorum was lost."""
 
-    def preview(self, *voters, written_after):
+    def preview(self, *voters, written_after=None, **more):
         """Its last line."""
-        answer = store(*voters, moved=True, written_after=written_after)
+        answer = store(*voters, moved=True, written_after=written_after, **more)
         seen = with_empty(survivor(answer), 2)
         return typed(lasting(seen, 60.0, POLICY), now=True).lines[-1]
 
@@ -302,3 +350,16 @@ class HurryTests(SynchronousTestCase):
         """A later one does, and the preview says so."""
         line = self.preview(1, 4, written_after=NOW - 59.0)
         self.assertRegex(line, "even with --now.* 1 m 30 s")
+
+    def test_may_be_alive(self):
+        """The preview says how short the silence is, unless it is long enough."""
+        line = self.preview(1, 4, 5, still_for=70.0)
+        self.assertRegex(line, "^WARNING: .* may still be running.* only 1 m 10 s")
+        self.assertNotIn("WARNING", self.preview(1, 4, 5, still_for=180.0))
+
+    def test_logged_since(self):
+        """A change that was stored since the loss is a sign of life, too."""
+        since, before = (NOON - timedelta(seconds=each) for each in (40, 61))
+        self.assertIn("even with --now", self.preview(1, 4, 5, last_write_at=since))
+        line = self.preview(1, 4, 5, still_for=70.0, last_write_at=before)
+        self.assertIn("only 1 m 1 s", line)
