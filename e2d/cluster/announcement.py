@@ -189,6 +189,7 @@ def own_state(
         voter_list=_voter_list_to_report(situation, data, before),
         recovery=situation.recovery.report,
         follows_restarts=True,
+        knows_clones=True,
         trust=None if observation.ca_file is None else observation.ca_file.report,
         instance_id=observation.instances.own_id,
         maintenance=own_report(situation),

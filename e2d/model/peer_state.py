@@ -91,7 +91,7 @@ class LossCost:
     :param restore_seconds: about how long the restore would take, with its waits.
     :param restore_elsewhere_seconds: the same if the new machines have other addresses.
     :param unrestorable: why the configured keys do not open the newest backup.
-    :param no_promise: what would happen instead, and why; there are no figures then.
+    :param no_promise: why there would be no automatic restore of the newest state.
     """
 
     loss_seconds: float | None = None
@@ -166,6 +166,7 @@ class PeerState:
     :param maintenance: its quota, and whether it can defragment; None: an older e2d.
     :param change_log: None: an older e2d, or the change log is switched off.
     :param summary: for the status of the others; None: an older e2d.
+    :param knows_clones: whether its e2d follows ``recover --keep`` beside a clone.
     """
 
     data: DataKind | None
@@ -188,6 +189,7 @@ class PeerState:
     maintenance: MaintenanceReport | None = None
     change_log: ChangeLogState | None = None
     summary: NodeSummary | None = None
+    knows_clones: bool = False
 
 
 @frozen(kw_only=True)

@@ -87,6 +87,7 @@ class OwnStateTests(SynchronousTestCase):
             said(seen, policy=policy, invitation=offer),
             PeerState(
                 follows_restarts=True,
+                knows_clones=True,
                 data=DataKind.EMPTY,
                 member=None,
                 required_size=3,

@@ -12,7 +12,7 @@ from e2d.cluster.recovery.fencing import fences, seconds_to_watch
 from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
-from e2d.cluster.wording import duration_text
+from e2d.cluster.wording import duration_text, list_names
 from e2d.model import ClusterID, OrderKind, RecoveryOrder, StoreState, format_id
 
 
@@ -51,6 +51,13 @@ def keep_beside(
         return Refusal(
             f"{other} is not in this gossip ring, so it cannot be stopped from here."
             " Stop e2d on its nodes permanently, or run the command on one of them"
+        )
+    alive = (each for each in situation.peers if each.alive)
+    older = sorted(p.name for p in alive if not (p.state and p.state.knows_clones))
+    if older and rival == order.cluster_id:
+        return Refusal(
+            "an older e2d cannot tell this cluster from its clone, and would cancel the"
+            f" command: update e2d on {list_names(older)} first"
         )
     return evolve(order, replaces=(*order.replaces, rival))
 

@@ -155,6 +155,7 @@ def _optional_values(state: PeerState) -> Sequence[object]:
     values = [recovery, state.follows_restarts, trust, state.instance_id, maintenance]
     values.append(None if state.change_log is None else state.change_log.values())
     values.append(None if state.summary is None else state.summary.values())
+    values.append(state.knows_clones)
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
     return values
@@ -209,6 +210,7 @@ def read_peer_state(value: object) -> PeerState:
         maintenance=MaintenanceReport.from_values(next(iter(value[17:]), None)),
         change_log=ChangeLogState.from_values(next(iter(value[18:]), None)),
         summary=NodeSummary.from_values(next(iter(value[19:]), None)),
+        knows_clones=next(iter(value[20:]), None) is True,
     )
 
 

@@ -147,6 +147,12 @@ class ReadingTests(SynchronousTestCase):
         self.assertEqual(peer_state_values(state)[13:], [None, True])
         self.assertEqual(read_peer_state([*values(), None, True]), state)
 
+    def test_knows_clones(self) -> None:
+        """It comes after all that an older version reads."""
+        state = evolve(PEER_STATE, knows_clones=True)
+        self.assertEqual(peer_state_values(state)[20:], [True])
+        self.assertEqual(read_peer_state(peer_state_values(state)), state)
+
     def test_names_that_cannot_be_told(self) -> None:
         """A node that holds data is listed even if its name is not printable."""
         odd = evolve(
