@@ -116,6 +116,7 @@ class LossWindowTests(LogCase):
         if kind == WRITER_FIRST:
             writer = self.watched.arrivals[-1].node
             others = [each for each in nodes if each is not writer]
+            self.writer_died = time.perf_counter()
             os.kill(writer.running.pid, signal.SIGKILL)
             with meanwhile(lambda: self.sample(others, lags, promises), 0.2):
                 time.sleep(4.0)
@@ -163,10 +164,12 @@ class LossWindowTests(LogCase):
         self.assertLessEqual(max(too_low, default=0), 0)
         if kind == AT_ONCE:
             self.assertLessEqual(lost, MOST_LOST)
+        elif kind == WRITER_FIRST:
+            self.assertLessEqual(lost, MOST_LOST + killed - self.writer_died)
         return errors, following
 
     def test_total_losses(self) -> None:
-        """None loses more than any node has promised, or 1.5 s if all was well."""
+        """None loses more than any node has promised, or 1.5 s of a working log."""
         seed = int(os.environ.get("E2D_SEED") or Random().randrange(10**6))
         say(f"\nE2D_SEED={seed}")
         random, errors = Random(seed), []

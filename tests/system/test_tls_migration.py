@@ -128,10 +128,8 @@ class MigrationTests(MigrationTestCase):
         self.assertEqual(checked.code, 2, checked)
         self.assertIn("certs.migration: accept", checked.err)
         self.migrate(cluster, nodes)
-        self.assertEqual(
-            nodes[0].e2d("certs", "migration").out,
-            "n1  tls\nn2  tls\nn3  tls\nnext: nothing: all members require TLS\n",
-        )
+        done = "n1  tls\nn2  tls\nn3  tls\nnext: nothing: all members require TLS\n"
+        until("n1 has heard it", lambda: nodes[0].e2d("certs", "migration").out == done)
 
 
 @long
