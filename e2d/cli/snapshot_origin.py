@@ -20,7 +20,7 @@ from e2d.archive.manifest import Manifest
 from e2d.cli.undo_session import progress
 from e2d.cluster.wording import list_names
 from e2d.config.configuration import Configuration
-from e2d.interfaces import EtcdError, StoreError
+from e2d.interfaces import EtcdError, EtcdUnavailable, StoreError
 from e2d.model import SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher, find_manifest
 from e2d.status.text import format_time
@@ -134,7 +134,8 @@ async def describe_users(
             with open(f"{configuration.data_dir}/member/snap/db", "rb") as file:
                 now = _read_steady(file)
         except (EtcdError, OSError, BboltError) as error:
-            lines.append(f"Users and roles were not compared with today's: {error}")
+            why = "etcd is not serving" if isinstance(error, EtcdUnavailable) else error
+            lines.append(f"Users and roles were not compared with today's: {why}.")
         if auth is None or (now and (now.auth, folder) != (auth, backup.folder)):
             then = await _fetch(fetcher, backup)
             auth = then.auth

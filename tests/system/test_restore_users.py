@@ -116,6 +116,7 @@ class PreviewTests(RestoreTestCase):
         stored.write_bytes(b"The manifest is enough.")
         self.assertIn("same.\nAuthentication stays on.", self.preview(node, secured))
         lose(node)
+        self.assertIn("today's: etcd is not serving.\n", self.preview(node, secured))
         self.assertIn("Authentication will be on.", self.preview(node, secured))
         self.assertIn("will be OFF", self.preview(node, old[1]))
         (stored,) = self.store.glob(f"*/*/*{old[1]}.snap")
