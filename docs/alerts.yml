@@ -173,6 +173,16 @@ groups:
         annotations:
           summary: "The change log of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
           manual: runbook/E2D-W38
+      - alert: E2dBackupUnusable
+        # Remove this if the nodes have only public keys on purpose.
+        expr: >-
+          max by (job) (e2d_warning_code{code="E2D-W38"}) == 1
+          unless count by (job) (e2d_restore_estimate_seconds)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would not be restored after a total loss."
+          manual: runbook/E2D-W38
       - alert: E2dRestoreSlow
         # Set this to the time for which your service may be down. The estimate includes
         # e2d's own waits, which are three minutes for a single voter. New machines at

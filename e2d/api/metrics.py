@@ -165,7 +165,7 @@ def _child(report: Report) -> Iterator[Metric]:
 
 
 def _snapshots(report: Report) -> Iterator[Metric]:
-    own, last = report.snapshots, report.last_snapshot
+    own, last = report.snapshots, report.last_snapshot or report.recorded_snapshot
     if own is not None:
         yield CounterMetricFamily(
             "e2d_snapshots_total", "Snapshots that this node took.", value=own.taken

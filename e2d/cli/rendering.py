@@ -162,10 +162,11 @@ def _snapshots(status: Status) -> list[str]:
     ]
 
 
-def _total_loss(snapshots: Snapshots) -> list[str]:
-    if (phrases := loss_phrases(snapshots)) is None:
-        return [snapshots.no_promise] if snapshots.no_promise else []
-    return ["a total loss would cost {}; a restore would take {}".format(*phrases)]
+def _total_loss(snapshots: Snapshots) -> Iterator[str]:
+    if phrases := loss_phrases(snapshots):
+        yield "a total loss would cost {}; a restore would take {}".format(*phrases)
+    if snapshots.no_promise:
+        yield snapshots.no_promise
 
 
 def _changes(changes: ChangeLogReport | None) -> list[str]:

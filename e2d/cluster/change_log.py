@@ -10,19 +10,21 @@ and through an election. Two writers at once do no harm.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from attrs import evolve
 
+from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.restoring import CLAIM_SECONDS
-from e2d.cluster.recovery.two_clusters import other_cluster
+from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.snapshots import own_snapshot, should_take_snapshots, unsaved_for
-from e2d.model import GossipState, Serving
+from e2d.model import GossipState, Serving, StoreState
 from e2d.model.peer_state import LossCost
 
 RARE_INTERVAL = 3600.0
@@ -45,6 +47,10 @@ _RESTORE_BYTES_PER_SECOND = 60e6
 _RESTORE_REVISIONS_PER_SECOND = 50_000
 """A restore from a directory on two cores: see docs/benchmarks.rst."""
 
+LOGIN_SECONDS = 10.0
+"""A learner may refuse e2d for so long: Note [Login to a learner] in the client."""
+
+_NOT_RESTORED = "a total loss would not be restored automatically: "
 _NONE_YET = "this cluster has no snapshot yet"
 
 
@@ -127,24 +133,55 @@ def total_loss(
     if (unsaved := unsaved_for(seen)) >= 0:  # else this node's clock is behind
         bounds.append(unsaved + delay)
     loss = max(min(bounds), users_seconds or 0) if bounds else None
-    return _with_wait(evolve(cost, loss_seconds=loss), situation)
+    cost = evolve(cost, loss_seconds=loss)
+    if why := _store_problem(seen):  # it only cannot be read, so the loss is known
+        return evolve(cost, no_promise=f"{_NOT_RESTORED}{why}")
+    if not situation.policy.restores_snapshots:
+        cost = evolve(cost, no_promise=f"{_NOT_RESTORED}recovery.mode is manual")
+    return _with_wait(cost, situation)
+
+
+def backup_conditions(seen: Observation) -> Sequence[Condition]:
+    """That the store would restore nothing, although this cluster has a snapshot."""
+    return (BackupInDoubt(),) if own_snapshot(seen) and _store_problem(seen) else ()
+
+
+def lasting_doubt(seen: Observation) -> str | None:
+    """A warning of that, once a second look at the store has confirmed it."""
+    lasts = (seen.lasted(BackupInDoubt()) or 0.0) >= 2 * RESTING_SECONDS
+    return f"{_NOT_RESTORED}{_store_problem(seen)}" if lasts else None
+
+
+def _store_problem(seen: Observation) -> str | None:
+    store = seen.store
+    if store is not None and store.state is StoreState.UNCLEAR:
+        return f"cannot read the snapshot store: {store.words}"
+    return _doubt(seen)
+
+
+def _doubt(seen: Observation) -> str | None:
+    store, last = seen.store, own_snapshot(seen)
+    if store is None:
+        return None
+    if last is None or not (store.unlisted or store.state is StoreState.EMPTY):
+        return store.doubt
+    ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
+    if seen.now - store.asked_at > ended:
+        return None  # the store was listed before it had that snapshot
+    return store.doubt or "the snapshot store is empty"
 
 
 def _no_promise(situation: Situation, unrestorable: str | None) -> str | None:
-    seen, store = situation.observation, situation.recovery.store
-    last, doubt = own_snapshot(seen), store.doubt
-    if last is not None and store.unlisted is not None:
-        ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
-        if seen.now - store.asked_at > ended:
-            doubt = None  # the store was listed before it had that snapshot
-    if other_cluster(situation) is not None:
+    seen = situation.observation
+    last, doubt = own_snapshot(seen), _doubt(seen)
+    if other_generation(situation) is not None:
         doubt = "two clusters use the snapshot store"
     if last is None and seen.keys and seen.status and doubt is None:
         if seen.keys.snapshot is not None:
             return f"a total loss would cost all changes since the restore: {_NONE_YET}"
         doubt = _NONE_YET
     why = unrestorable or doubt
-    return why and f"a total loss would not be restored automatically: {why}"
+    return why and f"{_NOT_RESTORED}{why}"
 
 
 def expected_restore_seconds(database_bytes: int, revisions: int) -> float:
@@ -171,5 +208,7 @@ def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
     here = listening if seen.unreached_seeds else 0.0
     if situation.membership is None or len(situation.membership.voters) == 1:
         here = max(here, watch) + CLAIM_SECONDS
+    elif policy.logs_in and not policy.serves_at_once:
+        work += LOGIN_SECONDS
     moved = work + max(watch, listening, silence) + CLAIM_SECONDS
     return evolve(cost, restore_seconds=work + here, restore_elsewhere_seconds=moved)

@@ -79,6 +79,11 @@ class ProposerSilent:
 
 
 @frozen
+class BackupInDoubt:
+    """Nothing would be restored from the snapshot store."""
+
+
+@frozen
 class DiscoveryFails:
     """A source of discovery cannot tell where other nodes are."""
 
@@ -170,6 +175,7 @@ Condition = (
     | SameCandidates
     | BoundTo
     | ProposerSilent
+    | BackupInDoubt
     | DiscoveryFails
     | SeedUnreached
     | PeerSilent

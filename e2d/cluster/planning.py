@@ -18,6 +18,7 @@ from e2d.cluster.bootstrap.proposal import (
     bootstrap,
     bootstrap_conditions,
 )
+from e2d.cluster.change_log import backup_conditions
 from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off
@@ -189,4 +190,5 @@ def conditions(situation: Situation) -> Sequence[Condition]:
         *hearing_conditions(situation),
         *recovery_conditions(situation),
         *defrag_conditions(observation),
+        *backup_conditions(observation),
     )

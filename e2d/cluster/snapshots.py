@@ -19,7 +19,7 @@ from e2d.cluster.guards import two_clusters
 from e2d.cluster.membership.members import MemberView
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.quarantine import is_quarantined
-from e2d.cluster.recovery.two_clusters import other_cluster
+from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import duration_text
 from e2d.model import EtcdRole, MemberRef, Serving
@@ -79,7 +79,7 @@ def may_prune(situation: Situation) -> bool:
     if situation.pause or view.has_work or two_clusters(situation):
         return False
     unread = situation.policy.store and situation.observation.store is None
-    if unread or other_cluster(situation) or view.successor(view.local.holds):
+    if unread or other_generation(situation) or view.successor(view.local.holds):
         return False
     return not any(each.paused for each in situation.peers)
 

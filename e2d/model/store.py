@@ -46,6 +46,7 @@ class StoredCluster:
     :param revision: the highest of its heartbeat and its backups.
     :param backup_revision: that its snapshots or its change log are known to have
         reached, even if that cannot be restored; 0 if it has neither.
+    :param backup_at: the time of its last snapshot or segment; None if it has neither.
     :param raft_term: at its last heartbeat; 0 if that is not known.
     :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
@@ -66,6 +67,7 @@ class StoredCluster:
     size: int | None = None
     revision: int = field(default=0, eq=False)
     backup_revision: int = 0
+    backup_at: datetime | None = field(default=None, eq=False)
     raft_term: int = 0
     cluster_name: str | None = None
     interval: float | None = None

@@ -6,9 +6,8 @@ from collections.abc import Iterable, Iterator
 
 from e2d.cluster.codes import Code
 from e2d.cluster.guards import two_clusters
-from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.rules import what_recovery_awaits
-from e2d.cluster.recovery.two_clusters import other_cluster
+from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.model import Job, JobKind
 from e2d.status.report import JobReport, RecoveryReport
@@ -43,7 +42,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None
-        or other_cluster(situation) is not None,
+        or other_generation(situation) is not None,
         order=None if order is None else order.kind.value,
         order_id=None if order is None else order.order_id,
         by=None if order is None else order.by,
@@ -61,13 +60,12 @@ def recovery_warnings(
 
     :param code: that of the plan, whose reason is not repeated.
     """
-    other = other_cluster(situation)
+    other = other_generation(situation)
     if other is not None and code != Code.TWO_IN_STORE.value:
         yield StatusWarning(
             Code.TWO_IN_STORE,
-            f"{generation_of(situation, other)} also uses this cluster's"
-            " snapshot store, so old snapshots are not pruned. Decide which cluster to"
-            " keep, with e2d recover --keep",
+            f"{other} also uses this cluster's snapshot store, so old snapshots are not"
+            " pruned. Decide which cluster to keep, with e2d recover --keep",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:

@@ -423,6 +423,7 @@ class Report:
     :param ca_rotation: None: the CA was never rotated, or not known.
     :param restart: None: there was no rolling restart, or not known.
     :param last_snapshot: the newest of the cluster; None: there is none, or not known.
+    :param recorded_snapshot: the same, or else the one from before a restore.
     :param events: the last ones that this node has seen, oldest first.
     :param hook_failures: how often each hook has failed, in the configuration's order.
     """
@@ -440,6 +441,7 @@ class Report:
     ring: RingReport | None = None
     snapshots: SnapshotReport | None = None
     last_snapshot: LastSnapshot | None = None
+    recorded_snapshot: LastSnapshot | None = None
     recovery: RecoveryReport = RecoveryReport()
     discovery: DiscoveryReport | None = None
     certificates: tuple[CertificateExpiry, ...] = ()

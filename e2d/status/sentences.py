@@ -109,11 +109,13 @@ def _roughly(seconds: float) -> str:
 def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
     """What a total loss would cost, and how long the restore takes; None: not known."""
     loss, restore = cost.loss_seconds, cost.restore_seconds
-    if loss is None or restore is None:
+    if loss is None:
         return None
     lost = f"up to {duration_text(ceil(loss))} of writes" if loss else "no writes"
     if cost.users_unsaved_seconds is not None:
         lost += ", and changes of users, roles or authentication that are not saved yet"
+    if restore is None:
+        return lost, "an unknown time"
     takes = f"about {duration_text(restore)}"
     if (elsewhere := cost.restore_elsewhere_seconds or 0) > restore:
         takes += f" ({duration_text(elsewhere)} at other addresses)"

@@ -7,7 +7,12 @@ from datetime import datetime
 
 from attrs import asdict, evolve, frozen
 
-from e2d.cluster.change_log import other_writers, snapshot_interval, total_loss
+from e2d.cluster.change_log import (
+    lasting_doubt,
+    other_writers,
+    snapshot_interval,
+    total_loss,
+)
 from e2d.cluster.drills import drill_warnings
 from e2d.cluster.situation import Situation
 from e2d.cluster.snapshots import own_snapshot, snapshots_are_late, unsaved_for
@@ -83,6 +88,7 @@ class BackupParts(Feature):
             own = self._with_cluster(own, situation, report.at)
             if (seen := situation.observation).keys and seen.status:
                 report = evolve(report, last_snapshot=own_snapshot(seen))
+                report = evolve(report, recorded_snapshot=seen.keys.snapshot)
         return evolve(report, snapshots=own)
 
     def _with_cluster(
@@ -102,8 +108,9 @@ class BackupParts(Feature):
             writer = min(other_writers(situation), default=None)
             changes = evolve(changes, writer=writer)
         known = evolve(own, loss_seconds=lag)
-        newest = situation.recovery.store.newest
-        at = None if newest is None else newest.taken_at
+        store = situation.recovery.store
+        times = filter(None, (each.backup_at for each in store.clusters))
+        at = store.newest.taken_at if store.newest else max(times, default=None)
         return evolve(
             own,
             changes=changes,
@@ -155,6 +162,8 @@ class BackupParts(Feature):
             )
         if own.blind:
             yield _CANNOT_RESTORE
+        elif situation is not None:
+            yield lasting_doubt(situation.observation)
         if (why := self._heartbeats.problem) is not None:
             yield f"no heartbeat was written to the snapshot store: {why}"
 

@@ -125,6 +125,10 @@ class StatusTests(SynchronousTestCase):
             ),
         )
         self.assertIn("a total loss is final", said(no_promise="a total loss is final"))
+        self.assertIn(
+            "7 s of writes; a restore would take an unknown time the store is away",
+            said(loss_seconds=7, restore_seconds=None, no_promise="the store is away"),
+        )
 
     def test_backups_fail(self) -> None:
         """The row says so before the age of the last one that worked."""

@@ -7,6 +7,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.change_log import (
+    LOGIN_SECONDS,
     should_write_log,
     snapshot_interval,
     total_loss,
@@ -14,6 +15,7 @@ from e2d.cluster.change_log import (
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.cluster.situation import Situation
+from e2d.etcd.client.session import SHARED_TOKEN_SECONDS
 from e2d.model import (
     Absent,
     ChangeLogState,
@@ -209,6 +211,32 @@ class NoPromiseTests(SynchronousTestCase):
         self.assertIsNone(cost(doubting(saved, age=20, unlisted="a/")).no_promise)
         self.assertIsNone(cost(doubting(saved, age=15, unlisted="a/")).loss_seconds)
 
+    def test_emptied(self) -> None:
+        """An empty store counts in the same way."""
+
+        def said(age):
+            empty = StoreAnswer(StoreState.EMPTY, asked_at=NOW - age)
+            return cost(seeing(evolve(saved_before(WELL, 5), store=empty), WRITES))
+
+        why = f"{NOT_RESTORED}the snapshot store is empty"
+        self.assertEqual(said(0), LossCost(no_promise=why))
+        self.assertIsNone(said(8).no_promise)
+
+    def test_unreadable(self) -> None:
+        """The loss stays known, and the time is not."""
+        seen = evolve(OLD, store=StoreAnswer(StoreState.UNCLEAR, "403"))
+        why = f"{NOT_RESTORED}cannot read the snapshot store: 403"
+        self.assertEqual(
+            cost(seeing(seen, WRITES), loss_seconds=4),
+            LossCost(loss_seconds=5, no_promise=why),
+        )
+
+    def test_manual(self) -> None:
+        """The figures stay, beside the reason."""
+        said = cost(seeing(OLD, WRITES, policy=evolve(RARE, restores_snapshots=False)))
+        why = f"{NOT_RESTORED}recovery.mode is manual"
+        self.assertEqual(said, evolve(cost(seeing(OLD, WRITES)), no_promise=why))
+
     def test_other_cluster(self) -> None:
         """The store has a later generation."""
         later = StoredCluster(lineage=LINEAGE, generation=2, cluster_id=ClusterID(99))
@@ -239,6 +267,12 @@ class WaitTests(SynchronousTestCase):
         """Three heartbeats and the claim are awaited only at other addresses."""
         self.assertEqual(self.waits(), (3, 191))
         self.assertEqual(self.waits(snapshot_interval=3600), (3, 191))
+
+    def test_login(self) -> None:
+        """Clients wait until the second voter accepts e2d's login."""
+        self.assertEqual(self.waits(logs_in=True), (13, 201))
+        self.assertEqual(self.waits(logs_in=True, serves_at_once=True), (3, 191))
+        self.assertEqual(LOGIN_SECONDS, SHARED_TOKEN_SECONDS)
 
     def test_single_voter(self) -> None:
         """Its address proves nothing."""

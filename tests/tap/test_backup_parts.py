@@ -1,17 +1,24 @@
 """Tests of `e2d.tap.backup_parts`, with services that only report."""
 
+from datetime import timedelta
 from types import SimpleNamespace
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.api.metrics import _snapshots
+from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState
 from e2d.status.report import ChangeLogReport, SnapshotReport
 from e2d.tap.backup_parts import BackupParts
+from tests.cluster.builders import lasting
+from tests.cluster.restores import HEALTHY, POLICY, lost, store
+from tests.cluster.test_snapshots import saved_before
+from tests.status.test_document import full_report
 
 
-def parts(log=None, **own):
+def parts(log=None, situation=None, **own):
     """Those of a node before its first turn. It has a change log if one is given."""
     report = evolve(SnapshotReport(store="file:///b/", interval=60), **own)
     changes = SimpleNamespace(report=lambda: log, state=lambda: ChangeLogState(2))
@@ -21,7 +28,7 @@ def parts(log=None, **own):
         claims=None,
         timeline=None,
         reconnect=None,
-        loop=SimpleNamespace(last_situation=lambda: None),
+        loop=SimpleNamespace(last_situation=lambda: situation),
         snapshots=SimpleNamespace(report=lambda: report),
         log_wait=None,
         heartbeats=SimpleNamespace(problem=None),
@@ -45,6 +52,35 @@ class BackupPartsTests(SynchronousTestCase):
         self.assertEqual(
             str(warning), "E2D-W38: the newest backup cannot be restored: why"
         )
+
+    def test_lasting_doubt(self) -> None:
+        """A store from which nothing would be restored is a warning after a minute."""
+        broken = evolve(HEALTHY.store, newest=None, doubt="a hole")
+        seen = saved_before(evolve(HEALTHY, store=broken), 100)
+
+        def after(seconds):
+            situation = Situation(lasting(seen, seconds, POLICY), POLICY)
+            return "".join(map(str, parts(situation=situation).warnings()))
+
+        self.assertEqual(after(59.0), "")
+        self.assertRegex(after(60.0), "^E2D-W38: .* not be restored .*: a hole$")
+
+    def test_age_in_doubt(self) -> None:
+        """The age of the backups is known even if e2d cannot choose one."""
+        report = full_report()
+        answer = store(1, 2, 3, backup_at=report.at - timedelta(seconds=90))
+        situation = Situation(lost(evolve(answer, newest=None, doubt="two")), POLICY)
+        said = parts(situation=situation).report(report)
+        self.assertEqual(said.snapshots.stored_age_seconds, 90)
+
+    def test_restored(self) -> None:
+        """The snapshot from before a restore stays in the metrics, for the alerts."""
+        seen = saved_before(HEALTHY, 100)
+        seen = evolve(seen, keys=evolve(seen.keys, generation=2))
+        said = parts(situation=Situation(seen, POLICY)).report(full_report())
+        self.assertIsNone(said.last_snapshot)
+        names = [each.name for each in _snapshots(said)]
+        self.assertIn("e2d_snapshot_last_success_timestamp_seconds", names)
 
     def test_told(self) -> None:
         """The others hear what the backups lack, also from a node without a log."""

@@ -65,20 +65,21 @@ def _is_old(timeline: Timeline, now: datetime) -> bool:
 
 
 def _total_loss(snapshots: Snapshots, *, warned: bool) -> Tag:
-    if why := snapshots.no_promise:
+    phrases, why = loss_phrases(snapshots), snapshots.no_promise
+    if why and phrases is None:
         tone = Tone.BAD if snapshots.newest else Tone.CAUTION
         return state(tone, f"{why[0].upper()}{why[1:]}.")
-    if (phrases := loss_phrases(snapshots)) is None:
+    if phrases is None:
         return state(
             Tone.UNKNOWN, "The cost of a total loss is not known on this node."
         )
     return state(
-        Tone.CAUTION if warned else Tone.GOOD,
+        Tone.CAUTION if warned or why else Tone.GOOD,
         "If all machines failed now, you would lose ",
         element("b", phrases[0]),
         ", and wait ",
         element("b", phrases[1]),
-        " for the restore.",
+        f" for the restore. But {why}." if why else " for the restore.",
     )
 
 

@@ -139,7 +139,9 @@ def store_advice(situation: Situation) -> str | None:
     if not ways or not unheard:
         return "; ".join(ways) or None
     gone = "; ".join(f"{each} --gone {','.join(unheard)}" for each in ways)
-    return f"make sure that {list_names(unheard)} will never run again; then, {gone}"
+    here = {each.name for each in situation.recovery.nodes}
+    old = (f"the other machine named {n}" if n in here else n for n in unheard)
+    return f"make sure that {list_names(old)} will never run again; then, {gone}"
 
 
 def _needs_a_person(situation: Situation) -> Halt | None:

@@ -24,7 +24,7 @@ from e2d.cluster.recovery.generations import generation_of, may_be_alive
 from e2d.cluster.recovery.keeping import keep_beside, keep_unreachable, why_not_stop
 from e2d.cluster.recovery.orders import new_order, other_history, unusable_backup
 from e2d.cluster.recovery.promises import CAN_PROMISE
-from e2d.cluster.recovery.two_clusters import other_cluster, other_generation
+from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import (
@@ -269,9 +269,9 @@ def _keep(
     others = tuple(each for each in view.held if each != kept)
     serves = any(n.running if others else n.has_quorum for n in view.holders(kept))
     survivors = evolve(order, kind=OrderKind.SURVIVORS, cluster_id=kept, chosen=True)
-    rival = None if others else other_cluster(situation)
+    rival = None if others else other_generation(situation)
     if rival is not None:
-        return keep_beside(situation, survivors, rival)
+        return keep_beside(situation, survivors, rival.cluster_id)
     if view.successor(kept) or not serves:
         return survivors
     if not others:

@@ -25,6 +25,7 @@ class Generation:
     revision: int | None
     idle_seconds: float | None = None
     peer_url: str | None = None
+    lacks_backup: bool = False
 
     def __str__(self) -> str:
         """A phrase for messages."""
@@ -33,6 +34,7 @@ class Generation:
             self.revision and f"at revision {self.revision}",
             self.idle_seconds is not None
             and f"last write {duration_text(self.idle_seconds)} ago",
+            self.lacks_backup and "no snapshot yet",
         )
         known = ", ".join(map(str, filter(None, facts))) or "not in the snapshot store"
         where = f" on {list_names(self.names)}" if self.names else ""
@@ -71,6 +73,7 @@ def stored_generation(situation: Situation, stored: StoredCluster) -> Generation
         names=tuple(sorted(each.name for each in stored.voters)),
         number=stored.generation,
         revision=stored.revision,
+        lacks_backup=not stored.backup_revision,
         idle_seconds=(now_at - written_at).total_seconds() if written_at else None,
     )
 

@@ -23,7 +23,7 @@ from e2d.cluster.recovery.orders import update_order
 from e2d.cluster.recovery.promises import CAN_PROMISE, learn_outcome, promise
 from e2d.cluster.recovery.quarantine import install
 from e2d.cluster.recovery.restoring import claim_late, restore
-from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_cluster
+from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.model import Absent, ChildFailed, DataKind, JobKind, OrderKind, Serving
@@ -106,6 +106,7 @@ def recovery_conditions(situation: Situation) -> Sequence[Condition]:
 
 
 _WATCHFUL_SECONDS = 5.0
+_NEW_SECONDS = 2 * RESTING_SECONDS  # the origin of a clone answers after its next look
 
 
 def store_check_seconds(situation: Situation) -> float:
@@ -117,12 +118,9 @@ def store_check_seconds(situation: Situation) -> float:
     if view.local.proposal and claim and (claim.running or claim.result is True):
         return 0.1  # the commit waits for an answer from after the claim
     child = observation.child
-    is_new = (
-        isinstance(child, Serving) and observation.now - child.since < RESTING_SECONDS
-    )
+    is_new = isinstance(child, Serving) and observation.now - child.since < _NEW_SECONDS
     if view.has_work or is_new or not any(each.has_quorum for each in view.nodes):
         return 1.0
-    may_end_soon = view.store.doubt is not None and view.store.advice is None
-    if may_end_soon or other_cluster(situation) is not None:
+    if other_generation(situation) is not None:
         return _WATCHFUL_SECONDS
     return RESTING_SECONDS

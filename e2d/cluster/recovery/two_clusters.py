@@ -30,7 +30,7 @@ from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
 from e2d.cluster.wording import list_names
-from e2d.model import ClusterID, Serving, StoredCluster, format_id
+from e2d.model import Serving, StoredCluster, format_id
 
 LATE_SECONDS = 10.0
 """The last heartbeat of a cluster that was stopped for a restore may arrive so late."""
@@ -40,12 +40,6 @@ RESTING_SECONDS = 30.0
 
 _LESSER_HALTS = frozenset({Code.NOT_ENOUGH, Code.APART})
 """Their advice is to make this cluster serve."""
-
-
-def other_cluster(situation: Situation) -> ClusterID | None:
-    """The ID of `other_generation`. That of a clone is this cluster's own."""
-    found = other_generation(situation)
-    return None if found is None else found.cluster_id
 
 
 def other_generation(situation: Situation) -> Generation | None:

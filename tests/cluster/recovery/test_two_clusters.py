@@ -9,6 +9,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
+from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.snapshots import may_prune
@@ -28,6 +29,7 @@ from tests.cluster.restores import (
     POLICY,
     PROPOSAL,
     built,
+    lost,
     ordered,
     prepared,
     stopped,
@@ -198,6 +200,10 @@ def cloned(own, other, still_for=180.0):
     return evolve(
         seen,
         store=evolve(seen.store, rivals=(1, 2), newest=None),
+        reports=tuple(
+            evolve(each, state=evolve(each.state, knows_clones=True))
+            for each in seen.reports
+        ),
         keys=evolve(seen.keys, generation=own, lineage=OWN.lineage),
     )
 
@@ -212,6 +218,32 @@ class CloneTests(SynchronousTestCase):
         for own, other in self.SIDES:
             lines = " ".join(typed(cloned(own, other), keep="n1").lines)
             self.assertRegex(lines, rf"given up.* at http\S+ \(generation {other}")
+
+    def test_older_peer(self):
+        """It would cancel the order, so nothing is stopped."""
+        seen = evolve(cloned(1, 2), reports=HEALTHY.reports)
+        self.assertRegex(typed(seen, keep="n1").reason, "update e2d on n2, n3 first")
+
+    def test_no_snapshot_yet(self):
+        """The messages say that the other generation cannot be fetched."""
+        seen = beside(OWN, evolve(OWN, generation=2, backup_revision=0))
+        (warning,) = recovery_warnings(Situation(seen, POLICY), None)
+        for text in (step(seen, POLICY).reason, warning.text):
+            self.assertRegex(text, r"\(generation 2[^)]*no snapshot yet")
+
+    def test_same_name(self):
+        """A new node is not told to make sure that it never runs itself."""
+        answer = evolve(store(4), newest=None, doubt="two", choices=(("a", "b"),))
+        clone = evolve(answer.clusters[0], voters=(evolve(member(4), name="n1"),))
+        remedy = step(lost(evolve(answer, clusters=(clone,))), POLICY).remedy
+        self.assertIn("that the other machine named n1 will never run", remedy)
+
+    def test_looks_at_the_store(self):
+        """Only a second cluster makes them frequent, and no other doubt."""
+        seen = beside(OWN)
+        broken = evolve(seen, store=evolve(seen.store, newest=None, doubt="a hole"))
+        self.assertEqual(store_check_seconds(Situation(broken, POLICY)), 30)
+        self.assertEqual(store_check_seconds(Situation(cloned(1, 2), POLICY)), 5)
 
     def test_other_still_writes(self):
         """Nothing stops until the other side has been silent for three heartbeats."""
