@@ -364,7 +364,8 @@ def _of_order(
             return refusal
         order = evolve(order, now=True)  # all was checked: no store holds it up now
     ordered = _with(situation, order)
-    if why := other_history(ordered):
+    unnamed = unaccounted(fences(ordered))
+    if not unnamed and (why := other_history(ordered)):
         return Refusal(why)
     return RecoveryPreview(
         record=ordered.recovery.record,
@@ -374,7 +375,7 @@ def _of_order(
             *_last_failure(situation, order),
             *_who_is_fenced(ordered, order),
         ),
-        unnamed=unaccounted(fences(ordered)),
+        unnamed=unnamed,
         replaces=ordered.recovery.to_replace,
     )
 

@@ -310,6 +310,7 @@ class OtherGenerationTests(SynchronousTestCase):
         """The command stops nothing, and names each choice."""
         seen = evolve(survivor(self.both()), generation=1)
         self.assertRegex(typed(seen, now=True).reason, self.ASKS)
+        self.assertIn("add --gone n2,n3", typed(seen).refusal)  # the choices need it
 
     def test_not_compared(self):
         """Neither the term nor the revision of another generation counts."""
