@@ -229,7 +229,7 @@ class WishTests(ClusterTestCase):
         first.configure(discovery={})
         first.start()
         cluster.await_voters("n1")
-        recorded = {"/.e2d/size", "/.e2d/lineage"}
+        recorded = {"/.e2d/size", "/.e2d/lineage", "/.e2d/put-back"}
         until(
             "that is on record, and nothing else",
             lambda: set(first.all("/.e2d/")) == recorded,
