@@ -246,7 +246,9 @@ def _cluster(history: History, newest: SnapshotName | None) -> StoredCluster:
     folder, beat, last = history.folder, history.heartbeat, history.last_object
     # Even a log that cannot be restored shows that a survivor is behind.
     saved = history.last_revision
-    times = (_last_write_at(beat, newest), last.ended_at if last else None)
+    logged_at = last.ended_at if last else None
+    times = (_last_write_at(beat, newest), logged_at)
+    saved_times = (newest.taken_at if newest else None, logged_at)
     return StoredCluster(
         lineage=folder.lineage,
         generation=folder.generation,
@@ -256,6 +258,7 @@ def _cluster(history: History, newest: SnapshotName | None) -> StoredCluster:
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, saved),
         backup_revision=saved,
+        backup_at=max(filter(None, saved_times), default=None),
         raft_term=0 if beat is None else beat.raft_term,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,

@@ -120,12 +120,14 @@ class UnloggedChanges:
 
     def _compare_users(self, state: ClusterState) -> None:
         last, auth = self._last, state.auth
-        if last is None or last.state == state.members_digest:
+        # The first snapshot may be under way, and lack what changes from now on.
+        is_first_look = last is None and self._saved_at is None
+        if is_first_look or (last and last.state == state.members_digest):
             self._saved_auth, self._users_differ = auth, False
         elif auth is not None:
             # The digest also covers the members, which can wait.
             self._users_differ = auth.revision > 1 and auth != self._saved_auth
-            if self._saved_at is None:
+            if last and self._saved_at is None:
                 age = (self._wall_clock() - last.taken_at).total_seconds()
                 self._saved_at = self._clock.seconds() - max(0.0, age)
 

@@ -171,6 +171,8 @@ class GenerationTests(PointCase):
         self.assertEqual(
             (self.log.survey().newest, self.log.survey().rivals), (None, (1, 2))
         )
+        _, second = self.log.survey().clusters
+        self.assertEqual(second.backup_at, self.log.names()[-1].ended_at)
 
     def test_kept_beside_clone(self) -> None:
         """After a restore, neither of two rivals is taken for the cluster's past."""
