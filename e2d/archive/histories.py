@@ -185,6 +185,19 @@ class Histories:
             return True
         return progress.is_behind(history.heartbeat)
 
+    def has_unknown_snapshot(self, folder: ClusterFolder, progress: Progress) -> bool:
+        """
+        Whether only a snapshot has the last revisions from before a new Raft term.
+
+        Nothing then shows that they are in the cluster's past.
+        """
+        history, name = self.of(folder), self._contents.catalogue.newest_in(folder)
+        beat = history.heartbeat
+        if name is None or beat is None or beat.raft_term in (0, progress.raft_term):
+            return False
+        known = max(progress.recorded_at, beat.revision, history.last_revision)
+        return history.manifest(name).revision > known
+
     def is_replaced(self, folder: ClusterFolder) -> bool:
         """Whether a later generation has begun, or a restore is about to begin one."""
         catalogue = self._contents.catalogue
@@ -354,11 +367,7 @@ class Histories:
         :param own_has_it: whether the cluster that asks has it in etcd's history.
         """
         found = self._meant(generation) if self.all else []
-        having = {
-            each.folder: each
-            for each in found
-            if each.snapshots[0].revision <= revision <= each.last_revision
-        }
+        having = {each.folder: each for each in found if each.had(revision)}
         if own_has_it and self._own is not None:
             having[self._own] = self.of(self._own)
         if len(having) > 1:
@@ -367,7 +376,7 @@ class Histories:
         return next(iter(having.values()), None)
 
     def _nearest(self, revision: int, generation: int | None) -> History:
-        """Its manifest may have the revision, and else its refusal says most."""
+        """The one that had a revision, or else the one whose refusal says most."""
 
         def distance(history: History) -> int:
             first = history.snapshots[0].revision

@@ -165,6 +165,13 @@ class History:
         known = [0 if name is None else name.revision, (beat and beat.logged) or 0]
         return max(*known, self.last_object.last if self.last_object else 0)
 
+    def had(self, revision: int) -> bool:
+        """Whether a revision is between its first backup and its last."""
+        if revision <= self.last_revision:
+            return self.snapshots[0].revision <= revision
+        last = map(self._manifest_if_valid, self.snapshots[-_OVERLAPPING:])
+        return any(revision <= each.revision for each in last if each)
+
     def backup_times(self) -> list[datetime]:
         """When its snapshots were taken, as far as the catalogue has them."""
         names = (each.name for each in self._contents.catalogue.snapshots)

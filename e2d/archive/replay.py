@@ -77,7 +77,8 @@ class Replay:
             raise ArchiveError("it does not have the revisions that its header states")
         follows = start.revision == self.revision
         known = records.follows if follows else fingerprint(changes, self.revision)
-        if known and self._fingerprint and known != self._fingerprint:
+        is_sure = known or not follows  # an overlapping one has all of that revision
+        if is_sure and self._fingerprint and known != self._fingerprint:
             raise ArchiveError(
                 f"it continues another history, whose revision {self.revision} differs"
             )

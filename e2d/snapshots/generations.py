@@ -178,7 +178,11 @@ class GenerationCheck:
     async def _must_move(self, histories: Histories, folder: ClusterFolder) -> bool:
         # The store is read first: another node of this cluster may be writing to it.
         await answer(lambda: histories.of(folder).last_revision)
-        return histories.must_move(folder, await self._progress())
+        progress = await self._progress()
+        with suppress(ArchiveError, StoreError):  # as in `_readable_heartbeat`
+            if await answer(partial(histories.has_unknown_snapshot, folder, progress)):
+                return True
+        return histories.must_move(folder, progress)
 
     async def _progress(self) -> Progress:
         page = await self._client.page(SNAPSHOT, b"", 1, None)

@@ -57,6 +57,7 @@ class ServingCluster:
     client: EtcdClient
     progress: Progress
     revision: int
+    raft_term: int
     cluster_id: ClusterID
     folder: ClusterFolder | None
 
@@ -108,6 +109,7 @@ async def look_at_cluster(
         client=client,
         progress=progress,
         revision=page.revision,
+        raft_term=status.raft_term,
         cluster_id=status.cluster_id,
         folder=folder,
     )

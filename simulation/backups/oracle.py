@@ -5,7 +5,7 @@ Note [What cannot be known]
 ---------------------------
 - A time is a reading of the writer's clock, so it counts with the errors of that.
 - A lease that has ended tells its TTL to nobody. So the log may have whatever etcd
-  answered for that ID after the key was written.
+  answered for that ID after the key was written; without an answer, an earlier TTL.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
   the store cannot know of it; the status counts that time as unsaved. If it is switched
   off again before e2d has looked and could write to the store, it leaves no other
@@ -124,11 +124,11 @@ class Oracle:
             yield life.reached[state.revision].state.leases[lease]
             since = life.reached[written].at
             told = (each for one in self._world.lives for each in one.told_ttls)
-            yield from (
-                t or GONE_LEASE_SECONDS
-                for at, e, t in told
-                if e == lease and at >= since
-            )
+            ttls = {ttl for at, each, ttl in told if each == lease and at >= since}
+            yield from (each or GONE_LEASE_SECONDS for each in ttls)
+            if 0 in ttls:
+                before = (e.state.leases for e in life.past if e.at < since)
+                yield from (each[lease] for each in before if lease in each)
 
     def _check_auth(
         self, answer: Answer, lives: Sequence[Life], first: float, last: float
@@ -315,6 +315,8 @@ class Oracle:
             if not stored or since is None:
                 continue
             _, newest = max(stored, key=lambda each: each[0])
+            # Those that commands were still taking wait for the next pruning.
+            stored = [(k, e) for k, e in stored if e.at < newest.at or e is newest]
             days = {date_of(each.at).date() for _, each in stored}
             most = (
                 RETENTION.last + min(len(days), RETENTION.daily) - 1 + SPARE_SNAPSHOTS

@@ -8,6 +8,7 @@ Note [What takes time to notice]
 - Only the store tells a cluster of its clone. That takes two surveys and a heartbeat.
 - A clone that has ended cannot be told from one that is cut off, nor an earlier
   generation that runs again from the original beside a clone. So the choice stays open.
+- Two clusters may begin the same generation at once. Then a snapshot has to be named.
 - While users are unsaved, the newest state may lack authentication. Then it is enough
   that the refusal offers that state by name.
 - Until a heartbeat is signed with a new secret, only a command restores the cluster.
@@ -77,7 +78,7 @@ class Promises:
         stays, own = self._world.stays, cluster.daemon.folder
         begun = min((e.first for e in stays if e.folder == own), default=inf)
         return any(
-            each.life is not cluster.life and each.folder != own and each.last > begun
+            each.life is not cluster.life and each.folder != own and each.last >= begun
             for each in stays
         )
 
@@ -126,13 +127,20 @@ class Promises:
         write(world, random)
         world.wait(2.5)
         for cluster in world.clusters:
-            self._check_answered(cluster, time)
+            if not self._shares_generation(cluster):
+                self._check_answered(cluster, time)
         if len(world.clusters) > 1:
             for answer in (world.ask().restore(None), world.ask().recover()):
                 if isinstance(answer, Answer) and not self._has_fenced_others(answer):
                     self._oracle.fail("clone takes over", f"newest: {answer.source}")
         elif not self._is_forked(world.clusters[0]):
             self._check_old_logs()
+
+    def _shares_generation(self, cluster: Cluster) -> bool:
+        """See Note [What takes time to notice]."""
+        own, world = cluster.daemon.folder, self._world
+        others = (e.folder for e in world.stays if e.life.overlaps(cluster.life))
+        return any(own and e != own and e.generation == own.generation for e in others)
 
     def _has_fenced_others(self, answer: Answer) -> bool:
         """A real daemon stops once e2d has restored a later generation than its own."""

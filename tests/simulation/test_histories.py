@@ -9,8 +9,8 @@ from simulation.backups.running import moves_of, run
 from tests.simulation.history_mutants import MUTANTS, HistoryMutant
 from tests.simulation.trying import LONG, failures
 
-SEEDS = range(5000) if LONG else [*range(22), 805, 2588, 2823]
-"""The last ones have found rare faults: late pruning, and a partly compacted fork."""
+SEEDS = range(5000) if LONG else [*range(22), 805, 1862, 2588, 2740, 2823, 3028, 4164]
+"""The last ones have found rare faults."""
 
 SEARCHED = 60
 """So many seeds may be needed for a mutant, once the moves have changed."""
