@@ -174,7 +174,6 @@ groups:
           summary: "The change log of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
           manual: runbook/E2D-W38
       - alert: E2dBackupUnusable
-        # Remove this if the nodes have only public keys on purpose.
         expr: >-
           max by (job) (e2d_warning_code{code="E2D-W38"}) == 1
           unless count by (job) (e2d_restore_estimate_seconds)

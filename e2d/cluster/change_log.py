@@ -136,9 +136,15 @@ def total_loss(
     cost = evolve(cost, loss_seconds=loss)
     if why := _store_problem(seen):  # it only cannot be read, so the loss is known
         return evolve(cost, no_promise=f"{_NOT_RESTORED}{why}")
+    return _with_wait(evolve(cost, no_promise=_needs_operator(situation)), situation)
+
+
+def _needs_operator(situation: Situation) -> str | None:
     if not situation.policy.restores_snapshots:
-        cost = evolve(cost, no_promise=f"{_NOT_RESTORED}recovery.mode is manual")
-    return _with_wait(cost, situation)
+        return f"{_NOT_RESTORED}recovery.mode is manual"
+    if situation.recovery.store.only_seals:
+        return f"{_NOT_RESTORED}this node has no private key"
+    return None
 
 
 def backup_conditions(seen: Observation) -> Sequence[Condition]:
@@ -163,11 +169,16 @@ def _doubt(seen: Observation) -> str | None:
     store, last = seen.store, own_snapshot(seen)
     if store is None:
         return None
-    if last is None or not (store.unlisted or store.state is StoreState.EMPTY):
+    stored = store.newest.revision if store.newest else None
+    is_stale = last is not None and stored is not None and stored < last.revision
+    is_empty = store.state is StoreState.EMPTY
+    if last is None or not (store.unlisted or is_empty or is_stale):
         return store.doubt
     ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
-    if seen.now - store.asked_at > ended:
+    if seen.now - store.asked_at > ended and seen.lasted(BackupInDoubt()) is None:
         return None  # the store was listed before it had that snapshot
+    if is_stale:
+        return "the snapshot store lacks the newest snapshot"
     return store.doubt or "the snapshot store is empty"
 
 

@@ -130,6 +130,7 @@ class StoreAnswer:
         command.
     :param choices: the states that an operator can choose from instead: what each is,
         and the command that restores it.
+    :param only_seals: whether this node has only public keys for the backups.
     :param rivals: the generations that have written to the store side by side.
     :param unlisted: if that is only because a backup is not there: its name, or as much
         of the beginning as is known.
@@ -144,6 +145,7 @@ class StoreAnswer:
     doubt: str | None = field(default=None, kw_only=True)
     advice: str | None = field(default=None, kw_only=True)
     choices: tuple[tuple[str, str], ...] = field(default=(), kw_only=True, eq=False)
+    only_seals: bool = False
     rivals: tuple[int, ...] = field(default=(), kw_only=True)
     unlisted: str | None = field(default=None, kw_only=True)
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)

@@ -144,8 +144,8 @@ class GenerationCheck:
         if (await self._client.transact([as_read], [put], [])).succeeded:
             self._log.warn(
                 "Backups continue as generation {new}, because those of generation"
-                " {old} may be of another cluster: a disk was set back, restored by"
-                " hand, or started at another address. See e2d snapshot list",
+                " {old} may be of another cluster: for example, a disk was set back,"
+                " restored by hand, or started at another address",
                 new=generation,
                 old=folder.generation,
             )

@@ -79,7 +79,9 @@ class StoreSurvey:
         heartbeats = await self._heartbeats(sizes, claims)
         catalogue = evolve(catalogue, with_heartbeat=frozenset(heartbeats))
         words = self._words(catalogue, outline, has_original=has_original)
-        found = StoreAnswer(StoreState.HOLDS, words, claims=claims)
+        found = StoreAnswer(
+            StoreState.HOLDS, words, claims=claims, only_seals=self._keys.only_seals
+        )
         fetcher = SnapshotFetcher(self._store, self._keys)
         contents = fetcher.contents(
             catalogue, catalogue.log if outline.is_whole else None

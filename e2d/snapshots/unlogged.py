@@ -173,8 +173,8 @@ class UnloggedChanges:
             except KeyMissing:
                 self.keys_differ, self.unrestorable = True, _MIXED_KEYS
                 break
-            except ArchiveError:
-                continue  # damage is left to the log's upkeep
+            except (ArchiveError, StoreError):
+                break  # that is left to the next check, and to the log's upkeep
         self._log_checks = [each for each in self._log_checks if each > now]
 
 

@@ -12,7 +12,7 @@ from e2d.cluster.change_log import (
     snapshot_interval,
     total_loss,
 )
-from e2d.cluster.conditions import NoQuorum
+from e2d.cluster.conditions import BackupInDoubt, NoQuorum
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.cluster.situation import Situation
 from e2d.etcd.client.session import SHARED_TOKEN_SECONDS
@@ -21,6 +21,8 @@ from e2d.model import (
     ChangeLogState,
     ClusterID,
     GossipState,
+    NewestBackup,
+    SnapshotSource,
     StoreAnswer,
     StoredCluster,
     StoreState,
@@ -221,6 +223,26 @@ class NoPromiseTests(SynchronousTestCase):
         why = f"{NOT_RESTORED}the snapshot store is empty"
         self.assertEqual(said(0), LossCost(no_promise=why))
         self.assertIsNone(said(8).no_promise)
+
+    def test_stale(self) -> None:
+        """Once a store was seen to be behind, a new snapshot is no excuse."""
+        old = NewestBackup(source=SnapshotSource("a"), revision=1)
+
+        def said(age, since):
+            store = StoreAnswer(StoreState.HOLDS, newest=old, asked_at=NOW - age)
+            seen = evolve(saved_before(WELL, 5), store=store, since=since)
+            return cost(seeing(seen, WRITES)).no_promise
+
+        why = f"{NOT_RESTORED}the snapshot store lacks the newest snapshot"
+        self.assertEqual(said(0, {}), why)
+        self.assertIsNone(said(8, {}))
+        self.assertEqual(said(8, {BackupInDoubt(): NOW - 8}), why)
+
+    def test_public_keys(self) -> None:
+        """Somebody has to bring the private one."""
+        seen = evolve(OLD, store=StoreAnswer(StoreState.HOLDS, only_seals=True))
+        why = f"{NOT_RESTORED}this node has no private key"
+        self.assertEqual(cost(seeing(seen, WRITES)).no_promise, why)
 
     def test_unreadable(self) -> None:
         """The loss stays known, and the time is not."""
