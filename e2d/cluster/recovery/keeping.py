@@ -46,8 +46,10 @@ def keep_beside(
     own, other = (generation_of(situation, c) for c in (order.cluster_id, rival))
     view = situation.recovery
     is_related = rival in view.to_replace
-    is_fenced = (other.number or 0) < (own.number or 0) and not view.store.rivals
-    if not is_related or is_fenced:
+    is_earlier = (other.number or 0) < (own.number or 0)
+    is_restored = any(each.generation == own.number for each in view.claimed)
+    may_be_clone = bool(view.store.rivals) and not is_restored
+    if not is_related or (is_earlier and not may_be_clone):
         return Refusal(
             f"{other} is not in this gossip ring, so it cannot be stopped from here."
             " Stop e2d on its nodes permanently, or run the command on one of them"
