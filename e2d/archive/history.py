@@ -323,6 +323,8 @@ class History:
         The last state that is proved to have been reached by then, if there is any.
 
         See Note [Times are bounds].
+
+        :raises Refusal: the log shows which revision that is, and lacks it.
         """
         begun = [each for each in self.snapshots if each.taken_at <= moment]
         known = self._marks(begun[-_OVERLAPPING:], moment) if begun else []
@@ -337,6 +339,8 @@ class History:
         if point.revision == mark.revision:
             held_at = max(e.began_at for e in before if e.revision == mark.revision)
             point = evolve(point, reached_at=mark.ended_at, held_at=held_at)
+        elif mark not in map(mark_of, begun):
+            self.at_revision(mark.revision)  # refuses if that is in a hole of the log
         if any(e.revision == point.revision and e.began_at >= moment for e in known):
             return evolve(point, was_idle=True)
         known += map(mark_of, self.snapshots)

@@ -88,6 +88,15 @@ class MomentTests(PointCase):
         self.saving.pass_seconds(8)
         self.assertEqual(self.chosen(moment).base, first)
 
+    def test_in_hole(self) -> None:
+        """An earlier state is not given for one that is known and lost."""
+        self.log.write(3)
+        lost, moment = self.log.names()[-1], self.saving.wall_clock()
+        self.log.write(3)
+        result(self.saving.service.save())
+        del self.store.content[str(lost)]
+        self.assertRaisesRegex(Refusal, "in a hole", self.chosen, moment)
+
     def test_same_revision_later(self) -> None:
         """A snapshot of an idle cluster has the users of its own time."""
         self.log.write(3)
