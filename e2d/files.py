@@ -1,10 +1,11 @@
-"""Durable writes of small files, and disk errors that say what to do."""
+"""Durable writes of small files, the room left to etcd, and clear disk errors."""
 
 from __future__ import annotations
 
 import errno
 import json
 import os
+import shutil
 import stat
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -37,6 +38,21 @@ _REMEDIES = {
 
 _OPEN_FLAGS = os.O_CLOEXEC | os.O_NOFOLLOW
 
+_MIB = 1024 * 1024
+
+ETCD_RESERVE_BYTES = 256 * _MIB
+"""
+The room that e2d leaves free on a disk, since etcd exits when a write fails.
+
+Etcd allocates two WAL files of 64 MB (``SegmentSizeBytes`` in its ``wal.go``), and its
+database grows by 16 MiB at a time (bbolt's ``DefaultAllocSize``). The rest is for the
+writes that arrive before e2d measures again.
+"""
+
+
+class NoRoom(OSError):
+    """A write was not made, because it would take the room that is left to etcd."""
+
 
 class RunInPool(Protocol):
     """Runs a blocking function in a thread, and returns its result or error."""
@@ -58,6 +74,27 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     remedy = _REMEDIES.get(error.errno or 0)
     line = f"{where}: could not {action}: {what}"
     return f"{line}; {remedy}" if remedy else line
+
+
+def spare_bytes(directory: str) -> int:
+    """
+    The bytes that e2d may still write on the file system of a directory. Blocks.
+
+    :return: a negative number if less than `ETCD_RESERVE_BYTES` is free.
+    """
+    return shutil.disk_usage(directory).free - ETCD_RESERVE_BYTES
+
+
+def require_room(directory: str, size_bytes: int) -> None:
+    """:raises NoRoom: so many bytes are more than `spare_bytes`."""
+    if (spare := spare_bytes(directory)) < size_bytes:
+        raise NoRoom(
+            errno.ENOSPC,
+            f"only {(spare + ETCD_RESERVE_BYTES) // _MIB} MiB are free, but e2d needs"
+            f" {size_bytes // _MIB + 1} MiB and leaves {ETCD_RESERVE_BYTES // _MIB} MiB"
+            " to etcd",
+            directory,
+        )
 
 
 def sync_directory(path: str) -> None:
