@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 import click
 from attrs import frozen
 
+from e2d.cli.times import parse_time
 from e2d.status.text import format_count
 
 if TYPE_CHECKING:
     from e2d.archive.history import Point
-
-
-_TIME = re.compile(
-    r"\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d(\.\d+)?)? ?([Zz]|[+-]\d\d:\d\d)?"
-)
 
 
 @frozen
@@ -60,8 +55,7 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
     decorated = click.option(
         "--time",
         metavar="TIME",
-        help="The state at this time: RFC 3339, '2026-03-01 14:03:20' in local time, or"
-        " '10m ago'.",
+        help="The state at this time, such as '2026-03-01 14:03:20' or '10m ago'.",
     )(called)
     return click.option(
         "--revision",
@@ -72,46 +66,13 @@ def point_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def parse_moment(text: str, now_at: datetime, option: str = "--time") -> datetime:
-    """
-    Read the value of an option, as a time in the local zone.
-
-    :raises click.BadParameter: it is no time, or is in the future.
-    """
-    from e2d.config.quantities import parse_duration
-
-    try:
-        if text.endswith(" ago"):
-            length = parse_duration(text.removesuffix(" ago").replace(" ", ""))
-            moment = (now_at - timedelta(seconds=length)).astimezone()
-        else:
-            moment = _absolute(text)
-    except (ValueError, OverflowError, OSError):
-        raise click.BadParameter(
-            f"{text[:40]!a} is not a time; write 2026-03-01T14:03:20Z,"
-            " '2026-03-01 14:03:20' or '10m ago'",
-            param_hint=option,
-        ) from None
+    """As `parse_time`, but a time in the future is refused."""
+    moment = parse_time(text, now_at, option)
     if moment > now_at:
         raise click.BadParameter(
             f"{local_time(moment)} is in the future", param_hint=option
         )
     return moment
-
-
-def _absolute(text: str) -> datetime:
-    """Also what `local_time` prints. Raises ``ValueError``."""
-    found = _TIME.fullmatch(text.removesuffix(" UTC") + "Z" * text.endswith(" UTC"))
-    if found is not None:
-        return datetime.fromisoformat(found[0].upper()).astimezone()
-    plain, _, zone = text.rpartition(" ")
-    if _TIME.fullmatch(plain):
-        for fold in (0, 1):  # an hour comes twice when summer time ends
-            moment = (
-                datetime.fromisoformat(plain.upper()).replace(fold=fold).astimezone()
-            )
-            if moment.tzname() == zone:
-                return moment
-    raise ValueError(text)
 
 
 def local_time(moment: datetime) -> str:

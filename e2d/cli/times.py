@@ -1,0 +1,108 @@
+"""
+Reads the times that operators type and paste, for all options.
+
+A text is accepted if it has exactly one reading. ``dateutil`` would guess instead: it
+fills in missing parts, ignores weekdays and unknown zones, and reads ``UTC+1`` as -1.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, date, datetime, timedelta
+from itertools import product
+
+import click
+
+_TIME = re.compile(
+    r"""
+    ((?P<weekday>Mon|Tue|Wed|Thu|Fri|Sat|Sun),?\ )?
+    (?P<date>.*?)
+    (
+        (T|\ at\ |\ )(?P<clock>\d\d:\d\d(:\d\d([.,]\d+)?)?)
+        (\ ?(?P<offset>[+-]\d\d(:?[0-5]\d)?))?
+        (\ ?(?P<zone>Z|[A-Z]{3,5}))?
+        (?P<year>\ \d{4})?
+    )?
+    """,
+    re.VERBOSE | re.IGNORECASE | re.ASCII,
+)
+_DATES = ("%Y-%m-%d", "%Y/%m/%d", "%d %b %Y", "%b %d %Y", "%d/%m/%Y", "%m/%d/%Y")
+_UNIT_WORD = re.compile(r"(second|sec|minute|min|hour|day)s?")
+
+_NEAR = timedelta(days=90)
+"""A date this close to today needs no year, which journalctl does not print."""
+
+
+class _Unclear(Exception):
+    """A text looks like a time, but does not name exactly one."""
+
+
+def parse_time(text: str, now_at: datetime, option: str) -> datetime:
+    """
+    Read the value of an option, as a time in the local zone.
+
+    :raises click.BadParameter: it is no time, or may mean several.
+    """
+    try:
+        return _read(" ".join(text.split()).rstrip(".,;"), now_at).astimezone()
+    except _Unclear as error:
+        problem = str(error)
+    except (ValueError, OverflowError, OSError):
+        problem = "is not a time; write 2026-03-01T14:03:20Z or '2026-03-01 14:03:20'"
+    raise click.BadParameter(f"{text[:40]!a} {problem}", param_hint=option)
+
+
+def _read(text: str, now_at: datetime) -> datetime:
+    from e2d.config.quantities import parse_duration
+
+    if text.endswith(" ago") and not re.search(r"[\d.] [\d.]", text):
+        age = _UNIT_WORD.sub(lambda word: word[0][0], text.removesuffix(" ago"))
+        return now_at - timedelta(seconds=parse_duration(age.replace(" ", "")))
+    if seconds := re.fullmatch(r"@(\d+(\.\d{1,6})?)\d*", text):
+        return datetime.fromtimestamp(float(seconds[1]), UTC)
+    if re.fullmatch(r"\d{8}T\d{6}Z", text):  # as in the names of snapshots
+        return datetime.fromisoformat(text)
+    parts = _TIME.fullmatch(text)
+    assert parts is not None
+    readings: set[datetime] = set()
+    for day in _days(parts["date"] + (parts["year"] or ""), now_at.date()):
+        if parts["weekday"] and parts["weekday"].title() != f"{day:%a}":
+            raise _Unclear(f"has the wrong weekday: {day} is a {day:%A}")
+        for clock in [parts["clock"]] if parts["clock"] else ["00:00", "23:59:59"]:
+            written = datetime.fromisoformat(f"{day}T{clock}{parts['offset'] or ''}")
+            readings.update(_in_zone(written, parts["zone"]))
+    if len(readings) > 1:
+        choices = " or ".join(each.isoformat() for each in sorted(readings))
+        raise _Unclear(f"is ambiguous; write {choices}")
+    return readings.pop()
+
+
+def _days(text: str, today: date) -> list[date]:
+    """All days that a date may mean: at least one."""
+    has_year = re.search(r"\d{4}", text)
+    years = [""] if has_year else [f" {today.year + each}" for each in (-1, 0, 1)]
+    days = []
+    for year, form in product(years, _DATES):
+        with suppress(ValueError):
+            days.append(datetime.strptime(text + year, form).date())  # noqa: DTZ007 - a date
+    if not days:
+        raise ValueError(text)
+    if meant := [day for day in days if has_year or abs(day - today) <= _NEAR]:
+        return meant
+    raise _Unclear(f"is more than {_NEAR.days} days from today; add the year")
+
+
+def _in_zone(written: datetime, zone: str | None) -> list[datetime]:
+    """When clocks show a time: twice, in the hour in which summer time ends."""
+    is_utc = (zone or "").upper() in {"Z", "UTC", "GMT"}
+    if is_utc and written.utcoffset():
+        raise ValueError("two zones")
+    if is_utc or written.tzinfo:
+        return [written.replace(tzinfo=written.tzinfo or UTC)]
+    local = [written.replace(fold=fold).astimezone() for fold in (0, 1)]
+    if local[0].replace(tzinfo=None) != written:
+        raise _Unclear("is skipped when clocks change; add an offset such as +01:00")
+    if named := [each for each in local if zone in (None, each.tzname())]:
+        return named
+    raise _Unclear(f"is not in UTC or {local[0]:%Z}; give an offset such as +01:00")
