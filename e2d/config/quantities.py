@@ -58,7 +58,7 @@ _BYTES = {
     "Ti": 1 << 40,
     "TiB": 1 << 40,
 }
-_SIZE = re.compile(r"([0-9]+) ?([A-Za-z]*)", re.ASCII)
+_SIZE = re.compile(r"([0-9]+|[0-9]+\.[0-9]+(?= ?[kKMGT])) ?([A-Za-z]*)", re.ASCII)
 
 
 def parse_duration(text: str) -> float:
@@ -108,15 +108,15 @@ def format_duration(seconds: float) -> str:
 
 def parse_size(text: str) -> int:
     """
-    Read ``8GiB``, ``500M`` or ``2147483648``.
+    Read ``1.5GiB``, ``500M`` or ``2147483648``.
 
-    :return: bytes.
+    :return: bytes, rounded down.
     :raises ValueError: the text is no size.
     """
     found = _SIZE.fullmatch(text) if len(text) <= _MAXIMUM_TEXT else None
     if found is None or found[2] not in _BYTES:
         raise ValueError("not a size")
-    return int(found[1]) * _BYTES[found[2]]
+    return int(Decimal(found[1]) * _BYTES[found[2]])
 
 
 def format_size(size: int) -> str | int:
@@ -232,11 +232,11 @@ class Size(Kind[int]):
 
     def schema(self) -> dict[str, object]:
         """Either form."""
-        units = "[kKMGT]?B?|[KMGT]iB?"
+        unit = r" ?B?|(?:\.[0-9]+)? ?(?:[kKMGT]|[KMGT]i)B?"
         return {
             "anyOf": [
                 {"type": "integer", "minimum": self.minimum},
-                {"type": "string", "pattern": f"^[0-9]+ ?(?:{units})$"},
+                {"type": "string", "pattern": f"^[0-9]+(?:{unit})$"},
             ]
         }
 

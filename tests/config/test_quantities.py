@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.quantities import (
+    Size,
     format_duration,
     format_size,
     parse_duration,
@@ -83,9 +84,28 @@ class SizeTests(SynchronousTestCase):
         self.assertEqual(2048, parse_size("2 Ki"))
         self.assertEqual(17, parse_size("17"))
 
+    def test_fractions(self) -> None:
+        """They are exact, and rounded down to a byte. The schema allows them."""
+        self.assertEqual(3 << 29, parse_size("1.5GiB"))
+        self.assertEqual(4_100_000, parse_size("4.1 MB"))
+        self.assertEqual(1126, parse_size("1.1Ki"))
+        pattern = Size().schema()["anyOf"][1]["pattern"]
+        self.assertRegex("1.5GiB", pattern)
+        self.assertNotRegex("1.5", pattern)
+
     def test_refused(self) -> None:
-        """A size is whole and has a unit that exists."""
-        for text in ("", "1.5G", "-1", "8gib", "G", "1 G B"):
+        """Bytes are whole, and a unit has to exist."""
+        for text in (
+            "",
+            "1.5",
+            "100.000B",
+            "1,5G",
+            "1.2.3G",
+            "-1",
+            "8gib",
+            "G",
+            "1 G B",
+        ):
             self.assertRaises(ValueError, parse_size, text)
 
     @given(st.integers(min_value=0, max_value=1 << 63))
