@@ -51,6 +51,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
+from e2d.model.text_files import text_of
 
 _OAEP = OAEP(mgf=MGF1(SHA256()), algorithm=SHA256(), label=None)
 _PSS = PSS(mgf=MGF1(SHA256()), salt_length=SHA256.digest_size)
@@ -343,7 +344,7 @@ def parse_key(content: bytes) -> PrivateKey | PublicKey | Secret:
     """
     blocks = _PEM.findall(content)
     if not blocks:
-        return Secret(_parse_secret(content.strip()))
+        return Secret(_parse_secret(text_of(content).encode().strip()))
     load: Callable[[bytes], object] = load_pem_public_key
     if any(each.endswith(b"PRIVATE KEY") for each in blocks):
         load = _load_private_key

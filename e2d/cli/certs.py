@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
+from glob import glob
 from typing import Any
 
 import click
@@ -15,7 +16,7 @@ from cryptography import x509
 
 from e2d import config
 from e2d.cli.ca_rotation import rotate
-from e2d.cli.config import load_or_refuse
+from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.terminal import WrongUsage, print_json
 from e2d.cli.text import paragraph
 from e2d.cli.tls_migration import migration
@@ -407,6 +408,8 @@ def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
     """
     from e2d.etcd.client.certificates import certificate_paths, examine_certificates
 
+    if cert_dir is None and not glob("*.crt"):
+        path = file_or_packaged(path)
     configuration, now = _configuration(path, cert_dir), _now()
     if path is None:
         configuration = evolve(configuration, required_cluster_size=3)

@@ -28,11 +28,12 @@ from e2d.config import (
     read_configuration,
     show,
 )
-from e2d.config.document import MAXIMUM_BYTES, encoding_of
+from e2d.config.document import MAXIMUM_BYTES
 from e2d.config.loading import DEFAULT_FILE
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
+from e2d.model.text_files import text_of
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf
@@ -74,8 +75,9 @@ def check(path: str | None, *, as_json: bool) -> None:
     errors: tuple[Problem, ...]
     warnings: tuple[Problem, ...] = ()
     notice = ""
+    path = _announced(service_file(_packaged_file())) if path is None else path
     try:
-        loaded = load(_file_or_first(path, [*_service_files(), _packaged_file()]))
+        loaded = load(path)
     except ConfigurationError as error:
         errors = error.problems
     else:
@@ -111,7 +113,7 @@ def show_configuration(path: str | None, *, as_json: bool) -> None:
 
     It contains all defaults and this host's addresses. Secrets are masked.
     """
-    from e2d.config.writing import as_document
+    from e2d.config.writing import as_json_document
 
     try:
         loaded = load(file_or_packaged(path))
@@ -120,7 +122,7 @@ def show_configuration(path: str | None, *, as_json: bool) -> None:
         sys.exit(_WRONG_CONFIGURATION)
     _print_warnings(loaded.notice, loaded.warnings)
     if as_json:
-        click.echo(json.dumps(as_document(loaded.configuration), indent=2))
+        click.echo(json.dumps(as_json_document(loaded.configuration), indent=2))
     else:
         click.echo(show(loaded.configuration), nl=False)
 
@@ -136,18 +138,20 @@ def schema(*, as_json: bool) -> None:  # noqa: ARG001 - it is JSON either way
 
 def file_or_packaged(path: str | None) -> str | None:
     """The file for a command that destroys nothing: by default the service's."""
-    return _file_or_first(path, _service_files())
+    return _announced(service_file()) if path is None else path
 
 
-def _file_or_first(path: str | None, others: list[str]) -> str | None:
-    """The first of the others that exists, if ``e2d run`` would find no settings."""
-    variables = OriginalFlags(environment=os.environ).texts
-    if path is not None or variables or os.path.lexists(DEFAULT_FILE):
-        return path
-    found = next(filter(os.path.exists, others), None)
-    if found is not None:
-        click.echo(f"reading {found}", err=True)
-    return found
+def service_file(*fallbacks: str) -> str | None:
+    """The packaged service's file, if ``e2d run`` would find no settings here."""
+    if OriginalFlags(environment=os.environ).texts or os.path.lexists(DEFAULT_FILE):
+        return None
+    return next(filter(os.path.exists, [*_service_files(), *fallbacks]), None)
+
+
+def _announced(path: str | None) -> str | None:
+    if path is not None:
+        click.echo(f"reading {path}", err=True)
+    return path
 
 
 def _packaged_file() -> str:
@@ -281,7 +285,7 @@ def _key_errors(loaded: Loaded) -> Iterator[Problem]:
     from e2d.pki.keys import load_key
 
     def ring_keys(content: bytes) -> object:
-        return parse_ring_keys(content.decode(encoding_of(content), "replace"))
+        return parse_ring_keys(text_of(content))
 
     node, ring = loaded.configuration, loaded.configuration.gossip_ring
     for key, path, parse in (

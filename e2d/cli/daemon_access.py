@@ -7,16 +7,16 @@ This module loads quickly. It leaves HTTP, and so Twisted, to `e2d.cli.daemon_cl
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import wraps
-from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 from attrs import evolve, frozen
 
 from e2d.cli.socket_candidate import SocketCandidate
-from e2d.cli.terminal import WrongUsage, run_with_reactor, warn_of_ignored
+from e2d.cli.terminal import WrongUsage, run_with_reactor
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -106,7 +106,14 @@ def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:
 def _candidates(where: DaemonLocation) -> list[SocketCandidate]:
     if where.socket is not None:
         return [SocketCandidate(path=where.socket)]
-    return configured_candidates(where.config, *_read_locations(where.config))
+    from e2d.cli.config import service_file
+
+    found = configured_candidates(where.config, *_read_locations(where.config))
+    if where.config is None and (packaged := service_file()):
+        with suppress(WrongUsage):  # the usual socket needs no file
+            if path := _read_locations(packaged)[1]:
+                found.append(SocketCandidate(path=path))
+    return found
 
 
 def configured_candidates(
@@ -175,33 +182,15 @@ def _default_candidates(data_dir: str) -> list[SocketCandidate]:
     ]
 
 
-def _open_binary(path: str) -> BinaryIO:
-    return open(path, "rb")
-
-
 def _read_locations(config: str | None) -> tuple[str, str | None]:
     """Read the absolute path of the data directory, and ``api.socket``."""
-    from e2d.config.building import HostFacts
-    from e2d.config.loading import read_configuration
+    from e2d.cli.config import load
     from e2d.config.needs import DAEMON
-    from e2d.config.original_flags import OriginalFlags
     from e2d.config.problems import ConfigurationError
-    from e2d.discovery.providers import plugins
 
-    # The two do not depend on the host's addresses, so do not look them up.
-    host = HostFacts(
-        host_ip="127.0.0.1", has_store=lambda _scheme: True, discovery_types=plugins
-    )
     try:
-        loaded = read_configuration(
-            config,
-            opener=_open_binary,
-            standard_input=sys.stdin.buffer,
-            host=host,
-            original=OriginalFlags(environment=os.environ),
-            # The default file may belong to another program.
-            needs=evolve(DAEMON, strict=config is None),
-        )
+        # The default file may belong to another program.
+        loaded = load(config, evolve(DAEMON, strict=config is None))
     except ConfigurationError as error:
         first = error.problems[0]
         more = len(error.problems) - 1
@@ -212,7 +201,6 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
             else "to reach the daemon without this file, omit -c or give --socket PATH"
         )
         raise WrongUsage(f"{first}{others}; {hint}") from None
-    warn_of_ignored(loaded.ignored)
     configuration = loaded.configuration
     return os.path.abspath(configuration.data_dir), configuration.api.socket
 

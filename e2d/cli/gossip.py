@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-import sys
 from base64 import b64encode
 from collections.abc import Mapping
 
@@ -24,6 +23,7 @@ from e2d.cli.terminal import (
     print_lines,
     understood,
 )
+from e2d.model.text_files import encoding_of
 from e2d.status.json_form import Document
 from e2d.status.text import printable
 
@@ -170,10 +170,9 @@ def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
     if key_file is None:
         return b64encode(secrets.token_bytes(KEY_BYTES)).decode()
     try:
-        if key_file == "-":
-            return sys.stdin.read(FILE_BYTES).strip()
-        with open(key_file, encoding="utf-8") as file:
-            return file.read(FILE_BYTES).strip()
+        with click.open_file(key_file, "rb") as file:
+            content: bytes = file.read(FILE_BYTES)
+        return content.decode(encoding_of(content)).strip()
     except (OSError, UnicodeDecodeError) as error:
         why = (
             error.strerror

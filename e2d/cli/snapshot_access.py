@@ -19,10 +19,11 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import History
 from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import Choice, Refusal
+from e2d.cli.config import file_or_packaged, load, service_file
 from e2d.cli.opening import KeyOptions
 from e2d.cli.points import Wanted, point_lines
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
-from e2d.config import needs
+from e2d.config import ConfigurationError, needs
 from e2d.interfaces import SnapshotFailed, StoreError
 from e2d.snapshots.contents import answer
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -222,12 +223,23 @@ def configuration_or_packaged(
     """
     As `configuration_for`, and by default the packaged service's configuration.
 
-    :param version: a file needs no store, so that default does not apply to it.
+    :param version: a file needs no store, so it can do without that default.
     """
-    from e2d.cli.config import file_or_packaged
+    try:
+        return configuration_for(file_or_packaged(path), needed)
+    except WrongUsage:
+        if path is not None or not os.path.isfile(version or ""):
+            raise
+        return configuration_for(None, needed)
 
-    is_file = version is not None and os.path.isfile(version)
-    return configuration_for(path if is_file else file_or_packaged(path), needed)
+
+def settings_to_open(
+    path: str | None, needed: needs.Needs, version: str | None, opening: KeyOptions
+) -> tuple[Configuration, KeyOptions]:
+    """The service's keys help to open a file, which may be of any cluster."""
+    if path is None and os.path.isfile(version or "") and service_file():
+        opening = (opening[0], True)
+    return configuration_or_packaged(path, needed, version), opening
 
 
 def load_for(path: str | None, needed: needs.Needs) -> Loaded:
@@ -236,9 +248,6 @@ def load_for(path: str | None, needed: needs.Needs) -> Loaded:
 
     :raises WrongUsage: they are not valid.
     """
-    from e2d.cli.config import load
-    from e2d.config import ConfigurationError
-
     try:
         return load(path, needed)
     except ConfigurationError as error:

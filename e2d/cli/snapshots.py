@@ -18,6 +18,7 @@ from attrs import evolve
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import KeyMissing
 from e2d.archive.histories import Histories
+from e2d.cli.config import json_option
 from e2d.cli.opening import KeyOptions, key_options
 from e2d.cli.points import Wanted, point_options
 from e2d.cli.recover import RecoveryOptions, recovery_options
@@ -27,6 +28,7 @@ from e2d.cli.snapshot_access import (
     configuration_or_packaged,
     load_for,
     make_fetcher,
+    settings_to_open,
     with_backup,
     with_store,
 )
@@ -77,10 +79,9 @@ _config = click.option(
     type=click.Path(readable=False),
     help="The configuration file that names the snapshot store. Default: "
     "./config.yaml, else the packaged service's file. The packaged file is not the "
-    "default for restore, prune and rekey, if VERSION is a file, or if one of Go e2d's "
+    "default for restore, prune and rekey, or if one of Go e2d's "
     "environment variables is set.",
 )
-_json = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 _version = click.argument("version", required=False)
 
 
@@ -97,7 +98,7 @@ def snapshot() -> None:
 
 @snapshot.command()
 @_config
-@_json
+@json_option
 def save(config: str | None, *, as_json: bool) -> None:
     """Take a snapshot of this node's etcd now, even if nothing changed."""
     configuration = configuration_or_packaged(config, needs.SAVE)
@@ -124,7 +125,7 @@ def save(config: str | None, *, as_json: bool) -> None:
 
 @snapshot.command("list")
 @_config
-@_json
+@json_option
 def list_snapshots(config: str | None, *, as_json: bool) -> None:
     """List the snapshots in the store, the newest last."""
 
@@ -141,13 +142,13 @@ def list_snapshots(config: str | None, *, as_json: bool) -> None:
 @snapshot.command()
 @_version
 @_config
-@_json
+@json_option
 @key_options
 def show(
     version: str | None, config: str | None, *, as_json: bool, opening: KeyOptions
 ) -> None:
     """Show the manifest of a snapshot."""
-    configuration = configuration_or_packaged(config, needs.OPEN, version)
+    configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
     backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
@@ -168,7 +169,7 @@ def show(
     is_flag=True,
     help="Also restore it into a scratch directory, and run etcd on it.",
 )
-@_json
+@json_option
 @key_options
 @point_options
 def verify(
@@ -201,7 +202,7 @@ def verify(
         return result.revision
 
     needed = needs.DRILL if drill else needs.OPEN
-    configuration = configuration_or_packaged(config, needed, version)
+    configuration, opening = settings_to_open(config, needed, version, opening)
     drilled: dict[str, object] = {}
     backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:
@@ -233,7 +234,7 @@ def verify(
     help="Where to write it.",
 )
 @_config
-@_json
+@json_option
 @key_options
 @point_options
 def fetch(
@@ -257,7 +258,7 @@ def fetch(
         with progress_bar("fetching", _snapshot_bytes(backup)) as progress:
             return await fetcher.fetch(backup, output, progress)
 
-    configuration = configuration_or_packaged(config, needs.OPEN, version)
+    configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
     backup, revision = with_backup(version, configuration, opening, get, wanted)
     if as_json:
         print_json({"version": backup.title, "revision": revision, "output": output})
@@ -321,7 +322,7 @@ def restore(
 @snapshot.command()
 @_config
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@_json
+@json_option
 def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     """
     Remove the snapshots that snapshot.retention does not keep.
@@ -371,7 +372,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
 
 @snapshot.command()
 @_config
-@_json
+@json_option
 @key_options
 def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     """

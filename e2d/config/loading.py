@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from e2d.config.building import HostFacts, build
 from e2d.config.checks import check
 from e2d.config.configuration import Configuration
-from e2d.config.document import MAXIMUM_BYTES, encoding_of, parse
+from e2d.config.document import MAXIMUM_BYTES, parse
 from e2d.config.endpoints import Endpoint
 from e2d.config.keys import BETA, KIND
 from e2d.config.needs import EVERYTHING, Needs
@@ -23,6 +23,7 @@ from e2d.config.problems import ConfigurationError, Findings, Place, Problem
 from e2d.config.settings import Given, Settings, read_settings
 from e2d.config.writing import in_one_line
 from e2d.model import Address
+from e2d.model.text_files import encoding_of, text_of
 
 DEFAULT_FILE = "config.yaml"
 """Looked for in the working directory when no file is named."""
@@ -190,9 +191,9 @@ def _read(
         raise _unusable(source, limit)
     encoding = encoding_of(content)
     try:
-        text = content.decode(encoding)
+        content.decode(encoding)
     except UnicodeDecodeError as error:
-        before = error.object[: error.start].decode(encoding)
+        before = text_of(error.object[: error.start])
         place = Place(before.count("\n") + 1, len(before) - before.rfind("\n"))
         byte = error.object[error.start]
         name = "-".join(encoding.upper().split("-")[:2])
@@ -202,6 +203,7 @@ def _read(
             "save it as UTF-8",
             place,
         ) from None
+    text = text_of(content)
     return load(text, source=source, host=host, original=original, needs=needs)
 
 

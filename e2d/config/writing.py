@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 import yaml
-from attrs import AttrsInstance, fields, has
+from attrs import AttrsInstance, evolve, fields, has
 
 from e2d.config.configuration import KEYS, Configuration
 from e2d.config.document import PlainScalars
@@ -21,6 +21,13 @@ def show(configuration: Configuration) -> str:
     Loaded on any host it means the same, but for the secrets.
     """
     return _yaml(as_document(configuration))
+
+
+def as_json_document(configuration: Configuration) -> dict[str, object]:
+    """As `as_document`, and always with ``snapshot.interval``, which scripts read."""
+    snapshot = configuration.snapshot
+    snapshot = evolve(snapshot, interval=snapshot.shortest_interval)
+    return as_document(evolve(configuration, snapshot=snapshot))
 
 
 def as_document(configuration: Configuration) -> dict[str, object]:

@@ -24,13 +24,13 @@ from attrs import define, field
 
 from zope.interface import implementer
 
-from e2d.config.document import encoding_of
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.http import Session, Web, base_url
 from e2d.discovery.service import MAX_INSTANCES
 from e2d.files import read_file
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
+from e2d.model.text_files import text_of
 from e2d.web import Reply
 
 API_URL = "https://api.digitalocean.com"
@@ -110,7 +110,7 @@ class TaggedDroplets:
                 raise DiscoveryRefused(
                     f"discovery.tokenFile can't be read: {error}"
                 ) from None
-            token = content.decode(encoding_of(content), "replace")
+            token = text_of(content)
         if not re.fullmatch("[!-~]+", token.strip()):
             where = (
                 path

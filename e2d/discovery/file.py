@@ -17,13 +17,13 @@ from attrs import frozen
 
 from zope.interface import implementer
 
-from e2d.config.document import encoding_of
 from e2d.config.endpoints import read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
 from e2d.files import RunInPool, read_file
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance
+from e2d.model.text_files import text_of
 
 GOSSIP_PORT = 7980
 """The port of addresses without one: the default of ``gossipAddr``."""
@@ -88,7 +88,7 @@ def _read_peers(path: str) -> tuple[Address, ...]:
 
 def _parse_peers(path: str, content: bytes) -> tuple[Address, ...]:
     found: dict[Address, None] = {}
-    lines = content.decode(encoding_of(content), "replace").split("\n")
+    lines = text_of(content).split("\n")
     for number, line in enumerate(lines, start=1):
         written = line.partition("#")[0].strip()
         if written:

@@ -14,13 +14,13 @@ from attrs import frozen
 
 from zope.interface import implementer
 
-from e2d.config.document import encoding_of
 from e2d.config.endpoints import read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.documents import read_instance
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Instance
+from e2d.model.text_files import text_of
 from e2d.programs import find_program, run_program
 
 
@@ -69,7 +69,7 @@ class PeersProgram:
 
 
 def _parse(output: bytes, port: int) -> Iterator[Instance]:
-    lines = output.decode(encoding_of(output), "replace").split("\n")
+    lines = text_of(output).split("\n")
     for number, line in enumerate(map(str.strip, lines), start=1):
         try:
             if line.startswith("{"):

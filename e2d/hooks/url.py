@@ -18,6 +18,7 @@ from e2d.config.sections.hooks import MAX_URL_LENGTH, Hook, url_problem
 from e2d.files import RunInPool
 from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
+from e2d.model.text_files import text_of
 from e2d.status.events import Event, event_document, one_line
 from e2d.web import RequestFailed, Servers
 
@@ -70,8 +71,8 @@ def read_url(hook: Hook) -> str:
     """
     assert hook.url_file is not None
     try:
-        with open(hook.url_file, encoding="utf-8-sig", errors="replace") as file:
-            url = file.readline(MAX_URL_LENGTH + 1).strip()
+        with open(hook.url_file, "rb") as file:
+            url = text_of(file.read(8 * MAX_URL_LENGTH)).partition("\n")[0].strip()
     except OSError as error:
         raise HookFailed(f"could not read its urlFile: {error.strerror}") from None
     if problem := url_problem(url):

@@ -13,6 +13,7 @@ gateway connects to the same etcd.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 
@@ -81,6 +82,10 @@ class RequiredUse:
 
 SERVER, CLIENT = "server", "client"
 
+_MARK_OR_CR = re.compile(rb"\xef\xbb\xbf-----BEGIN |-----\r[^\n]")
+_GO_PEM_START = re.compile(rb"(?m)^-----BEGIN [^\r\n]*\r?\n")
+"""Go's ``encoding/pem`` finds a block only by a whole line that ends with LF."""
+
 _USAGES = {
     SERVER: ExtendedKeyUsageOID.SERVER_AUTH,
     CLIENT: ExtendedKeyUsageOID.CLIENT_AUTH,
@@ -127,6 +132,15 @@ def check_certificates(
         path = leaf.certificate.path
         same = [each for each in leaves if each.certificate.path == path]
         found.extend(checker.check(leaf, _remedy(same, ca_file.path)))
+    served = [each for each in leaves if any(use.word == SERVER for use in each.uses)]
+    for file in (
+        ca_file,
+        *(f for each in served for f in (each.certificate, each.key)),
+    ):
+        content = file.content or b""
+        if _MARK_OR_CR.search(content) and not _GO_PEM_START.search(content):
+            problem = "has a byte-order mark or CR line ends, which etcd cannot read"
+            found.append(_unusable_file(file.path, problem))
     # Of two findings about the same problem of a file, the worse one stays.
     unique: dict[tuple[str, str], CertificateFinding] = {}
     for each in sorted(found, key=lambda each: not each.stops):

@@ -23,7 +23,6 @@ from twisted.python.threadpool import ThreadPool
 
 from e2d import __version__
 from e2d.config.configuration import Configuration
-from e2d.config.document import encoding_of
 from e2d.config.sections.gossip import GossipProfile
 from e2d.discovery.host import available_addresses
 from e2d.discovery.service import DiscoveryService
@@ -42,6 +41,7 @@ from e2d.gossip.rejoin.service import RejoinService
 from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import Command, IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
+from e2d.model.text_files import text_of
 from e2d.services import ResourceService
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, WarningCode
@@ -314,7 +314,7 @@ def _read_keys(configuration: Configuration) -> tuple[bytes, ...]:
     # The CA's key is read only if no keys are configured: else it may be missing.
     if ring.keys_file is not None:
         written = _read_key_file("gossip.keysFile", ring.keys_file)
-        content = written.decode(encoding_of(written), "replace")
+        content = text_of(written)
     elif configuration.ca_key is not None and not ring.keys:
         ca_key = _read_key_file("caKey", configuration.ca_key)
     return configured_keys(ring, ca_key=ca_key, keys_file=content)

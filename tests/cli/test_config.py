@@ -7,11 +7,13 @@ import os
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+import yaml
 from click.testing import CliRunner, Result
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli import config as commands
+from e2d.cli.certs import certs
 from e2d.cli.config import config
 from e2d.cli.snapshot_access import configuration_or_packaged
 from e2d.cli.snapshots import snapshot
@@ -135,6 +137,15 @@ class ConfigTests(SynchronousTestCase):
         self.assertEqual(["***"], json.loads(result.stdout)["gossip"]["keys"])
         self.assertNotIn("MDEyMzQ1", result.output)
 
+    def test_show_interval(self) -> None:
+        """JSON always has it. In YAML it would put an end to hourly snapshots."""
+        beta = _EXPLICIT + "apiVersion: e2d.crit.sh/v1beta1\n"
+        for text, value in ((beta, "1m"), (beta + "snapshot: {interval: 5m}", "5m")):
+            shown = self.run_config("show", "--json", "-c", "-", text=text).stdout
+            self.assertEqual(value, json.loads(shown)["snapshot"]["interval"])
+        shown = self.run_config("show", "-c", "-", text=beta).stdout
+        self.assertNotIn("interval", yaml.safe_load(shown)["snapshot"])
+
     def test_schema(self) -> None:
         """The schema is JSON."""
         made = json.loads(self.run_config("schema").stdout)
@@ -167,6 +178,19 @@ class CertificateTests(SynchronousTestCase):
         self.assertEqual(
             ("ok\n", "", 0), (result.stdout, result.stderr, result.exit_code)
         )
+
+    def test_pem_that_etcd_cannot_read(self) -> None:
+        """A byte-order mark and CR line ends are errors; CRLF is none."""
+        for name in ("ca.crt", "server.crt", "server.key"):
+            path = self.directory / name
+            pem = path.read_bytes()
+            for content in (b"\xef\xbb\xbf" + pem, pem.replace(b"\n", b"\r")):
+                path.write_bytes(content)
+                result = self.check()
+                self.assertEqual(2, result.exit_code)
+                self.assertRegex(result.stderr, f"{name}.*byte-order mark")
+            path.write_bytes(pem.replace(b"\n", b"\r\n"))
+            self.assertEqual(0, self.check().exit_code)
 
     def test_a_certificate_that_expired(self) -> None:
         """An expired certificate is an error."""
@@ -275,6 +299,14 @@ class PackagedTests(SynchronousTestCase):
             result = _runner().invoke(snapshot, words.split())
             self.assertEqual(2, result.exit_code, words)
             self.assertEqual(reads, f"reading {self.file}" in result.stderr, words)
+
+    def test_certificates(self) -> None:
+        """Its certificates are shown, unless the working directory has some."""
+        self.file.write_text(f"{_EXPLICIT}caCert: {self.etc}/pki/ca.crt")
+        _runner().invoke(certs, ["init", "--cert-dir", "pki"])
+        self.assertIn("pki/ca.crt", _runner().invoke(certs, ["show"]).stdout)
+        Path("client.crt").touch()
+        self.assertNotIn("pki/ca.crt", _runner().invoke(certs, ["show"]).stdout)
 
     def test_snapshot_in_a_file(self) -> None:
         """It can be checked by a user who may not read the service's file."""

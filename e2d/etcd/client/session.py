@@ -45,9 +45,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from e2d.config.document import encoding_of
 from e2d.config.secret import Secret
 from e2d.interfaces import EtcdError, EtcdRefused
+from e2d.model.text_files import encoding_of
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 

@@ -1,0 +1,65 @@
+"""The files that operators write are read, whichever editor saved them."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.recipients import parse_key
+from e2d.cli.config import load
+from e2d.cli.gossip import _read_or_generate_key
+from e2d.config import ConfigurationError
+from e2d.config.needs import DAEMON
+from e2d.config.sections.hooks import Hook
+from e2d.discovery.file import _read_peers
+from e2d.discovery.program import _parse
+from e2d.hooks.url import read_url
+
+KEY = "ab" * 32
+PEERS = "# the nodes\n10.0.0.1 # not\x0c10.0.0.9\n10.0.0.2\n"
+
+
+class EditorTests(SynchronousTestCase):
+    """All line ends, with and without a byte-order mark."""
+
+    def saved(self, text: str) -> Iterator[Path]:
+        """A file with a text, in each form."""
+        path = Path(self.mktemp())
+        for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+            for end in ("\n", "\r\n", "\r"):
+                path.write_text(text, encoding, newline=end)
+                yield path
+
+    def test_peers(self) -> None:
+        """A comment ends with its line, and no sooner."""
+        for path in self.saved(PEERS):
+            hosts = [each.host for each in _read_peers(str(path))]
+            self.assertEqual(hosts, ["10.0.0.1", "10.0.0.2"])
+
+    def test_discovery_program(self) -> None:
+        """It may print such a file."""
+        for path in self.saved(PEERS):
+            self.assertEqual(len(list(_parse(path.read_bytes(), 7980))), 2)
+
+    def test_configuration(self) -> None:
+        """An error is reported in its line."""
+        for path in self.saved("# one\ndataDir: x\nname: \x01\n"):
+            error = self.assertRaises(ConfigurationError, load, str(path), DAEMON)
+            self.assertIn(":3:7:", str(error))
+
+    def test_hook_url(self) -> None:
+        """``urlFile``."""
+        for path in self.saved("https://example.org/a\nthe pager\n"):
+            self.assertEqual(
+                read_url(Hook(url_file=str(path))), "https://example.org/a"
+            )
+
+    def test_gossip_key(self) -> None:
+        """``--key-file``."""
+        for path in self.saved(f"{KEY}\n"):
+            self.assertEqual(_read_or_generate_key(str(path), generate=False), KEY)
+
+    def test_snapshot_secret(self) -> None:
+        """``snapshot.keyFiles``."""
+        for path in self.saved(f"{KEY}\n"):
+            self.assertEqual(parse_key(path.read_bytes()), parse_key(KEY.encode()))
