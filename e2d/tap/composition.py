@@ -7,6 +7,7 @@ import secrets
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
+from sys import byteorder
 from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
@@ -336,7 +337,10 @@ class Composition:
 
     def _find_warnings(self) -> tuple[str, ...]:
         configuration = self._loaded.configuration
+        # bbolt writes in the machine's byte order; `e2d.archive` reads little endian.
+        unsupported = "big-endian machines are not supported: do not rely on backups"
         return (
+            *([unsupported] if byteorder == "big" else []),
             *(str(warning) for warning in self._loaded.warnings),
             *password_file_warnings(configuration),
         )
