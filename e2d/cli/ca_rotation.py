@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 POLL_SECONDS = 0.5
 
 IDLE_TIMEOUT_SECONDS = 120.0
-"""For one member to stop, read its database, and catch up."""
+"""For one member to stop, start and catch up, apart from reading its database."""
 
 _NO_ROTATION = (
     "No rotation is under way. Put a new CA into next/ beside caCert on each node;"
@@ -142,6 +142,7 @@ def _state(rotation: RotationReport, asked: str | None) -> list[str]:
 
 
 async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
+    await daemon.status()  # for the size of the database, before etcd is stopped
     preview = understood(RotationReport, await daemon.preview_rotation(step))
     for line in _preview(preview, step):
         click.echo(printable(line), err=True)
@@ -181,7 +182,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         judge,
         news=news,
         every=POLL_SECONDS,
-        limit=IDLE_TIMEOUT_SECONDS,
+        limit=IDLE_TIMEOUT_SECONDS + daemon.disk_seconds,
         too_long="no progress: {}; see e2d status there. The step stays active, and"
         " continues once that is fixed",
         daemon_may_restart=True,

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 
 import click
-from attrs import evolve, frozen
+from attrs import define, evolve, frozen
 
 import treq
 from treq.client import HTTPClient
@@ -32,6 +32,7 @@ from e2d.api.control_socket import SocketRefused, check_owner
 from e2d.cli.following import await_answer
 from e2d.cli.socket_candidate import SocketCandidate
 from e2d.cli.terminal import NotUnderstood, Unreachable, WrongUsage, understood
+from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
 from e2d.status.json_form import Document
@@ -103,7 +104,7 @@ class _SocketEndpointFactory:
         )
 
 
-@frozen
+@define(eq=False)
 class DaemonClient:
     """
     Talks to the daemon at one control socket.
@@ -113,16 +114,21 @@ class DaemonClient:
     is cancelled raises ``CancelledError``, and never one of these.
 
     :param path: the path of the socket.
+    :ivar disk_seconds: added to waits for etcd, for the size that `status` saw last.
     """
 
     path: str
     reactor: IDaemonReactor
     _http: HTTPClient
+    disk_seconds: int = 0
 
     async def status(self) -> Status:
         """Read ``/status``."""
         sent = await self._ask(lambda: self._http.get("http://e2d/status"))
-        return evolve(understood(Status, sent), sent=sent)
+        status = understood(Status, sent)
+        if status.cluster.member is not None:
+            self.disk_seconds = disk_seconds(status.cluster.member.db_size_bytes)
+        return evolve(status, sent=sent)
 
     async def decisions(self) -> Document:
         """Read ``/decisions``."""

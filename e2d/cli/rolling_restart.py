@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 MEMBER_TIMEOUT_SECONDS = 120.0
-"""For one member to stop, read its database, and catch up."""
+"""For one member to stop, start and catch up, apart from reading its database."""
 
 POLL_SECONDS = 0.5
 
@@ -34,7 +34,7 @@ class Round:
 
     :param task: as the status has it.
     :param skipped: why a member is.
-    :param limit: seconds for one member.
+    :param limit: seconds for one member with a small database.
     """
 
     task: str
@@ -122,10 +122,9 @@ async def _withdraw(kind: Round, daemon: DaemonClient, answer: Document) -> str 
         cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
     except click.ClickException:  # in its own turn this node has no etcd to write to
         click.echo("waiting for etcd on this node to answer", err=True)
+        limit = kind.limit + daemon.disk_seconds
         with suppress(NoProgress):
-            await poll_status(
-                daemon, _judge_record, every=POLL_SECONDS, limit=kind.limit
-            )
+            await poll_status(daemon, _judge_record, every=POLL_SECONDS, limit=limit)
         cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
     if not cancelled:
         return f"the {kind.noun} had ended already; see e2d status"
@@ -141,13 +140,14 @@ async def follow_restarts(
     """Follow the order that the daemon has answered with this; see `restart_all`."""
     if not answer.get("new"):
         click.echo(f"following the {kind.noun} that is under way", err=True)
+    limit = kind.limit + daemon.disk_seconds
     return await poll_status(
         daemon,
         partial(_judge, kind, answer["order"], Progress()),
         news=partial(_news, kind, answer["order"]),
         every=POLL_SECONDS,
-        limit=kind.limit,
-        too_long=f"no progress for {duration_text(kind.limit)}: {{}}; {kind.stands}",
+        limit=limit,
+        too_long=f"no progress for {duration_text(limit)}: {{}}; {kind.stands}",
         daemon_may_restart=True,
     )
 

@@ -1,4 +1,4 @@
-"""Whether restored data fits into etcd's quota."""
+"""Whether a database fits into etcd's quota, and how long a disk may need for it."""
 
 from __future__ import annotations
 
@@ -6,6 +6,11 @@ DEFAULT_QUOTA_BYTES = 2 * 1024**3
 """``DefaultQuotaBytes`` in etcd's ``server/storage/quota.go``."""
 
 _MEBIBYTE = 1024 * 1024
+
+
+def disk_seconds(database_bytes: int) -> int:
+    """To read and write it at 10 MB/s: 2,500 random pages of 4 kB a second."""
+    return database_bytes // 5_000_000
 
 
 def _reserve(quota_bytes: int) -> int:

@@ -49,6 +49,7 @@ from e2d.model import (
     RestoreProposal,
     RestoreRequest,
 )
+from e2d.services import for_each
 
 
 @define(eq=False, kw_only=True)
@@ -156,23 +157,27 @@ class RecoveryRunner:
 
     async def _compare(self, request: CompareKeys) -> tuple[str, ...]:
         """The names of the members whose keys differ from this member's."""
+        hashes, compacted = {}, set()
+
+        async def ask(member: EtcdMember) -> None:
+            is_own = member.member_id == status.member_id
+            client = self._client if is_own else self._client_of(member)
+            await client.get(RESTORED)  # once it answers, it has that revision
+            hashes[member.member_id], since = await client.hash_kv(status.revision)
+            compacted.add(since)
+
         try:
             status, members = await self._client.status(), await self._client.members()
-            own, compacted = await self._client.hash_kv(status.revision)
-            others = request.member_ids - {status.member_id}
-            differing = []
-            for each in (each for each in members if each.member_id in others):
-                client = self._client_of(each)
-                await client.get(RESTORED)  # once it answers, it has that revision
-                theirs, since = await client.hash_kv(status.revision)
-                if since != compacted:
-                    raise JobFailed(
-                        f"{each.name} is compacting its database; its keys will be"
-                        " compared later"
-                    )
-                differing += [] if theirs == own else [each.name]
+            wanted = request.member_ids | {status.member_id}
+            asked = [each for each in members if each.member_id in wanted]
+            # All at once: a large hash takes longer than from compaction to compaction.
+            await for_each(asked, ask, len(asked))
         except EtcdError as error:
             raise JobFailed(str(error)) from None
+        if len(compacted) > 1:
+            raise JobFailed("etcd is compacting; the keys will be compared later")
+        own = hashes[status.member_id]
+        differing = [each.name for each in asked if hashes[each.member_id] != own]
         if differing:
             self._log.error(
                 "After the restore, the keys on {names} differ from those on this"

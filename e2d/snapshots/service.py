@@ -405,10 +405,11 @@ class SnapshotService(Service):
         if self.running:  # again and again: an alert waits for failures that go on
             self._hang_timer = self._clock.callLater(HANG_SECONDS, self._report_hang)
         seconds = self._clock.seconds() - self._progress_at
-        self._failed(
-            f"the snapshot store {self._url} has not answered for {seconds:.0f}"
-            " s: check the store and the network"
-        )
+        if not self._taker.hashing.locked:  # that call has a time limit of its own
+            self._failed(
+                f"the snapshot store {self._url} has not answered for {seconds:.0f}"
+                " s: check the store and the network"
+            )
 
     async def _prune_from_last_good(self) -> None:
         """Remove old snapshots although new ones fail, since the store may be full."""

@@ -30,6 +30,7 @@ from datetime import datetime
 
 from attrs import define, evolve, field, frozen
 
+from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.catalogue import Catalogue
@@ -166,6 +167,7 @@ class SnapshotTaker:
     :param is_own: whether this node's disk agrees with a folder; called in a thread.
     :ivar cannot_open: whether this node can't open the last snapshot that it sealed.
     :ivar stalls: knows whether the store hangs.
+    :ivar hashing: locked while the member hashes its keys, which may take minutes.
     """
 
     _clock: IReactorTime
@@ -181,6 +183,7 @@ class SnapshotTaker:
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     cannot_open: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
+    hashing: DeferredLock = field(factory=DeferredLock, init=False)
     generations: GenerationCheck = field(init=False)
     unlogged: UnloggedChanges = field(init=False)
     _users: UsersWatch = field(init=False)
@@ -289,7 +292,8 @@ class SnapshotTaker:
         :raises SnapshotFailed: etcd did not.
         """
         try:
-            return evolve(state, key_hash=await hash_keys(self._client, state.revision))
+            key_hash = await self.hashing.run(hash_keys, self._client, state.revision)
+            return evolve(state, key_hash=key_hash)
         except EtcdError as error:
             raise SnapshotFailed(str(error)) from None
 
@@ -299,7 +303,7 @@ class SnapshotTaker:
         """See Note [Hash for a drill]."""
         if first is not None and first.revision != revision:
             with suppress(EtcdError):
-                last = await hash_keys(self._client, revision)
+                last = await self.hashing.run(hash_keys, self._client, revision)
                 if last is not None and last.compact_revision == first.compact_revision:
                     return last
         return first

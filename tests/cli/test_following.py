@@ -33,6 +33,7 @@ class ShowingDaemon:
 
     reactor: Clock = field(factory=Clock)
     shown: Status | None = None
+    disk_seconds: int = 0
 
     async def status(self) -> Status:
         """Return `shown`."""

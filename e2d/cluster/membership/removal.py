@@ -30,10 +30,11 @@ from e2d.cluster.membership.members import MemberView, added_for, title
 from e2d.cluster.membership.size import removal_order
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import UNCLEAR
+from e2d.cluster.quota import disk_seconds
 from e2d.cluster.situation import Membership
 from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wait
 from e2d.cluster.wording import data_text, duration_text
-from e2d.model import DataKind, MemberID, NodeID
+from e2d.model import DataKind, MemberID, NodeID, NodeStatus
 
 _REQUESTED = frozenset({RemovalReason.SURPLUS, RemovalReason.ASKED})
 
@@ -398,7 +399,10 @@ def _idle(view: MemberView, membership: Membership) -> _Removal | None:
     lasted = _evidence_lasted(RemovalReason.IDLE, view, membership.observation)
     if lasted is None or view.voter:
         return None
-    patience = membership.policy.learner_patience
+    patience, peer = membership.policy.learner_patience, view.peer
+    if peer and peer.status is NodeStatus.PENDING and not peer.has_no_data:
+        # It may be defragmenting its database, or reading it to start.
+        patience += disk_seconds(membership.status.db_size_bytes)
     return _Removal(
         view=view,
         reason=RemovalReason.IDLE,

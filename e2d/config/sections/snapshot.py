@@ -220,7 +220,7 @@ class Drills:
     timeout: float = key(
         "snapshot.drill.timeout",
         Duration(minimum=1.0),
-        default=3600.0,
+        default=3 * 3600.0,  # six passes over 8 GB at 10 MB/s take 80 minutes
         about="A drill fails if fetching, checking and restoring take longer.",
     )
 

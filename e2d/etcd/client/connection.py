@@ -138,7 +138,7 @@ class Timeouts:
 
     :param request: for usual calls. Shorter than etcd's own 7 s, so that a call without
         quorum ends by this limit.
-    :param slow: for calls that read or rewrite the whole database.
+    :param slow: for calls that read or rewrite the whole database, if that is small.
     :param stall: between two pieces of a snapshot.
     """
 

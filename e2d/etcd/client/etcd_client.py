@@ -19,6 +19,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
+from e2d.cluster.quota import disk_seconds
 from e2d.etcd.client.changes import read_changes
 from e2d.etcd.client.connection import (
     ClientTLS,
@@ -369,7 +370,9 @@ class EtcdClient:
         return await self._connection.call(method, fields, self._timeouts.request)
 
     async def _call_slow(self, method: Method, fields: Fields) -> Reply:
-        return await self._connection.call(method, fields, self._timeouts.slow)
+        status = await self._connection.call(methods.STATUS, {}, self._timeouts.slow)
+        seconds = self._timeouts.slow + disk_seconds(status.dbSize)
+        return await self._connection.call(method, fields, seconds)
 
     async def _change_alarm(self, action: str, member_id: MemberID, alarm: str) -> None:
         numbers = {name: number for number, name in ALARMS.items()}
