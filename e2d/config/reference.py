@@ -27,11 +27,11 @@ is ``config.yaml`` in the working directory if there is one; without any file a 
 node runs on loopback only. ``e2d config check`` names every error of a file at once,
 each with its line and column; ``e2d config show`` prints the effective values in the
 newest form, secrets as ``***``; ``e2d config schema`` prints a JSON Schema for editors.
+With ``--json``, an unset ``snapshot.interval`` is shown as its shortest value, ``1m``.
 
-Without ``-c`` and ``config.yaml``, ``e2d config``, ``discover``, ``endpoints``,
-``keys`` and ``snapshot`` read the file of the packaged service, ``/etc/e2d/e2d.yaml``.
-But ``e2d snapshot restore``, ``prune`` and ``rekey`` must be given it, and so must a
-command that opens a snapshot in a file.
+Without ``-c`` and ``config.yaml``, commands read the packaged service's file,
+``/etc/e2d/e2d.yaml``. But ``e2d run``, ``certs init`` and ``generate``, and
+``snapshot restore``, ``prune`` and ``rekey`` must be given it.
 
 Other commands need only the keys that they use, and warn of errors in the rest. An
 unknown key still stops a command that writes certificates or changes the store.
@@ -59,7 +59,7 @@ Values
 ------
 
 *Durations* are written as in Go, and with days: ``1h30m``, ``1.5s``, ``7d``. *Sizes*
-are bytes, or have a unit: ``512MiB``, ``2G``. An *endpoint* is ``host:port`` or a
+are bytes, or have a unit: ``1.5GiB``, ``2G``. An *endpoint* is ``host:port`` or a
 mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that others
 connect to; an IPv6 address in ``host:port`` needs brackets. For ``0.0.0.0`` or ``::``
 without ``advertise``, e2d listens on this host's first address beyond loopback, IPv4
