@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ from e2d.cli.daemon_access import (
 from e2d.cli.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import restart_all
 from e2d.cli.terminal import Failed, confirm, print_json, understood
+from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Paused, Status
 from e2d.status.json_form import Document, to_json
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
 
 
 SERVE_TIMEOUT_SECONDS = 60.0
-"""How long etcd may take to serve again; it reads a large database for a while."""
+"""How long etcd may take to serve again, apart from reading its database."""
 
 POLL_SECONDS = 0.25
 
@@ -112,6 +114,7 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
 async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
     """Return the new status, and changed keys that need a restart of e2d itself."""
     starts = (await daemon.status()).etcd.starts
+    limit = SERVE_TIMEOUT_SECONDS + daemon.disk_seconds
     await save_snapshot_first(daemon)
 
     async def follow(answer: Document) -> tuple[Status, list[object]]:
@@ -120,9 +123,9 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
             daemon,
             partial(judge_restart, starts=starts, turns=turns),
             every=POLL_SECONDS,
-            limit=SERVE_TIMEOUT_SECONDS,
+            limit=limit,
             too_long="etcd was stopped and still does not serve after"
-            f" {duration_text(SERVE_TIMEOUT_SECONDS)}: see e2d status",
+            f" {duration_text(limit)}: see e2d status",
         )
         return status, answer.get("not_applied", [])
 
@@ -239,20 +242,11 @@ def _pause_request(length: str | None, until: str | None, reason: str) -> Docume
         raise click.UsageError("give --for or --until, not both")
     request: Document = {"reason": reason}
     if until is not None:
-        request["until"] = _checked_time(until)
+        now_at = datetime.now(UTC)  # noqa: TID251 - a command has no other clock
+        request["until"] = parse_time(until, now_at, "--until").isoformat()
     elif length is not None:
         request["seconds"] = _parse_seconds(length)
     return request
-
-
-def _checked_time(text: str) -> str:
-    from e2d.api.request_parsing import BadRequest, parse_time
-
-    try:
-        parse_time(text)
-    except BadRequest as error:
-        raise click.BadParameter(error.message, param_hint="--until") from None
-    return text
 
 
 def _parse_seconds(text: str) -> float:

@@ -75,10 +75,8 @@ class ProgramTests(SynchronousTestCase):
         )
 
     def test_bad_time(self) -> None:
-        """A time without a zone is refused."""
-        self.assert_wrong(
-            "is not an RFC 3339 time", "pause", "--until", "2026-01-31T18:00:00"
-        )
+        """A time with two readings is refused."""
+        self.assert_wrong("is ambiguous", "pause", "--until", "03/04/2026 18:00")
 
     def test_restart_asks(self) -> None:
         """Without a terminal to ask at, a restart needs --yes."""

@@ -210,6 +210,11 @@ class CommandTests(TestCase):
             (1, "", "Error: this node does not take part in a gossip ring\n"),
         )
 
+    async def test_pause_until(self) -> None:
+        """The end may be written as e2d prints times."""
+        ended = await self.ask("pause", "--until", "2026-01-02 05:00:00 UTC")
+        self.assertIn("paused until 2026-01-02T05:00:00Z", ended.out, ended.err)
+
     async def test_pause_and_resume(self) -> None:
         """A pause is kept with the uid that the kernel names, until it is ended."""
         ended = await self.ask("pause", "--for", "90m", "--reason", "new disk")
