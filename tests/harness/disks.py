@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.harness.daemon import Daemon
 
@@ -36,3 +36,13 @@ def small_disk(node: Daemon, megabytes: int) -> Iterator[Path]:
             node.kill()
         node.kill_etcd()
         subprocess.run(["umount", disk], check=True)
+
+
+def mount_disk(test: SynchronousTestCase, disk: Path, megabytes: int) -> Path:
+    """Make a directory that is a disk of its own until the test ends."""
+    disk.mkdir()
+    line = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", disk]
+    if subprocess.run(line, check=False, stderr=subprocess.DEVNULL).returncode:
+        raise SkipTest("no file system can be mounted here")
+    test.addCleanup(subprocess.run, ["umount", "--lazy", disk], check=True)
+    return disk
