@@ -76,12 +76,8 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     return f"{line}; {remedy}" if remedy else line
 
 
-def spare_bytes(directory: str) -> int:
-    """
-    The bytes that e2d may still write on the file system of a directory. Blocks.
-
-    :return: a negative number if less than `ETCD_RESERVE_BYTES` is free.
-    """
+def spare_bytes(directory: str | int) -> int:
+    """The free bytes beyond the reserve, or a negative number within it. Blocks."""
     return shutil.disk_usage(directory).free - ETCD_RESERVE_BYTES
 
 
@@ -95,6 +91,13 @@ def require_room(directory: str, size_bytes: int) -> None:
             " to etcd",
             directory,
         )
+
+
+def require_room_beside(data_directory: str, directory: str, size_bytes: int) -> None:
+    """As `require_room`, but only on the file system of etcd's data, if it has any."""
+    with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+        if os.stat(directory).st_dev == os.stat(data_directory).st_dev:
+            require_room(directory, size_bytes)
 
 
 def sync_directory(path: str) -> None:

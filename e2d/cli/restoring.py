@@ -23,7 +23,7 @@ from e2d.cli.snapshot_output import progress_bar
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.etcd.data.examination import DirectoryExaminer
-from e2d.files import explain_error
+from e2d.files import ETCD_RESERVE_BYTES, explain_error
 from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -105,16 +105,17 @@ class RestoreByHand:
         data_dir = understood(Status, status).node.data_dir
         return daemon if data_dir == self._work.data_directory else None
 
-    async def _fetch(self, preview: Document) -> None:
+    async def _fetch(self, preview: Document, reserve_bytes: int = 0) -> None:
         if not self._fetches_itself:
             return
         path, manifest = self._work.given_snapshot, self._backup.manifest
-        self._work.remove_given()
+        work = evolve(self._work, reserve_bytes=reserve_bytes)
+        work.remove_given()
         total = None if manifest is None else manifest.snapshot_bytes
         with progress_bar("fetching", total or 0) as bar:
 
             def grown(done: int) -> None:
-                self._work.require_space_to_fetch(done, total)
+                work.require_space_to_fetch(done, total)
                 bar(done)
 
             await self._fetcher.fetch(self._backup, path, grown)
@@ -123,8 +124,8 @@ class RestoreByHand:
         self._work.put_signatures(self._fetcher.sign_replacement(replaced))
 
     async def _through(self, daemon: DaemonClient) -> Document:
-        snapshots = (await daemon.status()).snapshots
-        store = None if snapshots is None else snapshots.store
+        status = await daemon.status()
+        store = None if status.snapshots is None else status.snapshots.store
         if (
             not self._fetches_itself
             and store != self._loaded.configuration.snapshot.file
@@ -137,7 +138,7 @@ class RestoreByHand:
         preview["preview"] += self._users
         if not self._options.confirm(preview):
             return preview
-        await self._fetch(preview)
+        await self._fetch(preview, ETCD_RESERVE_BYTES if status.ready else 0)
         discard = self._work.remove_given
         try:
             if (await daemon.status()).ready:

@@ -48,6 +48,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
+from e2d.files import require_room_beside
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import revision_of
@@ -255,8 +256,13 @@ def fetch(
     async def get(
         _pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> Revision:
-        with progress_bar("fetching", _snapshot_bytes(backup)) as progress:
-            return await fetcher.fetch(backup, output, progress)
+        def grown(done: int) -> None:
+            require_room_beside(configuration.data_dir, directory, max(0, size - done))
+            progress(done)
+
+        size, directory = _snapshot_bytes(backup), os.path.dirname(output) or os.curdir
+        with progress_bar("fetching", size) as progress:
+            return await fetcher.fetch(backup, output, grown)
 
     configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
     backup, revision = with_backup(version, configuration, opening, get, wanted)

@@ -20,6 +20,7 @@ from e2d.files import (
     explain_error,
     hand_over,
     remove_file,
+    require_room_beside,
     sync_directory,
 )
 from e2d.interfaces import (
@@ -161,7 +162,7 @@ class DirectoryStore:
             return open(descriptor, "wb", buffering=0), temporary
 
         file, temporary = await self.in_pool("write", create)
-        return _Upload(self, self._names, path, temporary, file)
+        return _Upload(self, self._names, path, temporary, file, self._data_directory)
 
     async def remove(self, name: str) -> None:
         """See `ISnapshotStore.remove`."""
@@ -245,6 +246,7 @@ class _Upload:
     _path: str
     _temporary: str
     _file: BinaryIO
+    _data_directory: str | None
 
     async def write(self, piece: bytes) -> None:
         """See `IUpload.write`."""
@@ -261,6 +263,9 @@ class _Upload:
                     _remove(self._names, path)
 
     def _append(self, piece: bytes) -> None:
+        # Documents are small, and a restore cannot do without claims and heartbeats.
+        if self._data_directory and not self._path.endswith(".json"):
+            require_room_beside(self._data_directory, self._temporary, len(piece))
         rest = memoryview(piece)
         while rest:
             rest = rest[self._file.write(rest) :]

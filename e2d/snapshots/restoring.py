@@ -34,7 +34,7 @@ from zope.interface import implementer
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Choice
 from e2d.compacting import shrink
-from e2d.files import remove_file
+from e2d.files import ETCD_RESERVE_BYTES, remove_file
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -89,6 +89,7 @@ class Restorer:
         self, request: RestoreRequest, progress: ReportProgress
     ) -> RestoredData:
         """See `IRestorer.prepare`."""
+        self._work.reserve_bytes = ETCD_RESERVE_BYTES if request.old_serves else 0
         with self._work.locked():
             try:
                 await self._empty()
@@ -163,6 +164,8 @@ class Restorer:
         await self._require_space_for(path)
         old = await self._tools.restore(path, self._scratch, verified=fetched)
         await self._threads.run(partial(remove_file, self._snapshot))
+        if request.old_serves:
+            await self._require_space_for(f"{self._scratch}/member/snap/db")
         async with self._tools.boot(self._scratch) as client:
             await self._disarm(client)
             if shrinks:

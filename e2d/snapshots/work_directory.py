@@ -28,9 +28,11 @@ class WorkDirectory:
     ``<dataDir>/e2d/restoring``. The methods block, and may raise ``OSError``.
 
     :param data_directory: absolute.
+    :ivar reserve_bytes: left free as well, while an etcd serves from the same disk.
     """
 
     data_directory: str
+    reserve_bytes: int = 0
     _is_locked: bool = field(default=False, init=False)
 
     @property
@@ -138,7 +140,7 @@ class WorkDirectory:
 
     def require_space(self, size_bytes: int) -> None:
         """:raises JobFailed: the disk has no room for so much, and for etcd's log."""
-        needed = size_bytes + LOG_BYTES
+        needed = size_bytes + LOG_BYTES + self.reserve_bytes
         free = shutil.disk_usage(os.path.dirname(self.path)).free
         if free < needed:
             raise JobFailed(
@@ -161,10 +163,11 @@ class WorkDirectory:
         except JobFailed:
             if snapshot_bytes is None or done <= snapshot_bytes:
                 raise
+            more = LOG_BYTES + self.reserve_bytes
             raise JobFailed(
                 f"{self.data_directory}: the disk is too small for the snapshot with"
                 f" its change log, which have reached {done // _MEBIBYTE} MiB;"
-                f" restoring needs twice their size and {LOG_BYTES // _MEBIBYTE} MiB"
+                f" restoring needs twice their size and {more // _MEBIBYTE} MiB"
                 " more: make room on that disk"
             ) from None
 

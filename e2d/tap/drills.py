@@ -43,13 +43,14 @@ def make_drill(
     # Imported late, to keep it off the daemon's start.
     from e2d.snapshots.drill.trial import Drill
 
+    disk = directory if os.path.ismount(directory) else os.path.dirname(directory)
     return Drill(
         clock=pool.reactor,
         store=store,
         tools=make_tools(pool.reactor, configuration, pool, low_priority=True),
         run_in_pool=pool.run,
         keys=keys,
-        free_room=partial(free_room, os.path.dirname(directory)),
+        free_room=partial(free_room, disk),
         directory=directory,
         timeout=configuration.snapshot.drill.timeout,
     )

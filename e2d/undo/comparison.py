@@ -104,13 +104,13 @@ class Comparison:
         rows = ((e.key, e.lease or 0, e.mod_revision, e.value) for e in items)
         self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
 
-    def leases(self) -> list[int]:
+    def leases(self) -> Iterator[int]:
         """Those that the deleted and the changed keys had."""
         queries = (
             f"SELECT past.lease {_ROWS[kind]} AND past.lease != 0"
             for kind in (Kind.DELETED, Kind.CHANGED)
         )
-        return [lease for (lease,) in self._database.execute(" UNION ".join(queries))]
+        return (lease for (lease,) in self._database.execute(" UNION ".join(queries)))
 
     def note_gone(self, lease: int) -> None:
         """A lease has ended."""
@@ -124,6 +124,7 @@ class Comparison:
     def as_written(self) -> Iterator[Difference]:
         """The deleted and the changed keys, in the order of their old revisions."""
         # With the index, SQLite need not copy the values to sort them.
+        require_space(32 * self._database.total_changes)  # two numbers a row, twice
         self._database.execute("CREATE INDEX IF NOT EXISTS age ON past (written)")
         rows = self._database.execute(
             f"{_COLUMNS} FROM past LEFT JOIN present USING (key) WHERE past.value"

@@ -7,15 +7,11 @@ They hold values unencrypted. So they have no name, and are gone when the proces
 from __future__ import annotations
 
 import os
-import shutil
 import sqlite3
 import tempfile
 from typing import BinaryIO
 
-from e2d.cluster.wording import mebibytes
-
-RESERVED_BYTES = 256 * 1024 * 1024
-"""Are left free, since etcd's data may be on the same disk."""
+from e2d.files import NoRoom, require_room
 
 _CACHE_KIBIBYTES = 24 * 1024
 
@@ -32,13 +28,12 @@ def scratch_directory() -> str:
 
 
 def require_space(size_bytes: int) -> None:
-    """:raises UndoError: so many more bytes would nearly fill the disk."""
-    directory, needed = scratch_directory(), size_bytes + RESERVED_BYTES
-    if (free := shutil.disk_usage(directory).free) < needed:
-        raise UndoError(
-            f"{directory} has {mebibytes(free)} free, but this command needs"
-            f" {mebibytes(needed)}: set TMPDIR to a directory with more room"
-        )
+    """:raises UndoError: so many more bytes would take what etcd may need there."""
+    try:
+        require_room(scratch_directory(), size_bytes)
+    except NoRoom as error:
+        advice = "set TMPDIR to a directory with more room"
+        raise UndoError(f"{error.filename}: {error.strerror}: {advice}") from None
 
 
 def scratch_file(size_bytes: int) -> BinaryIO:

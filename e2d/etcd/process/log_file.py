@@ -29,7 +29,7 @@ from twisted.logger import Logger
 from twisted.logger import LogLevel as Severity
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, LogLine, parse_line
-from e2d.files import RunInPool
+from e2d.files import RunInPool, spare_bytes
 from e2d.services import Repeater
 
 FILE_LIMIT_BYTES = 16 * 1024 * 1024
@@ -163,8 +163,10 @@ class LogFile:
         data = os.pread(self._descriptor, _READ_BYTES, self._offset)
         self._offset += len(data)
         more = self._offset < size
-        if not more and size > self._limit_bytes:
-            self._rotate(self._descriptor)
+        is_tight = spare_bytes(self._descriptor) < size  # so the old copy gives way too
+        limit = min(self._limit_bytes, _READ_BYTES) if is_tight else self._limit_bytes
+        if not more and size > limit:
+            self._rotate(self._descriptor, 2 * limit)
         return LogBatch(lines=self._split(data), skipped_bytes=skipped, more=more)
 
     def take_partial_line(self) -> bytes:
@@ -190,7 +192,7 @@ class LogFile:
             self._partial, self._overlong = b"", True
         return lines
 
-    def _rotate(self, descriptor: int) -> None:
+    def _rotate(self, descriptor: int, kept_bytes: int) -> None:
         # See Note [Copy, then truncate]. If the copy fails, the log is truncated all
         # the same: on a full disk it must not grow.
         rotated, partial = f"{self.path}.1", f"{self.path}.1.part"
@@ -199,8 +201,8 @@ class LogFile:
                 open(descriptor, "rb", closefd=False) as old,
                 open(partial, "wb", opener=_open_private) as new,
             ):
-                old.seek(max(0, self._offset - 2 * self._limit_bytes))
-                copy_at_most(old, new, 2 * self._limit_bytes)
+                old.seek(max(0, self._offset - kept_bytes))
+                copy_at_most(old, new, kept_bytes)
             os.replace(partial, rotated)
         except OSError:
             with contextlib.suppress(OSError):

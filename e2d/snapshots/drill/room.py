@@ -9,10 +9,10 @@ from pathlib import Path
 
 from attrs import frozen
 
-_MIB = 1024 * 1024
+from e2d.files import ETCD_RESERVE_BYTES
+from e2d.snapshots.work_directory import LOG_BYTES
 
-_WAL_BYTES = 128 * _MIB
-"""Etcd allocates a segment of 64 MB, and the next one ahead."""
+_MIB = 1024 * 1024
 
 _ETCD_BYTES = 128 * _MIB
 _BYTES_PER_KEY = 400
@@ -59,14 +59,14 @@ class Room:
 
 _RESERVED_MEMORY_BYTES = 64 * _MIB
 
-RESERVE = Room(disk_bytes=256 * _MIB, memory_bytes=_RESERVED_MEMORY_BYTES)
+RESERVE = Room(disk_bytes=ETCD_RESERVE_BYTES, memory_bytes=_RESERVED_MEMORY_BYTES)
 """What is always left to the node's own etcd."""
 
 
 def room_to_restore(database_bytes: int) -> Room:
     """For the snapshot, its restored copy, and a defragmentation of the node's etcd."""
     return Room(
-        disk_bytes=3 * database_bytes + _WAL_BYTES + RESERVE.disk_bytes,
+        disk_bytes=3 * database_bytes + LOG_BYTES + RESERVE.disk_bytes,
         memory_bytes=room_to_boot(0).memory_bytes,
     )
 
@@ -74,7 +74,7 @@ def room_to_restore(database_bytes: int) -> Room:
 def room_to_boot(keys: int) -> Room:
     """For an etcd with so many keys and revisions of keys."""
     return Room(
-        disk_bytes=_WAL_BYTES + RESERVE.disk_bytes,
+        disk_bytes=LOG_BYTES + RESERVE.disk_bytes,
         memory_bytes=_ETCD_BYTES + keys * _BYTES_PER_KEY + _RESERVED_MEMORY_BYTES,
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
 from functools import partial
@@ -237,15 +238,18 @@ class Drill:
                 JobProgress(f"{stage} {backup.title}", done, total)
             )
 
+        def grown(done: int) -> None:  # no manifest says what the change log adds
+            free = shutil.disk_usage(self._directory).free + done
+            Room(disk_bytes=free, memory_bytes=None).require(room_to_restore(done))
+            counted("fetching")(done)
+
         workspace = Workspace(self._directory)
         try:
             work = await self._run_in_pool(workspace.open)
             await self._require(room_to_restore(total or 0))
             snapshot, data = os.path.join(work, "snapshot"), os.path.join(work, "data")
             began = self._clock.seconds()
-            revision = await fetcher.fetch_unsynced(
-                backup, snapshot, counted("fetching")
-            )
+            revision = await fetcher.fetch_unsynced(backup, snapshot, grown)
             seconds = self._clock.seconds() - began
             keys = await check_pages(
                 self._clock, self._run_in_pool, snapshot, counted("checking")
