@@ -13,7 +13,13 @@ from zope.interface import implementer
 from e2d.cluster.policy import Policy, pause_in_force
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
-from e2d.interfaces import IDaemonControl, IEtcdDataDirectory, IEtcdServer
+from e2d.convergence.restarts import restart_refusal
+from e2d.interfaces import (
+    ConfigurationRefused,
+    IDaemonControl,
+    IEtcdDataDirectory,
+    IEtcdServer,
+)
 from e2d.model import Pause
 
 
@@ -65,6 +71,8 @@ class NodeControl:
     async def restart_etcd(self, by: str) -> Sequence[str]:
         """See `IDaemonControl.restart_etcd`."""
         not_applied = self._reload_configuration()
+        if refusal := await restart_refusal(self._server):
+            raise ConfigurationRefused(refusal)
         self._log.info("Restart of etcd requested by {by}", by=by)
         self._server.reset_failures()
         await self._server.stop()

@@ -25,6 +25,7 @@ from e2d.cluster.recovery.steps import (
     StopEtcd,
 )
 from e2d.convergence.membership_changes import StepRefused
+from e2d.convergence.restarts import restart_refusal
 from e2d.first_write import mark_restored
 from e2d.interfaces import (
     EtcdError,
@@ -87,7 +88,7 @@ class RecoveryRunner:
                     await self._server.stop()
                 await self.record(step.before, step.record)
             case StopEtcd():
-                await self._server.stop()
+                await self._stop(step)
             case StartJob(request):
                 self._jobs.start(
                     kind_of(request), request, partial(self._work, request)
@@ -115,6 +116,11 @@ class RecoveryRunner:
             if await self._directory.recovery_record() != before:
                 raise StepRefused("this node's recovery record changed in the meantime")
             await self._directory.record_recovery(after)
+
+    async def _stop(self, step: StopEtcd) -> None:
+        if step.only_if_startable and (refusal := await restart_refusal(self._server)):
+            raise StepRefused(refusal)
+        await self._server.stop()
 
     async def _install(self, proposal: RestoreProposal) -> None:
         await self._server.stop()

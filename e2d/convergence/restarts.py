@@ -17,7 +17,6 @@ from typing import assert_never
 
 from attrs import define, evolve, field
 
-from twisted.internet.defer import succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -54,7 +53,7 @@ from e2d.interfaces import (
     IEtcdServer,
     Put,
 )
-from e2d.model import EtcdRole, NodeID
+from e2d.model import EtcdRole, NodeID, Serving, Starting
 
 CHANGE_LEASE_SECONDS = 60
 """By default etcd is killed 24 s after it was told to stop, and then has to start."""
@@ -76,7 +75,6 @@ class RestartRunner:
     :param reload_configuration: raises `ConfigurationRefused` if it has errors.
     :param reported: takes the writes that etcd refuses.
     :param defrag: None where nothing is defragmented.
-    :param restart_problem: returns why etcd would not start again, if that is known.
     """
 
     _server: IEtcdServer
@@ -87,7 +85,6 @@ class RestartRunner:
     _reload_configuration: Callable[[], object]
     _reported: ReportedRecord = field(factory=ReportedRecord)
     _defrag: DefragJob | None = None
-    _restart_problem: Callable[[], Awaitable[str | None]] = lambda: succeed(None)
 
     async def perform(self, step: RestartStep) -> None:
         """
@@ -208,11 +205,14 @@ class RestartRunner:
                 f" etcd.quotaBackendBytes above the {mebibytes(step.least_quota_bytes)}"
                 " that are in use"
             )
-        problem = await self._restart_problem()
-        return (
-            problem
-            and f"etcd was not stopped, because it would not start again: {problem}"
-        )
+        return await restart_refusal(self._server)
+
+
+async def restart_refusal(server: IEtcdServer) -> str | None:
+    """Why a running etcd must not be stopped for a restart; None if it may."""
+    runs = isinstance(server.state(), Starting | Serving)
+    why = await server.restart_problem() if runs else None
+    return why and f"etcd was not stopped, because it would not start again: {why}"
 
 
 @implementer(IDefragControl)

@@ -53,6 +53,9 @@ class IEtcdServer(Interface):
         Only if `state` is `Absent` or `ChildFailed`.
         """
 
+    async def restart_problem() -> str | None:
+        """Why etcd would not start again and what to do, if that is known."""
+
     async def stop() -> None:
         """
         Send SIGTERM, and SIGKILL after a limit; return when the process is gone.

@@ -99,7 +99,6 @@ def loop_parts(
             check_fresh=changer.check_fresh,
             reported=observer.reported,
             defrag=DefragJob(server=etcd.server, defragmenter=defragmenter, jobs=jobs),
-            restart_problem=etcd.server.restart_problem,
             reload_configuration=reload_configuration,
         ),
     )

@@ -58,6 +58,7 @@ class FakeEtcdServer:
     on_start: Callable[[EtcdStart], None] = lambda _start: None
     left_behind: Starting | Serving | None = None
     started: list[EtcdStart] = field(factory=list, init=False)
+    would_fail: str | None = field(default=None, init=False)
     stops: int = field(default=0, init=False)
     _state: ChildState = field(factory=Absent, init=False)
     _times: int = field(default=0, init=False)
@@ -72,6 +73,10 @@ class FakeEtcdServer:
     def version(self) -> EtcdVersion | None:
         """See `IEtcdServer.version`."""
         return VERSION if self.started else None
+
+    async def restart_problem(self) -> str | None:
+        """See `IEtcdServer.restart_problem`."""
+        return self.would_fail
 
     def quota_bytes(self) -> int:
         """See `IEtcdServer.quota_bytes`."""
@@ -210,6 +215,10 @@ class WorldServer:
     def version(self) -> EtcdVersion | None:
         """See `IEtcdServer.version`."""
         return self._world.rules.version if self._asked else None
+
+    async def restart_problem(self) -> str | None:
+        """See `IEtcdServer.restart_problem`."""
+        return None
 
     def quota_bytes(self) -> int:
         """See `IEtcdServer.quota_bytes`."""

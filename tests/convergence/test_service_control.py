@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.etcd_keys import SIZE
+from e2d.interfaces import ConfigurationRefused
 from e2d.model import AddressDrift, InitialState, Pause, Starting
 from tests.convergence.one_node import ALONE, FRESH, START, NodeCase, OneNode
 
@@ -131,6 +132,15 @@ class ControlTests(SynchronousTestCase):
         self.node.turn()
         self.assertEqual(self.node.server.stops, 1)
         self.assertEqual(self.node.server.started[1].state, InitialState.EXISTING)
+
+    def test_restart_refused(self) -> None:
+        """An etcd that would not start again keeps running."""
+        self.resume()
+        self.node.turn()
+        self.node.server.serve()
+        self.node.server.would_fail = "it is too old"
+        self.failureResultOf(self.node.control.restart_etcd("me"), ConfigurationRefused)
+        self.assertEqual(self.node.server.stops, 0)
 
     def test_restart_forgives_failures(self) -> None:
         """After many failures a person need not wait for the backoff."""

@@ -72,18 +72,33 @@ class UpgradeTests(ClusterTestCase):
 
     @long
     def test_each_line(self) -> None:
-        """A cluster is upgraded from 3.4 to 3.6 without losing data."""
+        """A cluster is upgraded from 3.4 to 3.7, and back to 3.6, with its data."""
         old, middle, new = map(line_at_hand, ("3.4", "3.5", "3.6"))
         cluster = self.cluster(old)
         first, *_ = cluster.found()
         cluster.write(first)
         cluster.replace(cluster["n2"], "n4")
         install(first, new)
-        self.assertEqual(first.e2d("restart", "--yes").code, 1)
+        pid, refused = first.etcd_pid(), first.e2d("restart", "--yes")
+        self.assertEqual((refused.code, first.etcd_pid()), (1, pid))
+        self.assertIn("run etcd 3.5 on", refused.err)
+        first.kill_etcd()
         until("3.6 is held", lambda: "run etcd 3.5 on" in told(first), FORMING, POLL)
         install(first, middle)
         self.assertEqual(first.e2d("restart", "--yes").code, 0)
         self.upgrade(cluster, middle)
+        self.upgrade(cluster, new)
+        self.upgrade(cluster, line_at_hand("3.7"))
+        self.assertEqual(first.etcdctl("downgrade", "enable", "3.6").code, 0)
+        until(
+            "all members are ready for the downgrade",
+            lambda: all(
+                '"storage":"3.6' in get(each.client, "/version", 5.0)[1]
+                for each in cluster.running()
+            ),
+            FORMING,
+            POLL,
+        )
         self.upgrade(cluster, new)
         cluster.await_voters("n1", "n3", "n4")
         cluster.check(*cluster.running())
@@ -92,8 +107,8 @@ class UpgradeTests(ClusterTestCase):
 class GrownTests(ClusterTestCase):
     """A cluster that grew from one node: etcd 3.5 does not record promotions."""
 
-    def test_grown(self) -> None:
-        """The first node names the missing members, and does not start etcd 3.6."""
+    def first_alone(self) -> Node:
+        """The first node, which runs alone after a crash, and names the others."""
         cluster = self.cluster(line_at_hand("3.5"), evictAfter="10m")
         first = cluster.add("n1", requiredClusterSize=1)
         first.serve()
@@ -115,6 +130,17 @@ class GrownTests(ClusterTestCase):
             FORMING,
             POLL,
         )
+        return first
+
+    def test_grown(self) -> None:
+        """The first node names the missing members."""
+        self.first_alone()
+
+    @long
+    def test_upgrade_is_held(self) -> None:
+        """It neither stops etcd for 3.6, nor starts 3.6."""
+        first = self.first_alone()
         install(first, line_at_hand("3.6"))
-        first.e2d("restart", "--yes")
+        self.assertRegex(first.e2d("restart", "--yes").err, "not stopped.*etcd 3.5.26")
+        first.kill_etcd()
         until("3.6 is held", lambda: "run etcd 3.5.26" in told(first), FORMING, POLL)

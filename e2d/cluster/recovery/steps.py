@@ -64,6 +64,7 @@ class StopEtcd:
     """Stop etcd. Its data stays in its place."""
 
     because: str = field(eq=False)
+    only_if_startable: bool = False
 
 
 @frozen

@@ -76,7 +76,8 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
         or (status is not None and status.role is EtcdRole.LEARNER)
         or (observation.lasted(NoQuorum()) or 0.0) >= NO_QUORUM_SECONDS
     ):
-        return StopEtcd(because="e2d restarts it to load the changed CA file")
+        because = "e2d restarts it to load the changed CA file"
+        return StopEtcd(because=because, only_if_startable=True)
     return None
 
 

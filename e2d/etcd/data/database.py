@@ -7,7 +7,8 @@ seen. From 3.6 on there is also a *storage version*. ``server/storage/schema/buc
 of etcd has the keys.
 
 Note [Locked database]: bbolt locks its file while a process has it open, and that
-process changes the pages. So a locked database is not read.
+process changes the pages. So a locked database is not read, except for its format:
+the pages of a transaction stay unchanged at least until the next one is committed.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import json
 import os
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import islice
 
 from attrs import frozen
@@ -25,10 +26,11 @@ from attrs import frozen
 from e2d.archive.bbolt import BboltError, Database, open_database
 from e2d.archive.rows import compacted_revision
 from e2d.etcd.data.membership import (
+    V2Content,
     attributes_of,
-    has_v2_requests,
     newest_snapshot_membership,
     read_membership,
+    read_v2_content,
     urls_of,
 )
 from e2d.etcd.data.wal import WalError
@@ -143,6 +145,9 @@ The cluster version until all members have been seen: MinClusterVersion of etcd'
 _MAXIMUM_KEYS = 100
 """How many keys of a bucket are searched; etcd writes only a few."""
 
+_READ_ATTEMPTS = 100
+"""A read takes about a millisecond, and etcd commits about ten times a second."""
+
 
 @frozen(kw_only=True)
 class DataFormat:
@@ -154,8 +159,7 @@ class DataFormat:
     :param member_count: the number of members.
     :param learner_count: how many of them are learners to etcd 3.6 and later.
     :param promoted_count: how many of those learners are really voters.
-    :param has_v2_requests: etcd would have to replay requests that only versions up to
-        3.6 understand; False if the log was not read.
+    :param v2: as far as it was read.
     :param has_stale_schemes: the database has missed a switch of peer URLs to or from
         TLS; False if that was not compared.
     """
@@ -165,7 +169,7 @@ class DataFormat:
     member_count: int
     learner_count: int
     promoted_count: int
-    has_v2_requests: bool
+    v2: V2Content
     has_stale_schemes: bool = False
 
 
@@ -173,35 +177,51 @@ def read_data_format(
     data_dir: str, *, read_log: bool, compare_schemes: bool = False
 ) -> DataFormat | None:
     """
-    Read the format of a data directory. Blocks, but does not wait for locks.
+    Read the format of a data directory. Blocks. Etcd may be running on it.
 
     :param read_log: read the log, too, which takes longer.
-    :param compare_schemes: compare with the log, if 3.6 has not run on this data yet.
+    :param compare_schemes: check the log, if 3.6 has not run on this data yet.
     :return: None if there is no database, or if it can't be read.
     """
     member = os.path.join(data_dir, "member")
     wal = os.path.join(member, "wal")
     try:
-        with open_unused_database(os.path.join(member, "snap", "db")) as database:
-            if database is None:
-                return None
-            members = members_in_database(database)
-            cluster = _stored_version(database, b"cluster", b"clusterVersion")
-            storage = _stored_version(database, b"meta", b"storageVersion")
-    except (OSError, BboltError, ValueError, RecursionError):
+        members, cluster, storage = _read_unlocked(os.path.join(member, "snap", "db"))
+    except (OSError, BboltError):
         return None
     learners = _learners_at_start(os.path.join(member, "snap"), members)
+    before_3_6 = (storage or _MINIMUM_CLUSTER_VERSION) < (3, 6)
     return DataFormat(
         cluster_version=None if cluster == _MINIMUM_CLUSTER_VERSION else cluster,
         storage_version=storage,
         member_count=len(members),
         learner_count=len(learners),
         promoted_count=len(learners & _voters(read_membership(wal))) if learners else 0,
-        has_v2_requests=read_log and has_v2_requests(wal),
+        v2=read_v2_content(wal, read_log=read_log or (compare_schemes and before_3_6)),
         has_stale_schemes=compare_schemes
         and storage is None
         and _schemes_differ(members, read_membership(wal) or ()),
     )
+
+
+def _read_unlocked(
+    path: str,
+) -> tuple[tuple[EtcdMember, ...], MinorVersion | None, MinorVersion | None]:
+    """Members, cluster version and storage version; see Note [Locked database]."""
+    with open(os.open(path, _READ_FLAGS), "rb") as file:
+
+        def newest() -> Database:
+            return open_database(lambda at, size: os.pread(file.fileno(), size, at))
+
+        for _ in range(_READ_ATTEMPTS):
+            database = newest()
+            with suppress(BboltError, ValueError, RecursionError):
+                members = members_in_database(database)
+                cluster = _stored_version(database, b"cluster", b"clusterVersion")
+                storage = _stored_version(database, b"meta", b"storageVersion")
+                if newest().meta == database.meta:
+                    return members, cluster, storage
+    raise BboltError("the database is damaged")
 
 
 def _schemes_differ(stored: Iterable[EtcdMember], logged: Iterable[EtcdMember]) -> bool:

@@ -28,7 +28,7 @@ import json
 import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 
 from attrs import define, evolve, field, frozen
@@ -103,6 +103,12 @@ Up to 3.5 it is a request of etcd's version 2, since then it is request 1301. Fr
 on a type of 0 is left out.
 """
 
+_V2_CLIENT = (
+    rb"(?P<client>\x08\x00" + _TERM_AND_INDEX + rb"\x22" + _VARINT + rb"(?:"
+    rb"\x08" + _VARINT + rb"\x12(?!\x03PUT\x1a[\x00-\x7f]/0/)[\x03-\x06][A-Z]{3}))"
+)
+"""A request of version 2, {id, method, path}, other than etcd's own puts below /0."""
+
 _ANOTHER_TERM = "term"
 
 _HARD_STATE = b"\x08\x03"
@@ -129,31 +135,47 @@ def read_membership(path: str) -> tuple[EtcdMember, ...] | None:
     try:
         saved = newest_snapshot_membership(snapshots)
         members = _MembershipState({} if saved is None else dict(saved.members))
-        for entry in _entries(path, 0 if saved is None else saved.index):
+        for entry in _entries(path, 0 if saved is None else saved.index).committed():
             members.apply(entry)
     except (OSError, WalError, ValueError, RecursionError):
         return None
     return tuple(members.by_id[each] for each in sorted(members.by_id))
 
 
-def has_v2_requests(path: str) -> bool:
+@frozen(kw_only=True)
+class V2Content:
     """
-    Whether the log has requests of etcd's version 2 after the newest snapshot. Blocks.
+    What is left of etcd's version 2 API.
 
-    Up to 3.5, each member writes one when it starts.
+    :param keys: the newest snapshot has keys or users.
+    :param client_requests: the log after it has requests of clients.
+    :param member_requests: it has requests that members up to 3.5 write at each start.
+    """
+
+    keys: bool = False
+    client_requests: bool = False
+    member_requests: bool = False
+
+
+def read_v2_content(path: str, *, read_log: bool) -> V2Content:
+    """
+    Find as much as can be read. Blocks.
 
     :param path: the path of ``member/wal``.
     """
-    snapshots = os.path.join(os.path.dirname(path), "snap")
-    try:
-        saved = newest_snapshot_membership(snapshots)
-        return any(
-            not each.is_member_change
-            and isinstance(dict(protobuf_fields(each.data)).get(3), bytes)
-            for each in _entries(path, 0 if saved is None else saved.index)
-        )
-    except (OSError, WalError, ValueError, RecursionError):
-        return False
+    keys = clients = members = False
+    with suppress(OSError, WalError, ValueError, RecursionError):
+        saved = newest_snapshot_membership(os.path.join(os.path.dirname(path), "snap"))
+        keys = saved is not None and saved.has_v2_keys
+        if read_log:
+            entries = _entries(path, 0 if saved is None else saved.index)
+            clients = entries.has_v2_clients
+            members = any(
+                not each.is_member_change
+                and isinstance(dict(protobuf_fields(each.data)).get(3), bytes)
+                for each in entries.committed()
+            )
+    return V2Content(keys=keys, client_requests=clients, member_requests=members)
 
 
 @define(eq=False)
@@ -226,8 +248,8 @@ def _json_object(value: int | bytes | None) -> Mapping[str, object]:
     return found
 
 
-def _entries(path: str, after: int) -> Iterator[_Entry]:
-    """The committed entries after an index that concern members."""
+def _entries(path: str, after: int) -> _MembershipEntries:
+    """Search the log after an index."""
     entries = _MembershipEntries(after)
     for file in _files_after(log_files(path), after):
         descriptor = open_log_file(file)
@@ -236,7 +258,7 @@ def _entries(path: str, after: int) -> Iterator[_Entry]:
                 entries.add_block(block, descriptor)
         finally:
             os.close(descriptor)
-    return entries.committed()
+    return entries
 
 
 def _files_after(files: list[str], index: int) -> list[str]:
@@ -277,6 +299,7 @@ class _MembershipEntries:
     """
 
     _after: int
+    has_v2_clients: bool = field(default=False, init=False)
     _found: list[_Entry] = field(factory=list, init=False)
     _term: int = field(default=0, init=False)
     _commit: int = field(default=0, init=False)
@@ -323,6 +346,9 @@ class _MembershipEntries:
             self._found = [each for each in self._found if each.index < index]
         if index <= self._after or why == _ANOTHER_TERM:
             return
+        if why == "client":
+            self.has_v2_clients = True
+            return
         if len(self._found) >= _MAXIMUM_CHANGES:
             raise WalError("the WAL has too many membership changes to read")
         self._found.append(
@@ -336,19 +362,11 @@ class _MembershipEntries:
 
 @lru_cache
 def _entry_pattern(term: int) -> re.Pattern[bytes]:
-    """Matches records of entries that concern members, or that are of another term."""
+    """Matches records of entries about members, of v2 clients, or of another term."""
     same = re.escape(encode_varint(term))
     another = rb"(?P<term>(?:\x08[\x00-\x7f])?\x10(?!" + same + rb"\x18))"
-    return re.compile(
-        _RECORD_HEAD
-        + rb"(?:"
-        + _MEMBER_CHANGE
-        + rb"|"
-        + _ATTRIBUTES
-        + rb"|"
-        + another
-        + rb")"
-    )
+    kinds = b"|".join((_MEMBER_CHANGE, _ATTRIBUTES, _V2_CLIENT, another))
+    return re.compile(_RECORD_HEAD + rb"(?:" + kinds + rb")")
 
 
 @frozen(kw_only=True)
@@ -361,6 +379,7 @@ class SnapshotMembership:
 
     index: int
     members: Mapping[MemberID, EtcdMember]
+    has_v2_keys: bool
 
 
 def newest_snapshot_membership(path: str) -> SnapshotMembership | None:
@@ -418,17 +437,28 @@ def _parse_snapshot(content: bytes) -> SnapshotMembership:
     return SnapshotMembership(
         index=integer_field(dict(protobuf_fields(bytes_value(inner.get(2)))), 2),
         members=members,
+        has_v2_keys=_has_v2_keys(root),
     )
 
 
-def _child_node(node: object, name: str) -> object:
+def _has_v2_keys(root: object) -> bool:
+    """As IsMetaStoreOnly of etcd 3.6, which does not see names that begin with _."""
+    folders = [_child_node(root, "1"), *_children(_child_node(root, "2")).values()]
+    return any(not name.startswith("_") for each in folders for name in _children(each))
+
+
+def _children(node: object) -> Mapping[str, object]:
     children = node.get("Children") if isinstance(node, dict) else None
-    return children.get(name) if isinstance(children, dict) else None
+    return children if isinstance(children, dict) else {}
+
+
+def _child_node(node: object, name: str) -> object:
+    return _children(node).get(name)
 
 
 def _members_in_store(node: object) -> Iterator[tuple[MemberID, EtcdMember]]:
-    children = node.get("Children") if isinstance(node, dict) else None
-    if not isinstance(children, dict) or len(children) > _MAXIMUM_MEMBERS:
+    children = _children(node)
+    if len(children) > _MAXIMUM_MEMBERS:
         return
     for each in children.values():
         path = each.get("Path") if isinstance(each, dict) else None

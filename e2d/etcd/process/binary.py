@@ -7,7 +7,7 @@ import os
 import shutil
 from collections.abc import Mapping, Sequence
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import ProcessExitedAlready
@@ -160,9 +160,13 @@ class BinaryFinder:
             return parse_version(output)
         except NotEtcd as error:
             reason = f"'{path} --version' does not print an etcd version"
+            problem = self._unusable_problem(path, reason)
             if flags and protocol.errors:
                 reason = protocol.errors.decode(errors="replace").partition("\n")[0]
-            raise BinaryUnusable(self._unusable_problem(path, reason)) from error
+                message = f"{path} refuses its flags: {reason}"
+                remedy = "correct etcd.extraArgs"
+                problem = evolve(problem, message=message, remedy=remedy)
+            raise BinaryUnusable(problem) from error
 
     def _missing_problem(self) -> ChildProblem:
         if os.path.sep in self._name and os.path.exists(self._name):

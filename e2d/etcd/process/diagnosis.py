@@ -132,6 +132,12 @@ _RULES = (
         " version at most, and only after etcdctl downgrade)",
     ),
     _rule(
+        r"disallowed (?:v2 WAL|custom content)|non-metadata legacy v2 request",
+        ProblemKind.VERSION_UNFIT,
+        lambda _: f"the data contains v2 API keys or requests, which {_ETCD} refuses",
+        "install the previous etcd again, and see e2d explain E2D-H22",
+    ),
+    _rule(
         r"incompatible with current running cluster",
         ProblemKind.VERSION_UNFIT,
         lambda _: (

@@ -20,7 +20,7 @@ from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 
-from e2d.etcd.data.database import DataFormat, read_data_format
+from e2d.etcd.data.database import read_data_format
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, BinaryUnusable
 from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
@@ -41,7 +41,11 @@ from e2d.etcd.process.launch_record import (
     settings_warning,
 )
 from e2d.etcd.process.log_file import open_log
-from e2d.etcd.process.preflight import data_in_use_problem, start_obstacle
+from e2d.etcd.process.preflight import (
+    bind_obstacle,
+    data_in_use_problem,
+    start_obstacle,
+)
 from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.upgrades import (
     PeerEtcd,
@@ -251,18 +255,25 @@ class Launcher:
             raise LaunchFailed(refused)
 
     async def restart_problem(self) -> str | None:
-        """Why the binary or its flags would fail, while the last etcd still runs."""
+        """Why `prepare` or the flags would fail, while the last etcd still runs."""
         start = EtcdStart(
             name=NodeName("any"), peers=(), token="", state=InitialState.EXISTING
         )
         try:
             binary = await self._binary_finder.find()
             self._require_allowed(binary.version)
-            flags = etcd_arguments(self._settings, start, binary.version)
-            await self._binary_finder.check_flags(binary, flags)
+            command = await self._checked_command(binary, start)
+            await self._binary_finder.check_flags(binary, command[1:])
+            problem = await self._run_in_pool(self._new_port_problem)
         except (BinaryUnusable, LaunchFailed) as error:
-            return error.problem.message
-        return None
+            problem = error.problem
+        return None if problem is None else f"{problem.message}; {problem.remedy}"
+
+    def _new_port_problem(self) -> ChildProblem | None:
+        """Try the ports that the running etcd is known not to use. Blocks."""
+        running, wanted = " ".join(self._command or ()), self._settings.listen_addresses
+        new = [each for each in wanted if running and f":{each.port}" not in running]
+        return bind_obstacle(new, self._processes)
 
     def _set_version(self, version: EtcdVersion) -> None:
         """Remember the version, and log the known defects of a new one."""
@@ -290,23 +301,7 @@ class Launcher:
         )
         if obstacle is not None:
             raise LaunchFailed(obstacle)
-        data_dir, log = settings.data_dir, must_read_log(binary.version)
-        compare = reads_members_from_database(binary.version)
-        written = await self._run_in_pool(
-            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
-        )
-        if written is not None and written.storage_version is not None:
-            # Learners beyond the configured spares may be removed already, but the
-            # removal has not reached this data, and etcd counts what it finds.
-            settings = evolve(
-                settings, spares=max(settings.spares, written.learner_count)
-            )
-        gateway = await self._run_in_pool(
-            lambda: gateway_can_work(settings, binary.version)
-        )
-        settings = evolve(settings, gateway=gateway)
-        command = (binary.path, *etcd_arguments(settings, start, binary.version))
-        self._check_version(start, binary.version, written, command)
+        command = await self._checked_command(binary, start)
         tls = settings.peer_tls or settings.client_tls
         self.trusted_cas = (
             None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
@@ -328,18 +323,29 @@ class Launcher:
             output=await self._open_log(launch),
         )
 
-    def _check_version(
-        self,
-        start: EtcdStart,
-        version: EtcdVersion,
-        written: DataFormat | None,
-        command: Sequence[str],
-    ) -> None:
+    async def _checked_command(
+        self, binary: Binary, start: EtcdStart
+    ) -> tuple[str, ...]:
         """
-        Check that this version can read the data and work with the other members.
+        The command, if this version can read the data and work with the other members.
 
         :raises LaunchFailed: it can't yet.
         """
+        settings, version = self._settings, binary.version
+        data_dir, log = settings.data_dir, must_read_log(version)
+        compare = reads_members_from_database(version)
+        written = await self._run_in_pool(
+            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
+        )
+        if written is not None and written.storage_version is not None:
+            # Learners beyond the configured spares may be removed already, but the
+            # removal has not reached this data, and etcd counts what it finds.
+            settings = evolve(
+                settings, spares=max(settings.spares, written.learner_count)
+            )
+        gateway = await self._run_in_pool(lambda: gateway_can_work(settings, version))
+        settings = evolve(settings, gateway=gateway)
+        command = (binary.path, *etcd_arguments(settings, start, version))
         founders = {name for name, _ in start.peers}
         problem = upgrade_problem(
             version,
@@ -350,6 +356,7 @@ class Launcher:
         )
         if problem is not None:
             raise LaunchFailed(problem)
+        return command
 
     async def _write_record_if_possible(self, launch: LaunchRecord) -> None:
         try:

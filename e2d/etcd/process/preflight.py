@@ -28,11 +28,14 @@ def start_obstacle(
     user = processes.user_of_data_dir(data_dir)
     if user is not None:
         return data_in_use_problem(data_dir, user)
-    for address in listen_addresses:
-        problem = _bind_problem(address, processes)
-        if problem is not None:
-            return problem
-    return None
+    return bind_obstacle(listen_addresses, processes)
+
+
+def bind_obstacle(
+    wanted: Iterable[Address], processes: Processes
+) -> ChildProblem | None:
+    """The first problem with listening on these addresses."""
+    return next(filter(None, (_bind_problem(each, processes) for each in wanted)), None)
 
 
 def data_in_use_problem(data_dir: str, user: RunningProcess) -> ChildProblem:

@@ -19,9 +19,10 @@ Pure. Etcd supports upgrades by one minor version at a time
   learners until its first start after its next snapshot (SyncLearnerPromotionIfNeeded).
 - Peer URLs: the same versions do not write a changed one either. After a switch to TLS,
   3.6 would call all members without it.
-- Requests of version 2: members up to 3.5 publish their names by them. 3.7 no longer
-  knows them (https://github.com/etcd-io/etcd/pull/21263), and panics if one is in its
-  log.
+- Requests of version 2: members up to 3.5 publish their names by them. 3.7.0 to
+  3.7.3 panic if one is in the log (``server/etcdserver/apply/apply.go``). From 3.6 on,
+  etcd panics on such a request of a client (``apply_v2.go``), and 3.6 refuses a Raft
+  snapshot with v2 keys (AssertNoV2StoreContent of ``server/storage/util.go``).
 """
 
 from __future__ import annotations
@@ -36,9 +37,6 @@ from e2d.model import ChildProblem, EtcdVersion, NodeName, ProblemKind
 _DATABASE_HAS_MEMBERS: MinorVersion = (3, 6)
 """The first version that reads the members from the database."""
 
-_WITHOUT_V2_REQUESTS: MinorVersion = (3, 7)
-"""The first version that does not know the requests of version 2."""
-
 _WRITES_PROMOTIONS = "3.5.26"
 """
 The version that etcd's guide requires before an upgrade to 3.6.
@@ -48,6 +46,7 @@ It adds the missing promotions to the database, and deletes removed members from
 """
 
 _DOWNGRADE_FLAG = "next-cluster-version-compatible"
+_SKIP_V2_CHECK = "write-only-skip-check"
 
 
 @frozen
@@ -66,14 +65,12 @@ class PeerEtcd:
 
 
 def must_read_log(version: EtcdVersion) -> bool:
-    """
-    Whether this version needs `DataFormat.has_v2_requests`, which is slow to read.
-    """
-    return version.line >= _WITHOUT_V2_REQUESTS
+    """Whether this version panics on the v2 requests of members."""
+    return EtcdVersion(3, 7, 0) <= version < EtcdVersion(3, 7, 4)
 
 
 def reads_members_from_database(version: EtcdVersion) -> bool:
-    """Whether this version needs `DataFormat.has_stale_schemes`, which is slow too."""
+    """Whether this version needs `DataFormat.has_stale_schemes`, which is slow."""
     return version.line >= _DATABASE_HAS_MEMBERS
 
 
@@ -100,10 +97,8 @@ def upgrade_problem(
     skipped = None if is_cluster_version else _peer_version_problem(version, peers)
     if skipped is not None or data is None:
         return skipped
-    if _is_older_than_data(version, data) and not _has_downgrade_flag(flags):
-        return _too_old_problem(
-            version, max(filter(None, (data.cluster_version, data.storage_version)))
-        )
+    if needed := newer_line_needed(version, data, flags):
+        return _too_old_problem(version, needed)
     cluster = data.cluster_version
     if (
         cluster is not None
@@ -113,7 +108,8 @@ def upgrade_problem(
         return _skipped_version_problem(
             f"the cluster runs etcd {_text(cluster)}", cluster, version
         )
-    return _data_format_problem(version, data, max_learners)
+    problem = _data_format_problem(version, data, max_learners)
+    return problem or _v2_problem(version, data, flags)
 
 
 def _peer_version_problem(
@@ -151,27 +147,40 @@ def _data_format_problem(
             " set each voter's peer URL again: etcdctl member update ID"
             " --peer-urls=URL",
         )
-    if must_read_log(version) and data.has_v2_requests:
+    return None
+
+
+def _v2_problem(
+    version: EtcdVersion, data: DataFormat, flags: Sequence[str]
+) -> ChildProblem | None:
+    """A problem with what is left of the v2 API."""
+    clients = data.v2.client_requests and version.line >= (3, 6)
+    if clients or (data.v2.member_requests and must_read_log(version)):
+        reader = (data.cluster_version or (3, 5)) if clients else (3, 6)
         return _problem(
-            f"etcd's write-ahead log contains requests from 3.5 that etcd {version}"
+            f"etcd's write-ahead log contains v2 API requests that etcd {version}"
             " cannot read",
-            "run etcd 3.6 here first, once with etcd.extraArgs {snapshot-count: 1}, so"
-            " that etcd no longer needs to read those requests",
+            f"run etcd {_text(reader)} here first, once with etcd.extraArgs"
+            " {snapshot-count: 1}, so that etcd no longer needs to read those requests",
+        )
+    checks_keys = not any(each.endswith(_SKIP_V2_CHECK) for each in flags)
+    if data.v2.keys and version.line == (3, 6) and checks_keys:
+        return _problem(
+            f"the data contains v2 API keys or users, which etcd {version} refuses",
+            "if they are no longer needed, set etcd.extraArgs"
+            f" {{v2-deprecation: {_SKIP_V2_CHECK}}} on every member",
         )
     return None
 
 
-def _is_older_than_data(version: EtcdVersion, data: DataFormat) -> bool:
-    """Whether etcd would exit at once, because the data is of a newer version."""
-    if data.cluster_version is not None and data.cluster_version > version.line:
-        return True
+def newer_line_needed(
+    version: EtcdVersion, data: DataFormat, flags: Sequence[str]
+) -> MinorVersion | None:
+    """The version of the data, if it is too new for this etcd."""
     # Up to 3.5, etcd ignores the storage version.
-    checks_storage = version.line >= _DATABASE_HAS_MEMBERS
-    return (
-        checks_storage
-        and data.storage_version is not None
-        and data.storage_version > version.line
-    )
+    storage = data.storage_version if version.line >= _DATABASE_HAS_MEMBERS else None
+    needed = max(filter(None, (version.line, data.cluster_version, storage)))
+    return None if needed == version.line or _has_downgrade_flag(flags) else needed
 
 
 def _has_downgrade_flag(flags: Sequence[str]) -> bool:
@@ -198,7 +207,7 @@ def _skipped_version_problem(
 def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     major, minor = line
     back = f"{major}.{minor - 1}"
-    how = f"etcdctl downgrade enable {back}"
+    how = f"etcdctl downgrade enable {back}, which takes effect within seconds"
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, from 3.4.32 on"
     return _problem(

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.conditions import NoQuorum
@@ -17,9 +18,12 @@ from e2d.cluster.trust.reloading import (
     wants_reload,
 )
 from e2d.cluster.trust.rotation import Rotation, rotation_of
+from e2d.convergence.membership_changes import StepRefused
+from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
-from e2d.model import EtcdRole, GossipState
+from e2d.model import EtcdRole, GossipState, Serving
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustReport
+from simulation.etcd.server import FakeEtcdServer
 from simulation.rotation import NEW, OLD, RotationSimulation
 from tests.cluster.builders import (
     THREE,
@@ -86,6 +90,17 @@ class ReloadTests(SynchronousTestCase):
         expired = evolve(BOTH, started_with={OLD: 1})
         self.assertTrue(reload_without_lock(seeing(expired)))
         self.assertIsNone(reload_without_lock(seeing(expired, paused=True)))
+
+    def test_would_not_start(self) -> None:
+        """An etcd that would not start again is not stopped for the file."""
+        server = FakeEtcdServer(Clock(), left_behind=Serving(pid=1, since=0.0))
+        self.successResultOf(server.adopt())
+        server.would_fail = "it is too old"
+        unused = ("directory", "client", "peers", "jobs", "restorer", "claims")
+        runner = RecoveryRunner(server=server, **dict.fromkeys(unused))
+        learner = seeing(BOTH, status=status(1, role=EtcdRole.LEARNER))
+        self.failureResultOf(runner.perform(reload_without_lock(learner)), StepRefused)
+        self.assertEqual(server.stops, 0)
 
 
 def mutant(believe: Callable[[Rotation], Rotation]) -> type[Rotation]:

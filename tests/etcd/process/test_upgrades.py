@@ -9,6 +9,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.data.database import DataFormat, read_data_format
+from e2d.etcd.data.membership import V2Content
 from e2d.etcd.process.upgrades import PeerEtcd, upgrade_problem
 from e2d.model import EtcdVersion, NodeName
 from tests.etcd.data.test_membership import FIXTURE
@@ -21,8 +22,9 @@ ALONE = DataFormat(
     member_count=1,
     learner_count=0,
     promoted_count=0,
-    has_v2_requests=False,
+    v2=V2Content(),
 )
+MEMBERS = V2Content(member_requests=True)
 
 
 def three(minor: int, **changes: object) -> DataFormat:
@@ -46,10 +48,11 @@ class UpgradeProblemTests(SynchronousTestCase):
         run_first: str | None,
         flags: tuple[str, ...] = (),
         learners: int = 1,
+        patch: int = 14,
     ) -> None:
         """The version that must run first, None if this one may start."""
         problem = upgrade_problem(
-            EtcdVersion(3, minor, 14),
+            EtcdVersion(3, minor, patch),
             written,
             neighbours,
             max_learners=learners,
@@ -128,9 +131,16 @@ class UpgradeProblemTests(SynchronousTestCase):
         self.check(6, evolve(ALONE, has_stale_schemes=True), run_first=None)
 
     def test_old_requests(self) -> None:
-        """3.7 must not start if the log has requests of version 2."""
-        self.check(7, three(6, has_v2_requests=True), run_first="3.6")
-        self.check(6, three(5, has_v2_requests=True), run_first=None)
+        """Before 3.7.4, 3.7 must not start if the log has v2 requests of members."""
+        self.check(7, three(6, v2=MEMBERS), run_first="3.6", patch=3)
+        self.check(7, three(6, v2=MEMBERS), run_first=None, patch=4)
+        self.check(6, three(5, v2=MEMBERS), run_first=None)
+
+    def test_v2_clients(self) -> None:
+        """Only versions up to 3.5 read the v2 requests of clients."""
+        data = three(5, v2=V2Content(client_requests=True))
+        self.check(6, data, run_first="3.5")
+        self.check(5, data, run_first=None)
 
 
 class WrittenTests(SynchronousTestCase):
@@ -151,24 +161,22 @@ class WrittenTests(SynchronousTestCase):
 
     def test_lines(self) -> None:
         """The versions are known."""
-        self.check("3.4", 4, has_v2_requests=True)
-        self.check("3.5", 5, has_v2_requests=True)
+        self.check("3.4", 4, v2=MEMBERS)
+        self.check("3.5", 5, v2=MEMBERS)
         self.check("3.6", 6)
         self.check("3.7", 7)
 
     def test_promotions(self) -> None:
         """3.5.16 did not write two promotions into the database."""
-        self.check(
-            "3.5-log", 5, has_v2_requests=True, learner_count=2, promoted_count=2
-        )
+        self.check("3.5-log", 5, v2=MEMBERS, learner_count=2, promoted_count=2)
 
     def test_in_use(self) -> None:
-        """While etcd runs the format is not known."""
+        """While etcd runs the format is known too."""
         with locked_database(self.path / "3.5"):
-            self.assertIsNone(read_data_format(str(self.path / "3.5"), read_log=True))
+            self.check("3.5", 5, v2=MEMBERS)
 
     def test_nothing(self) -> None:
-        """Nor is it without data, or with damaged data."""
+        """It is not known without data, or with damaged data."""
         self.assertIsNone(read_data_format(str(self.path), read_log=True))
         (self.path / "3.5/member/snap/db").write_bytes(b"\xff" * 9999)
         self.assertIsNone(read_data_format(str(self.path / "3.5"), read_log=True))

@@ -2,46 +2,112 @@
 
 from __future__ import annotations
 
+import socket
+from http.client import HTTPConnection
+
+from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand
-from tests.harness.watching import get
+from tests.harness.watching import get, until
 
 
-def run_with(node: Daemon, etcd: EtcdLine) -> None:
-    """Install another etcd, and restart."""
-    node.configure(etcd={**node.keys["etcd"], "binary": etcd.binary("etcd")})
-    node.e2d("restart", "--yes")
+def install(node: Daemon, etcd: EtcdLine, flags: dict[str, str] | None = None) -> None:
+    """Configure another etcd."""
+    changed = {"binary": etcd.binary("etcd"), "extraArgs": flags or {}}
+    node.configure(etcd={**node.keys["etcd"], **changed})
 
 
 class AloneTests(DaemonTestCase):
     """A cluster of one."""
 
+    def restart(self, node: Daemon) -> None:
+        """The restart succeeds, and the key is still there."""
+        done = node.e2d("restart", "--yes")
+        self.assertEqual(done.code, 0, done)
+        self.assertIn("b", node.etcdctl("get", "a").out)
+
+    def refused(self, node: Daemon, step: str, *options: str) -> None:
+        """The restart names the missing step, and leaves etcd running."""
+        before = node.etcds()
+        done = node.e2d("restart", "--yes", *options)
+        self.assertEqual((done.code, node.etcds()), (1, before), done)
+        self.assertIn(step, " ".join(done.err.split()))
+
+    def with_v2_key(self) -> Daemon:
+        """A node of 3.4 whose etcd once had the v2 API enabled."""
+        old = line_at_hand("3.4")
+        node = self.daemon(old)
+        wrapper = node.root / "etcd"
+        wrapper.write_text(f'#!/bin/sh\nexec {old.binary("etcd")} "$@" --enable-v2\n')
+        wrapper.chmod(0o755)
+        node.configure(etcd={**node.keys["etcd"], "binary": str(wrapper)})
+        node.serve()
+        connection = HTTPConnection(node.endpoint, timeout=30)
+        self.addCleanup(connection.close)
+        connection.request("PUT", "/v2/keys/left?value=over")
+        self.assertEqual(connection.getresponse().status, 201)
+        node.etcdctl("put", "a", "b")
+        return node
+
     def test_way_back(self) -> None:
         """What is older is held, and the data serves again with what wrote it."""
-        old, new = line_at_hand("3.5"), line_at_hand("3.6")
+        old, new = line_at_hand("3.5"), line_at_hand("3.7")
         node = self.serving(new)
         node.etcdctl("put", "a", "b")
-        node.wait_status(
+        until(
             "the cluster's version is written down",
-            lambda _: '"etcdcluster":"3.6' in self.version(node),
+            lambda: '"etcdcluster":"3.7' in get(node.client, "/version", 5.0)[1],
         )
-        run_with(node, old)
+        install(node, old)
+        self.refused(node, "etcdctl downgrade enable 3.6")
+        node.kill_etcd()
         held = node.wait_status("it is held", lambda s: s["plan"]["code"] == "E2D-H22")
-        self.assertIn("run etcd 3.6 here", str(held["plan"]))
+        self.assertIn("run etcd 3.7 here", str(held["plan"]))
         self.assertEqual(node.etcds(), [])
-        run_with(node, new)
-        node.wait_ready()
-        self.assertIn("b", node.etcdctl("get", "a").out)
+        install(node, new)
+        self.restart(node)
 
     def test_skipped(self) -> None:
-        """It may go where etcd lets it."""
+        """It may go where etcd lets it: 3.7.4 reads the log of 3.4 and 3.5."""
         node = self.serving(line_at_hand("3.4"))
         node.etcdctl("put", "a", "b")
-        run_with(node, line_at_hand("3.6"))
-        node.wait_ready()
-        self.assertIn("b", node.etcdctl("get", "a").out)
+        install(node, line_at_hand("3.7"))
+        self.restart(node)
 
-    def version(self, node: Daemon) -> str:
-        """What etcd says of the cluster."""
-        return get(node.client, "/version", 5.0)[1]
+    def test_v2_key(self) -> None:
+        """Etcd is not stopped for a version that would panic on its log."""
+        node = self.with_v2_key()
+        install(node, line_at_hand("3.7"))
+        self.refused(node, "{snapshot-count: 1}")
+        self.refused(node, "{snapshot-count: 1}", "--rolling")
+
+    @long
+    def test_v2_key_steps(self) -> None:
+        """The printed steps lead to 3.6, which also checks Raft's snapshot."""
+        node, new = self.with_v2_key(), line_at_hand("3.6")
+        install(node, new)
+        self.refused(node, "etcd 3.4 here first, once with etcd.extraArgs {snapshot-c")
+        install(node, node.etcd, {"snapshot-count": "1"})
+        self.restart(node)
+        install(node, new)
+        self.refused(node, "{v2-deprecation: write-only-skip-check}")
+        install(node, new, {"v2-deprecation": "write-only-skip-check"})
+        self.restart(node)
+        install(node, line_at_hand("3.7"))
+        self.restart(node)
+
+    @long
+    def test_binary_flag_and_port(self) -> None:
+        """Nor is etcd stopped for a missing binary, a bad flag or a port in use."""
+        node = self.serving(line_at_hand("3.7"))
+        node.configure(etcd={**node.keys["etcd"], "binary": str(node.root / "none")})
+        self.refused(node, "etcd.binary")
+        install(node, node.etcd, {"max-txn-ops": "many"})
+        self.refused(node, "correct etcd.extraArgs")
+        install(node, node.etcd)
+        node.kill()
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            node.configure(peerAddr=f"127.0.0.1:{other.getsockname()[1]}")
+            node.serve()
+            self.refused(node, "the port is in use")
