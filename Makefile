@@ -63,11 +63,11 @@ run: $(VENV)/.installed-run  ## a single node on loopback, data in ./data (CONFI
 	&& echo "run: etcdctl and etcd are in $$etcd; stop with Ctrl-C" >&2 \
 	&& PATH="$$etcd:$$PATH" exec $(bin)/e2d run $(if $(CONFIG),-c "$(CONFIG)")
 
-# With etcd 3.6 if the tests have built it: e2d warns of known bugs in Debian's.
+# With etcd 3.7 if the tests have built it: e2d warns of known bugs in Debian's.
 demo: $(VENV)/.installed-run  ## three nodes on loopback, with backups and things to try
 	@etcd=$$(PATH="$(built_etcd):$$PATH" scripts/fetch-etcd | tail -n 1) \
 	&& test -n "$$etcd" && PATH="$$etcd:$$PATH" exec $(bin)/python scripts/demo
-built_etcd := $(CURDIR)/build/etcd/3.6/usr/bin
+built_etcd := $(CURDIR)/build/etcd/3.7/usr/bin
 
 test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
 	@$(with_etcd) $(run_tests) --jobs $(JOBS) --whole --once --limit 30 \
@@ -117,6 +117,7 @@ programs:
 		|| test -z "$$CI"
 
 long-programs: programs
+	@scripts/fetch-etcd --long >/dev/null
 	@scripts/fetch-radosgw || test -z "$$CI"
 	@scripts/fetch-kubernetes || test -z "$$CI"
 	@scripts/fetch-haproxy || test -z "$$CI"

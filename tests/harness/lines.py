@@ -25,8 +25,11 @@ __all__ = [
 
 C = TypeVar("C", bound=type)
 
-BUILT = "3.6"
+BUILT = "3.7"
 """What ``scripts/fetch-etcd`` builds: no test is skipped for want of it."""
+
+ONLY_LONG = "3.6"
+"""CI has no time for a fourth line."""
 
 
 class Line(Protocol):
@@ -50,6 +53,8 @@ def lines() -> tuple[EtcdLine, ...]:
     """
     wanted = os.environ.get("E2D_ETCD_LINES", "").split()
     every = find_lines()
+    if not wanted and BUILT in every and "E2D_LONG" not in os.environ:
+        wanted = [name for name in every if name != ONLY_LONG]
     found = [each for each in every.values() if not wanted or each.name in wanted]
     _say_which(found, every)
     return tuple(sorted(found, key=number))

@@ -17,7 +17,8 @@ from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
 from tests.harness.clusters import long
-from tests.harness.etcds import EtcdLine, Etcds, Node, find_lines, shared
+from tests.harness.etcds import EtcdLine, Etcds, Node, shared
+from tests.harness.lines import lines
 from tests.harness.watching import loads
 
 
@@ -301,7 +302,7 @@ class Behaviour(ClientTestCase):
                 pass
 
 
-for _line in find_lines().values():
+for _line in lines():
     for _case in (PlainContract, TLSContract, AuthContract, Behaviour):
         _name = f"{_case.__name__}Tests_{_line.suffix}"
         globals()[_name] = type(

@@ -19,7 +19,8 @@ from twisted.trial.unittest import TestCase
 from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import IEtcdClient
-from tests.harness.etcds import STEADY, EtcdLine, Etcds, Node, find_lines
+from tests.harness.etcds import STEADY, EtcdLine, Etcds, Node
+from tests.harness.lines import lines
 from tests.harness.lockstep import FakeSide, RealSide
 from tests.harness.lockstep_run import Lockstep
 
@@ -92,7 +93,7 @@ class Equivalence(TestCase):
         )
 
 
-for _line in find_lines().values():
+for _line in lines():
     _name = f"EquivalenceTests_{_line.suffix}"
     globals()[_name] = type(
         _name,

@@ -64,7 +64,7 @@ class HelpTests(SynchronousTestCase):
 
 
 class RecordedTests(SynchronousTestCase):
-    """What the help of 3.7.4 names, which is not built for tests."""
+    """What the help of 3.7.4 names, for machines that cannot build it."""
 
     def test_every_name_is_known(self) -> None:
         """3.7 refuses a flag by its older name."""

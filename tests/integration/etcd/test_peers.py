@@ -29,9 +29,9 @@ from tests.harness.etcds import (
     Etcds,
     Node,
     Security,
-    find_lines,
     shared,
 )
+from tests.harness.lines import lines
 from tests.harness.ports import free_ports
 from tests.harness.watching import loads
 
@@ -286,7 +286,7 @@ class Auth(PeersCase):
         await stranger.close()
 
 
-for _line in find_lines().values():
+for _line in lines():
     for _case in (PlainContract, TLS, Auth):
         _name = f"{_case.__name__}Tests_{_line.suffix}"
         globals()[_name] = type(

@@ -53,6 +53,7 @@ HEAD_BYTES = 80
 SNAPSHOTS = {
     "3.5": "experimental-snapshot-catchup-entries",
     "3.6": "snapshot-catchup-entries",
+    "3.7": "snapshot-catchup-entries",
 }
 """How a leader is told to send a snapshot instead of old entries; 3.4 cannot be."""
 

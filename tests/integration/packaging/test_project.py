@@ -235,14 +235,14 @@ class FetchEtcdTests(ScriptTestCase):
         done = self.build("3.4", "3.5")
         self.assertEqual(done.code, 0)
         self.assertEqual(done.out, f"{self.directory / 'bin'}\n")
-        log = self.directory / "lines" / "build-3.6.log"
-        self.assertIn(f"etcd: 3.6 could not be built (see {log}): skipped", done.err)
+        log = self.directory / "lines" / "build-3.7.log"
+        self.assertIn(f"etcd: 3.7 could not be built (see {log}): skipped", done.err)
         self.assertNotIn("no network", done.err)
 
     def test_builds_once(self) -> None:
         """What was built is not built again."""
         self.command("go", f"touch {self.directory / 'called'}; exit 1")
-        done = self.build("3.4", "3.5", "3.6")
+        done = self.build("3.4", "3.5", "3.7")
         self.assertEqual(done.code, 0)
         self.assertFalse((self.directory / "called").exists())
 
