@@ -193,7 +193,7 @@ class Histories:
         """
         history, name = self.of(folder), self._contents.catalogue.newest_in(folder)
         beat = history.heartbeat
-        if name is None or beat is None or beat.raft_term in (0, progress.raft_term):
+        if name is None or beat is None or beat.is_of_term(progress.raft_term):
             return False
         known = max(progress.recorded_at, beat.revision, history.last_revision)
         return history.manifest(name).revision > known

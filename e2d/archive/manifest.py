@@ -369,6 +369,10 @@ class ClusterHeartbeat:
     address: str | None = None
     is_shared: bool = False
 
+    def is_of_term(self, raft_term: int) -> bool:
+        """Whether it was written in that term, or by an e2d that records none."""
+        return self.raft_term in (0, raft_term)
+
 
 def heartbeat_path(folder: ClusterFolder) -> str:
     """The name of a cluster's heartbeat in the store."""
