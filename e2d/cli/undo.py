@@ -245,7 +245,7 @@ def restore(
     """
     from e2d.cli.undo_output import RestoreOutput, print_source
     from e2d.cli.undo_session import progress, with_session
-    from e2d.undo.putting_back import Fate, Plan, Writer, require_room
+    from e2d.undo.putting_back import Fate, Plan, Writer
 
     selection = _selection(name, prefix)
     if not (yes or dry_run):
@@ -266,17 +266,19 @@ def restore(
         _require_exact(past, overwrite=overwrite)
         output.preview(tally, selection, existed=comparison.has_past())
         if tally.writes:
-            await require_room(client, size, session.quota_bytes)
+            await session.quota.require(size)
         if dry_run or not tally.writes:
             output.unchanged(tally, dry_run=dry_run)
             return
         if not yes:
             confirm_with_reactor("Go on?")
+            await session.quota.require(size)  # the answer may have taken long
         before = await client.revision()
         at = _at(before, own if was_restored else None)
-        undo = _command(selection, path, opening, "restore", at, "--overwrite")
-        output.begin(before, undo)
-        writer = Writer(session.clock, client, session.quota_bytes)
+        output.begin(
+            before, _command(selection, path, opening, "restore", at, "--overwrite")
+        )
+        writer = Writer(session.clock, client, session.quota)
         try:
             with progress("writing", tally.writes, "keys") as show:
                 await writer.run(plan, show)

@@ -25,10 +25,12 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
 from e2d.interfaces import EtcdUnavailable
 from e2d.status.text import printable
+from e2d.tap.etcd import peers_of
 from e2d.tap.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.comparison import Comparison
 from e2d.undo.past import Comparer, Past
+from e2d.undo.putting_back import Quota
 from e2d.undo.scratch import UndoError, scratch_directory
 from e2d.undo.sources import Backups, ServingCluster, look_at_cluster
 
@@ -55,7 +57,7 @@ class Session:
     client: EtcdClient
     cluster: ServingCluster | None
     backups: Backups | None
-    quota_bytes: int
+    quota: Quota
 
     def require_known(self, generation: int | None) -> None:
         """:raises WrongUsage: only backups could have it, and there are none."""
@@ -121,15 +123,18 @@ def with_session(
                 cluster=cluster,
             )
         quota = configuration.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES
-        await work(
-            Session(
-                clock=pool.reactor,
-                client=client,
-                cluster=cluster,
-                backups=backups,
-                quota_bytes=quota,
-            )
+        peers = peers_of(configuration)(pool.reactor, pool.threads)
+        session = Session(
+            clock=pool.reactor,
+            client=client,
+            cluster=cluster,
+            backups=backups,
+            quota=Quota(pool.reactor, client, peers, quota),
         )
+        try:
+            await work(session)
+        finally:
+            await peers.close()
 
     with_etcd(configuration, lambda pool, client: _explained(run(pool, client)))
 

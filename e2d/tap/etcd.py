@@ -6,6 +6,7 @@ import os
 import secrets
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING, TypeVar
 
@@ -148,20 +149,13 @@ def etcd_parts(
             health_check_seconds=configuration.health_check_interval
         ),
     )
-    peers = EtcdPeers(
-        reactor,
-        network,
-        tls=client_tls(configuration) if configuration.tls_stage.uses_tls else None,
-        any_scheme=configuration.tls_stage.is_mixed,
-        login=etcd_login(configuration),
-        sessions=sessions,
-        own=OwnEtcd(
-            configuration.client.advertise,
-            own_etcd_address(configuration),
-            own_etcd_tls(configuration),
-            quarantine_address,
-        ),
+    own = OwnEtcd(
+        configuration.client.advertise,
+        own_etcd_address(configuration),
+        own_etcd_tls(configuration),
+        quarantine_address,
     )
+    peers = peers_of(configuration)(reactor, network, sessions=sessions, own=own)
     certificates = CertificateMonitor(
         configuration, on_disk, wall_clock, lambda: client.tls_error
     )
@@ -219,6 +213,16 @@ def neighbouring_etcds(
             and meta.etcd_version is not None
         ):
             yield PeerEtcd(meta.name, meta.etcd_version, meta.data is not None)
+
+
+def peers_of(configuration: Configuration) -> partial[EtcdPeers]:
+    """`EtcdPeers` with this node's certificates and login."""
+    return partial(
+        EtcdPeers,
+        tls=client_tls(configuration) if configuration.tls_stage.uses_tls else None,
+        any_scheme=configuration.tls_stage.is_mixed,
+        login=etcd_login(configuration),
+    )
 
 
 def make_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdClient:

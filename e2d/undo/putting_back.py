@@ -23,22 +23,25 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from itertools import chain
+from math import inf
 
 from attrs import define, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.wording import mebibytes
+from e2d.etcd.recount import COMMIT_SECONDS
 from e2d.interfaces import (
     Compare,
     CompareResult,
     CompareTarget,
     Delete,
+    EtcdError,
     EtcdRefused,
     EtcdUnavailable,
     IEtcdClient,
+    IEtcdPeers,
     Put,
 )
 from e2d.model import LeaseID
@@ -62,8 +65,8 @@ NAMED = 1000
 USABLE = 0.95
 """Of the quota. Clients write too, and etcd counts its pages with a delay."""
 
-CHECKED_BYTES = 512 * 1024
-"""The room is checked again after so many."""
+CHECKED_BYTES = 32 * 1024 * 1024
+"""The room is measured again after so many, or when half of it is taken."""
 
 _ROW_BYTES = 64
 _PAGE_BYTES = 4096
@@ -156,28 +159,49 @@ class Plan:
 _WRITTEN = tuple(WRITES.values())
 
 
-async def require_room(client: IEtcdClient, size_bytes: int, quota_bytes: int) -> None:
+@define(eq=False)
+class Quota:
     """
-    A full database would stop the writes of all clients.
+    Keeps each member's file below the quota, since a full one stops all writes.
 
-    :raises UndoError: so many more bytes do not fit.
+    Free pages do not count as room: they may be too scattered for the values.
     """
-    if any((await client.alarms()).values()):
-        raise UndoError("etcd has an alarm, and takes no writes: see e2d status")
-    await _require_quota(client, size_bytes, quota_bytes)
 
+    _clock: IReactorTime
+    _client: IEtcdClient
+    _peers: IEtcdPeers
+    _quota_bytes: int
+    _allowed_bytes: float = field(default=0, init=False)
 
-async def _require_quota(
-    client: IEtcdClient, size_bytes: int, quota_bytes: int
-) -> None:
-    used = in_use(await client.status())
-    if 0 < USABLE * quota_bytes < used + size_bytes:
-        raise UndoError(
-            f"the keys need about {mebibytes(size_bytes)}, but {mebibytes(used)} of"
-            f" etcd's quota of {mebibytes(quota_bytes)} are in use. Deleted keys take"
-            " room until etcd compacts them: wait for that, restore a longer prefix at"
-            " a time, or raise etcd.quotaBackendBytes"
-        )
+    async def require(self, size_bytes: int) -> None:
+        """:raises UndoError: so many more bytes may not fit."""
+        if any((await self._client.alarms()).values()):
+            raise UndoError("etcd has an alarm, and takes no writes: see e2d status")
+        own = await self._client.status()
+        largest = own.db_size_bytes
+        for member in await self._client.members_serializable():
+            with suppress(EtcdError):  # a member that is down prevents no undo
+                peer = self._peers.client(member.client_urls)
+                if peer is not None and member.member_id != own.member_id:
+                    largest = max(largest, (await peer.status()).db_size_bytes)
+        room = USABLE * self._quota_bytes - largest if self._quota_bytes > 0 else inf
+        if room < size_bytes:
+            raise UndoError(
+                f"the keys need about {mebibytes(size_bytes)}, but a member's database"
+                f" file takes {mebibytes(largest)} of etcd's quota of"
+                f" {mebibytes(self._quota_bytes)}. Deleted keys take room until etcd"
+                " has compacted them and you run e2d defrag. Or restore a longer prefix"
+                " at a time, or raise etcd.quotaBackendBytes"
+            )
+        self._allowed_bytes = min(room / 2, CHECKED_BYTES)
+
+    async def take(self, size_bytes: int) -> None:
+        """Count a write that is about to be sent. Raises as `require` does."""
+        if self._allowed_bytes < size_bytes:
+            await deferLater(self._clock, COMMIT_SECONDS)  # only then the file grows
+            with suppress(EtcdUnavailable):  # the transaction waits for it
+                await self.require(size_bytes)
+        self._allowed_bytes -= size_bytes
 
 
 @define(eq=False)
@@ -185,15 +209,13 @@ class Writer:
     """
     Carries out a plan; see Note [One condition for each key].
 
-    :param quota_bytes: it stops before etcd's database reaches that; 0 for none.
     :ivar done: what has happened so far, also after an error or a cancellation.
     """
 
     _clock: IReactorTime
     _client: IEtcdClient
-    _quota_bytes: int = 0
+    _quota: Quota | None = None
     done: Tally = field(factory=Tally, init=False)
-    _unchecked: int = field(default=0, init=False)
     _operations: int = field(default=MAX_OPERATIONS, init=False)
 
     async def run(self, plan: Plan, progress: Callable[[int], None]) -> None:
@@ -206,18 +228,12 @@ class Writer:
 
         async def write(batch: Sequence[_Write]) -> None:
             nonlocal tried
-            await self._check_room(sum(_room_for(each) for _, each in batch))
+            if self._quota is not None:
+                await self._quota.take(sum(_room_for(each) for _, each in batch))
             await self._write(batch)
             progress(tried := tried + len(batch))
 
         await for_each(self._batches(plan), write, AT_ONCE)
-
-    async def _check_room(self, size_bytes: int) -> None:
-        self._unchecked += size_bytes
-        if self._quota_bytes > 0 and self._unchecked >= CHECKED_BYTES:
-            unchecked, self._unchecked = self._unchecked, 0
-            with suppress(EtcdUnavailable):  # the transaction waits for it
-                await _require_quota(self._client, unchecked, self._quota_bytes)
 
     def _writes(self, plan: Plan) -> Iterator[_Write]:
         for fate, each in plan.fates():

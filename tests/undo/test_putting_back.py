@@ -3,6 +3,7 @@
 import os
 from collections import Counter
 from random import Random
+from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -10,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
-from e2d.undo.putting_back import NAMED, RETRIES, Fate, Plan, Writer, require_room
+from e2d.undo.putting_back import NAMED, RETRIES, Fate, Plan, Quota, Writer
 from e2d.undo.scratch import UndoError
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
@@ -79,13 +80,18 @@ class PlanTests(SynchronousTestCase):
 
 
 class WriterTests(SynchronousTestCase):
-    """`Writer` and `require_room`."""
+    """`Writer` and `Quota`."""
 
     def setUp(self) -> None:
         """An empty etcd."""
         self.clock = Clock()
         self.client, self.machine = one_etcd(self.clock, Random(0))
         self.writer = Writer(self.clock, self.client)
+
+    def quota(self, size):
+        """Of a member without peers."""
+        peers = SimpleNamespace(client=lambda _urls: None)
+        return Quota(self.clock, self.client, peers, size)
 
     def write(self, past, together=1):
         """Put these keys back."""
@@ -139,18 +145,19 @@ class WriterTests(SynchronousTestCase):
 
     def test_fills_meanwhile(self) -> None:
         """It stops before the quota, whatever was estimated."""
-        self.writer = Writer(self.clock, self.client, 8_000_000)
+        self.writer = Writer(self.clock, self.client, self.quota(8_000_000))
         writing = self.write({b"%d" % n: bytes(100_000) for n in range(100)})
+        self.clock.pump([1] * 100)
         self.failureResultOf(writing, UndoError)
         self.assertTrue(30 < self.writer.done.writes < 76, self.writer.done.writes)
 
     def test_room(self) -> None:
         """The keys must fit into the quota, and etcd must have no alarm."""
-        now(require_room(self.client, 1000, 10_000))
-        full = self.failureResultOf(require_room(self.client, 9999, 10_000), UndoError)
+        now(self.quota(10_000).require(1000))
+        full = self.failureResultOf(self.quota(10_000).require(9999), UndoError)
         self.assertIn("quota", full.getErrorMessage())
         now(self.client.raise_alarm(now(self.client.status()).member_id, "NOSPACE"))
-        alarm = self.failureResultOf(require_room(self.client, 1, 10_000), UndoError)
+        alarm = self.failureResultOf(self.quota(10_000).require(1), UndoError)
         self.assertIn("alarm", alarm.getErrorMessage())
 
 
