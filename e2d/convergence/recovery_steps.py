@@ -163,14 +163,13 @@ class RecoveryRunner:
 
     async def _compare(self, request: CompareKeys) -> tuple[str, ...]:
         """The names of the members whose keys differ from this member's."""
-        hashes, compacted = {}, set()
+        hashes: dict[int, tuple[int, int]] = {}
 
         async def ask(member: EtcdMember) -> None:
             is_own = member.member_id == status.member_id
             client = self._client if is_own else self._client_of(member)
             await client.get(RESTORED)  # once it answers, it has that revision
-            hashes[member.member_id], since = await client.hash_kv(status.revision)
-            compacted.add(since)
+            hashes[member.member_id] = await client.hash_kv(status.revision)
 
         try:
             status, members = await self._client.status(), await self._client.members()
@@ -180,7 +179,7 @@ class RecoveryRunner:
             await for_each(asked, ask, len(asked))
         except EtcdError as error:
             raise JobFailed(str(error)) from None
-        if len(compacted) > 1:
+        if len({compacted for _, compacted in hashes.values()}) > 1:
             raise JobFailed("etcd is compacting; the keys will be compared later")
         own = hashes[status.member_id]
         differing = [each.name for each in asked if hashes[each.member_id] != own]
