@@ -245,6 +245,7 @@ def print_source(past: Past, wanted: int | datetime) -> None:
         )
     source = "the cluster"
     if backup is not None:
+        lines += filter(None, [backup.warning])
         log = " and the change log" * (backup.up_to is not None)
         source = f"the backups: snapshot {printable(backup.title)}{log}"
     click.echo("\n".join([*lines, f"Read {past.title} from {source}."]), err=True)

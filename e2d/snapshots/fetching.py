@@ -10,7 +10,7 @@ from datetime import datetime
 from functools import partial
 from typing import BinaryIO, TypeVar
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from e2d.archive.bbolt import BboltError
 from e2d.archive.bbolt_writer import open_for_writing
@@ -47,9 +47,14 @@ from e2d.snapshots.changes.reading import LogReader, append_checksum
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues, catalogue_in, outline_of
+from e2d.snapshots.listing import all_catalogues, catalogue_in, heartbeat_in, outline_of
 
 _T = TypeVar("_T")
+
+_SHARED = (
+    "WARNING: a clone or a rolled-back disk also used this generation of the backups."
+    " Its last minutes may have the writes of either cluster: check the data."
+)
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -104,6 +109,7 @@ class Backup:
         noticed, but not manipulation.
     :param copied: whether it is a file outside of its store.
     :param up_to: the revision to which the change log brings it; None: it is not used.
+    :param warning: for the operator, before it is used.
     """
 
     title: str
@@ -112,6 +118,7 @@ class Backup:
     signed: bool = False
     copied: bool = False
     up_to: int | None = None
+    warning: str | None = None
 
     @property
     def source(self) -> SnapshotSource:
@@ -187,7 +194,10 @@ class SnapshotFetcher:
     async def up_to(self, point: Point) -> Backup:
         """The backup that has a state."""
         source = SnapshotSource.up_to(str(point.base), point.revision)
-        return await self.named(source.name)
+        backup, beat = await self.named(source.name), None
+        with suppress(StoreError):  # a named snapshot is restored without it
+            beat = await heartbeat_in(self._store, point.base.folder)
+        return evolve(backup, warning=_SHARED) if beat and beat.is_shared else backup
 
     @property
     def log(self) -> LogReader:

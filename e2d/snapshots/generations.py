@@ -143,9 +143,10 @@ class GenerationCheck:
         put = Put(LINEAGE, encode_lineage(folder.lineage, generation))
         if (await self._client.transact([as_read], [put], [])).succeeded:
             self._log.warn(
-                "Backups continue as generation {new}, because those of generation"
-                " {old} may be of another cluster: for example, a disk was set back,"
-                " restored by hand, or started at another address",
+                "Backups continue as generation {new}, because this etcd's data may"
+                " differ from generation {old}, as after a disk was rolled back, cloned"
+                " or restored by hand. Snapshots of earlier generations are never"
+                " pruned automatically: use e2d snapshot prune or delete their folders",
                 new=generation,
                 old=folder.generation,
             )
