@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from shlex import quote
+
+from e2d import shell
 
 
 class ArchiveError(Exception):
@@ -41,19 +42,15 @@ class KeyMissing(ArchiveError):
         reason = f"{title}: {self.reason}"
         return KeyMissing(reason, to_open=self.to_open, to_check=self.to_check)
 
-    def advice(self, command: str) -> str:
+    def advice(self, command: str, *arguments: str) -> str:
         """What to do; it ends with this command, and the options that it lacks."""
         conditions = []
-        words = [command, *(f"--key {quote(each)}" for each in self.key_files)]
+        words = [word for each in self.key_files for word in ("--key", each)]
         if self.to_open:
             conditions.append("KEYFILE has that private key, secret or passphrase")
-            words.append("--key KEYFILE")
+            words += ["--key", "KEYFILE"]
         if self.to_check:
             conditions.append("you trust everybody who can write to the snapshot store")
             words.append("--unsigned")
-        return f"if {', and '.join(conditions)}, run {' '.join(words)}"
-
-    def advice_to_restore(self, version: str = "") -> str:
-        """The daemon's advice. Commands show its configuration file for CONFIG."""
-        words = filter(None, ("e2d snapshot restore -c CONFIG", version))
-        return self.advice(" ".join(words))
+        whole = shell.command(command, *arguments, adding=words)
+        return f"if {', and '.join(conditions)}, run {whole}"

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from attrs import frozen
 
+from e2d import shell
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 
@@ -34,18 +35,13 @@ class Choice:
             words += ["--generation", str(self.generation)]
         return words
 
-    @property
-    def restore_command(self) -> str:
-        """The command that restores it."""
-        return " ".join(["e2d snapshot restore", *self.arguments])
-
 
 class Refusal(ArchiveError):
     """The store does not have a state, or it is not clear which one is meant."""
 
     def __init__(self, reason: str, choices: Sequence[Choice] = ()) -> None:
         self.reason, self.choices = reason, tuple(choices)
-        super().__init__(self.with_advice(lambda each: each.restore_command))
+        super().__init__(self.with_advice(lambda each: shell.restore(*each.arguments)))
 
     def with_advice(self, command: Callable[[Choice], str]) -> str:
         """The reason, and a command for each choice."""

@@ -28,10 +28,11 @@ from twisted.web.client import (
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
+from e2d import shell
 from e2d.api.control_socket import SocketRefused, check_owner
 from e2d.cli.following import await_answer
 from e2d.cli.socket_candidate import SocketCandidate
-from e2d.cli.terminal import NotUnderstood, Unreachable, WrongUsage, understood
+from e2d.cli.terminal import Failed, NotUnderstood, Unreachable, WrongUsage, understood
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import IDaemonReactor
 from e2d.status.document import Status
@@ -344,9 +345,10 @@ async def find_daemon(
         raise _unreachable(failures, _NOT_RUNNING if is_named else not_found)
     if len(found) > 1:
         daemons = [
-            f"--socket {daemon.path} (configuration {_node_field(status, 'config')})"
+            shell.command("--socket", daemon.path)
+            + f" (configuration {_node_field(status, 'config')})"
             if has_socket_option
-            else f"-c {_node_field(status, 'config')}"
+            else shell.command("-c", _node_field(status, "config"))
             for daemon, status in found
         ]
         raise WrongUsage(
@@ -426,7 +428,7 @@ def _parse_answer(code: int, body: bytes) -> Document:
             "the running e2d is older than this command and does not support it:"
             " restart e2d"
         )
-    raise click.ClickException(message)
+    raise Failed(message)
 
 
 def _reason(error: Exception) -> str:

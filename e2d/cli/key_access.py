@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
+from e2d import shell
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.cluster.maintenance.prefixes import escape_key, unescape_key
 
@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 def word(key: bytes) -> str:
     """A key as it can be pasted into a shell."""
-    return shlex.quote(escape_key(key))
+    return shell.command("", escape_key(key))
 
 
 def key_of(option: str, text: str) -> bytes:

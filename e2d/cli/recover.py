@@ -16,6 +16,7 @@ from e2d.cli.terminal import (
     Unreachable,
     WrongUsage,
     confirm_with_reactor,
+    for_same_daemon,
     print_json,
     require_terminal,
     understood,
@@ -52,9 +53,9 @@ class RecoveryOptions:
         """Their part of a request."""
         return {"gone": list(self.gone), "now": self.now}
 
-    def confirm(self, preview: Document) -> bool:
+    def confirm(self, preview: Document, config: str) -> bool:
         """
-        Show a preview, and ask.
+        Show a preview, with this configuration file in its commands, and ask.
 
         :return: False for a dry run.
         :raises click.ClickException: the command would be refused.
@@ -62,7 +63,8 @@ class RecoveryOptions:
         if self.dry_run and self.as_json:
             return False
         for line in preview["preview"]:
-            click.echo(printable(line), err=not self.dry_run)
+            advice = for_same_daemon(with_config(line, config))
+            click.echo(printable(advice), err=not self.dry_run)
         if preview["refusal"] is not None:
             raise Failed(preview["refusal"])
         if not (self.dry_run or self.yes):
@@ -139,13 +141,10 @@ def recover(
         config = (await daemon.status()).node.config
         try:
             preview = await daemon.recover("recover/preview", body)
-        except click.ClickException as refusal:
-            advice = with_config(refusal.message, config)
-            if advice == refusal.message:
-                raise
-            raise click.ClickException(advice) from None
+        except Failed as refusal:
+            raise Failed(with_config(refusal.message, config)) from None
         harmless = stop and not options.dry_run
-        if not harmless and not options.confirm(preview):
+        if not harmless and not options.confirm(preview, config):
             return preview
         return await order_recovery(daemon, body, preview)
 

@@ -136,7 +136,7 @@ class RestoreByHand:
         body |= {} if self._lineage is None else {"lineage": self._lineage}
         preview = await daemon.recover("recover/preview", body)
         preview["preview"] += self._users
-        if not self._options.confirm(preview):
+        if not self._options.confirm(preview, os.path.abspath(self._loaded.source)):
             return preview
         await self._fetch(preview, ETCD_RESERVE_BYTES if status.ready else 0)
         discard = self._work.remove_given
@@ -172,7 +172,7 @@ class RestoreByHand:
         preview = await node.orders.preview(command)
         shown = preview_document(preview)
         shown["preview"] += self._users
-        if not self._options.confirm(shown):
+        if not self._options.confirm(shown, os.path.abspath(self._loaded.source)):
             return shown
         await self._fetch(shown)
         tell = Progress().tell

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import secrets
-import shlex
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 import click
 from attrs import evolve
 
+from e2d import shell
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import History
@@ -73,12 +73,12 @@ def with_backup(
             if point is not None and (wanted.at or wanted.generation or backup.up_to):
                 click.echo("\n".join(point_lines(point, wanted.at)), err=True)
         elif path is None:
-            backup = await fetcher.choose(version)
-            if wanted is not None:
-                _require_generation(backup, wanted.generation)
-                backup = await _with_its_log(fetcher, backup, wanted)
+            named = await fetcher.choose(version)
+            backup = await _with_its_log(fetcher, named, wanted) if wanted else named
         else:
             backup = await fetcher.choose_file(os.path.basename(path))
+        if backup.warning:
+            click.echo(backup.warning, err=True)
         return backup, await work(pool, fetcher, backup)
 
     return with_store(configuration, run, path)
@@ -95,6 +95,7 @@ async def _with_its_log(
     fetcher: SnapshotFetcher, backup: Backup, wanted: Wanted
 ) -> Backup:
     """Continue a named snapshot to a revision, or say that this is possible."""
+    _require_generation(backup, wanted.generation)
     manifest = backup.manifest
     name = None if manifest is None else SnapshotName.parse(manifest.name)
     if name is None or manifest is None:
@@ -180,8 +181,7 @@ def store_errors() -> Iterator[None]:
     try:
         yield
     except KeyMissing as error:
-        advice = error.advice(shlex.join(["e2d", *sys.argv[1:]]))
-        raise Failed(f"{error.reason}; {advice}") from None
+        raise Failed(f"{error.reason}; {error.advice('e2d', *sys.argv[1:])}") from None
     except Refusal as error:
         usable = Refusal(error.reason, list(filter(_can_take, error.choices)))
         raise Failed(usable.with_advice(_command_for)) from None
@@ -201,15 +201,15 @@ def _command_for(choice: Choice) -> str:
     replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:
         replaced |= {"--revision", "--time"}
-    words, rest = ["e2d"], iter(sys.argv[1:])
+    words, rest = [], iter(sys.argv[1:])
     for word in rest:
         if word == "--":
-            return shlex.join([*words, *choice.arguments, word, *rest])
-        if word in replaced:
+            words += [word, *rest]
+        elif word in replaced:
             next(rest, None)
         elif word.partition("=")[0] not in replaced:
             words.append(word)
-    return shlex.join([*words, *choice.arguments])
+    return shell.command("e2d", *words, adding=choice.arguments)
 
 
 def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:

@@ -26,7 +26,7 @@ from e2d.cli.terminal import (
 from e2d.cli.text import Line
 from e2d.status.document import Decisions, Status
 from e2d.status.json_form import Document
-from e2d.status.text import printable
+from e2d.status.text import printable, with_config
 
 if TYPE_CHECKING:
     from e2d.cli.daemon_client import DaemonClient
@@ -128,11 +128,11 @@ def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) 
     changed. With MEMBER, a name or an ID, only decisions about that member are shown.
     """
 
-    async def ask(daemon: DaemonClient) -> tuple[Document, set[str]]:
-        names = set() if member is None else names_of(member, await daemon.status())
-        return await daemon.decisions(), names
+    async def ask(daemon: DaemonClient) -> tuple[Document, Status]:
+        return await daemon.decisions(), await daemon.status()
 
-    answer, names = ask_daemon(where, ask)
+    answer, now = ask_daemon(where, ask)
+    names = set() if member is None else names_of(member, now)
     decisions = understood(Decisions, answer).decisions
     shown = [
         n for n, each in enumerate(decisions) if not names or mentions(each, names)
@@ -140,7 +140,8 @@ def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) 
     if as_json:
         print_json({"decisions": [answer["decisions"][n] for n in shown[-last:]]})
     elif shown:
-        print_lines(decision_lines([decisions[n] for n in shown[-last:]]))
+        lines = decision_lines([decisions[n] for n in shown[-last:]])
+        print_lines([Line(with_config(each.text, now.node.config)) for each in lines])
     else:
         about = "" if member is None else f" about {printable(member)}"
         click.echo(f"e2d on this node has no recent decision{about}")

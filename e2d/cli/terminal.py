@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from e2d import shell
 from e2d.cli.text import Line, Tone
 from e2d.status.json_form import from_json
 from e2d.status.text import printable
@@ -27,11 +29,24 @@ INTERRUPT_TIMEOUT_SECONDS = 5.0
 COLOURS = {Tone.GOOD: "green", Tone.BAD: "red", Tone.CAUTION: "yellow"}
 
 
+def for_same_daemon(text: str) -> str:
+    """Give the advised commands this one's ``--socket`` or ``-c``, if they run here."""
+    context = click.get_current_context(silent=True)
+    given = context.params if context else {}
+    commands = r"e2d recover(?= --(gone|keep) (?!\S+\s+on\s))|keys use(?= [\da-f]{8})"
+    option, path = "--socket", given.get("socket")
+    if not path:
+        option, path = "-c", given.get("config")
+        commands += r"|e2d endpoints(?=\))"  # it has no --socket
+    words = (option, path) if path else ()
+    return re.sub(commands, lambda found: shell.command(found[0], *words), text)
+
+
 class Failed(click.ClickException):
     """The command has failed: exit code 1. The message may quote other programs."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(printable(message))
+        super().__init__(printable(for_same_daemon(message)))
 
 
 class Unreachable(click.ClickException):
@@ -120,24 +135,14 @@ def print_json(document: dict[str, Any]) -> None:
     click.echo(json.dumps(document))
 
 
-def format_lines(lines: Sequence[Line], *, colours: bool) -> str:
-    """Join lines to a text, in colours or not."""
-    return "".join(f"{_paint(line) if colours else line.text}\n" for line in lines)
-
-
 def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
-    """Print lines for people, in colours if `colours_wanted`."""
-    click.echo(format_lines(lines, colours=colours_wanted()), nl=False, err=err)
-
-
-def colours_wanted() -> bool:
-    """Whether this is a terminal and ``NO_COLOR`` is not set."""
-    return sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-
-
-def _paint(line: Line) -> str:
-    colour = COLOURS.get(line.tone)
-    return line.text if colour is None else click.style(line.text, fg=colour)
+    """Print lines for people; in colours on a terminal, unless ``NO_COLOR`` is set."""
+    in_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
+    colours, text = COLOURS if in_colours else {}, ""
+    for line in lines:
+        colour = colours.get(line.tone)
+        text += f"{click.style(line.text, fg=colour) if colour else line.text}\n"
+    click.echo(for_same_daemon(text), nl=False, err=err)
 
 
 def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:

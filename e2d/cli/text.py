@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
 from textwrap import wrap
 
 from attrs import frozen
 
-from e2d.status.text import (
-    printable,
-)
+from e2d import shell
+from e2d.status.text import printable
 
 WIDTH = 80
 """In columns; every terminal has that many."""
-
-_WHOLE_COMMAND = re.compile(r"e2d snapshot restore (\w+ )?-c [^;]*")
-"""A command that is meant to be copied, and so is not wrapped."""
 
 
 class Tone(Enum):
@@ -68,7 +63,7 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
     :param indent: the column at which the text begins.
     """
     lines = wrap(
-        _WHOLE_COMMAND.sub(lambda found: found[0].replace(" ", "\0"), text),
+        shell.WHOLE_COMMAND.sub(lambda found: found[0].replace(" ", "\0"), text),
         WIDTH - indent,
         break_long_words=False,
         break_on_hyphens=False,

@@ -6,7 +6,7 @@ import click
 from attrs import asdict
 
 from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
-from e2d.cli.terminal import print_json
+from e2d.cli.terminal import for_same_daemon, print_json
 from e2d.cluster.tls_migration import MemberStage, next_action, stage_of
 from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
@@ -33,7 +33,7 @@ def migration(where: DaemonLocation, *, as_json: bool) -> None:
         click.echo(f"{printable(each['name']):{width}}  {each['stage'] or 'unstarted'}")
     for line in document["notes"]:
         click.echo(f"note: {line}")
-    click.echo(printable(f"next: {document['next']['text']}"))
+    click.echo(printable(f"next: {for_same_daemon(document['next']['text'])}"))
 
 
 def migration_document(status: Status) -> Document:

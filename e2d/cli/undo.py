@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import wraps
@@ -11,11 +10,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from e2d import shell
 from e2d.cli.config import file_option, json_option
-from e2d.cli.key_access import key_of, word
+from e2d.cli.key_access import key_of
 from e2d.cli.opening import KeyOptions, key_options
 from e2d.cli.points import Wanted, generation_option, parse_moment, point_options
 from e2d.cli.terminal import Failed, WrongUsage, confirm_with_reactor, require_terminal
+from e2d.cluster.maintenance.prefixes import escape_key
 
 if TYPE_CHECKING:
     from e2d.archive.rows import Selection
@@ -47,26 +48,23 @@ def _command(
     selection: Selection, path: str | None, opening: KeyOptions, name: str, *more: str
 ) -> str:
     """Another of these commands for the same keys and backups, as it can be pasted."""
-    key, (key_files, unsigned) = word(selection.key), opening
+    key, (key_files, unsigned) = escape_key(selection.key), opening
     options = [
         *more,
-        *([] if path is None else ["-c", shlex.quote(path)]),
-        *(f"--key {shlex.quote(each)}" for each in key_files),
+        *([] if path is None else ["-c", path]),
+        *(word for each in key_files for word in ("--key", each)),
         *["--unsigned"] * unsigned,
     ]
     if selection.is_prefix:
-        words = ["--prefix", key, *options]
-    elif selection.key.startswith(b"-"):
-        words = [*options, "--", key]
-    else:
-        words = [key, *options]
-    return " ".join(["e2d keys", name, *words])
+        return shell.command("e2d keys", name, "--prefix", key, *options)
+    words = ["--", key] if key.startswith("-") else [key]
+    return shell.command("e2d keys", name, *words, adding=options)
 
 
-def _at(revision: int, generation: int | None) -> str:
+def _at(revision: int, generation: int | None) -> list[str]:
     """The options for a revision."""
-    of = "" if generation is None else f" --generation {generation}"
-    return f"--revision {revision}{of}"
+    of = [] if generation is None else ["--generation", str(generation)]
+    return ["--revision", str(revision), *of]
 
 
 def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -142,7 +140,7 @@ def history(
             readers,
             since=given if isinstance(given, datetime) else None,
             limit=limit,
-            diff=lambda at, of: _command(selection, path, opening, "diff", _at(at, of)),
+            diff=lambda *at: _command(selection, path, opening, "diff", *_at(*at)),
             as_json=as_json,
         )
 
@@ -260,7 +258,7 @@ def restore(
         was_restored = max(own, past.generation) > 1
         at = _at(past.revision, past.generation if was_restored else None)
         output = RestoreOutput(
-            past, _command(selection, path, opening, "diff", at), as_json=as_json
+            past, _command(selection, path, opening, "diff", *at), as_json=as_json
         )
         print_source(past, wanted)
         _require_exact(past, overwrite=overwrite)
@@ -276,7 +274,7 @@ def restore(
         before = await client.revision()
         at = _at(before, own if was_restored else None)
         output.begin(
-            before, _command(selection, path, opening, "restore", at, "--overwrite")
+            before, _command(selection, path, opening, "restore", *at, "--overwrite")
         )
         writer = Writer(session.clock, client, session.quota)
         try:

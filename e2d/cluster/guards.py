@@ -40,6 +40,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import assert_never
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import PREFIX, SIZE
@@ -305,8 +306,8 @@ def must_not_run(
             f" by {name}, which replaces its cluster",
             remedy=None
             if heard
-            else f"start e2d on {name}; if that node is gone for good, run e2d recover"
-            f" --gone {name}",
+            else f"start e2d on {name}; if that node is gone for good, run"
+            f" {shell.with_gone('e2d recover', [name])}",
         )
     assert successor is not None
     return _replaced(situation, cluster_id, successor)
@@ -332,9 +333,9 @@ def _replaced(
         f" this node's {generation_of(situation, cluster_id)}: etcd stays stopped here,"
         " and its data is kept",
         remedy="to keep the restored cluster, do nothing or switch this machine off. If"
-        f" old and new nodes are in one gossip ring, e2d recover --keep {new} lets this"
+        f" old and new nodes are in one gossip ring, {shell.keep(new)} lets this"
         " node join it. To go back to the old data, first stop e2d on the new nodes,"
-        f" then run e2d recover --keep {old}",
+        f" then run {shell.keep(old)}",
     )
 
 
@@ -414,9 +415,9 @@ def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait 
     return Halt(
         code=Code.REPLACED,
         reason=reason,
-        remedy="a minority of the old voters does that automatically. Otherwise run e2d"
-        f" recover --keep {format_id(new.cluster_id)} to keep the restored cluster, or"
-        f" e2d recover --keep {old[0].name} to keep the old one",
+        remedy="a minority of the old voters does that automatically. Otherwise run"
+        f" {shell.keep(format_id(new.cluster_id))} to keep the restored cluster, or"
+        f" {shell.keep(old[0].name)} to keep the old one",
     )
 
 
@@ -459,8 +460,8 @@ _WORDS = {
 _REMEDIES = {
     SIZE: "run e2d scale N, with the intended number of members, to write the size"
     " again",
-    PREFIX: f"list the keys with etcdctl get --prefix --keys-only {PREFIX.decode()},"
-    " then delete those that are not e2d's, and those under departed/ for machines that"
+    PREFIX: f"run {shell.etcdctl('get --prefix --keys-only', PREFIX.decode())}; then"
+    " delete the keys that are not e2d's, and those under departed/ for machines that"
     " no longer exist",
 }
 

@@ -10,6 +10,7 @@ list. The node does that itself, once etcd listens there and has quorum.
 
 from __future__ import annotations
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.leader import leader_unreached
 from e2d.cluster.diagnosis.quorum import (
@@ -165,8 +166,8 @@ def _how_to_get_a_vote(situation: Situation, status: EtcdStatus) -> str | None:
             " on the coordinator (usually the leader's node) to see why"
         )
     return (
-        "start e2d on a voter, and it will promote this member; if the voters run"
-        f" without e2d, run etcdctl member promote {format_id(status.member_id)}"
+        "start e2d on a voter, which promotes this member; if the voters run without"
+        f" e2d, run {shell.etcdctl('member promote', format_id(status.member_id))}"
     )
 
 

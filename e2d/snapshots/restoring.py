@@ -31,6 +31,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d import shell
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Choice
 from e2d.compacting import shrink
@@ -247,10 +248,9 @@ class Restorer:
             await fetcher.fetch_unsynced(backup, self._snapshot, grown)
         except KeyMissing as error:
             point = Choice("", source.version, source.revision)
-            advice = error.advice_to_restore(" ".join(point.arguments))
-            raise JobFailed(
-                "; ".join([error.reason, advice, *keys.missing[:1]])
-            ) from None
+            advice = error.advice(shell.restore(), *point.arguments)
+            parts = [error.reason, advice, *keys.missing[:1]]
+            raise JobFailed("; ".join(parts)) from None
         except ArchiveError as error:
             raise JobFailed("; ".join([str(error), *keys.missing[:1]])) from None
         except StoreError as error:

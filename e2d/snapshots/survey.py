@@ -17,6 +17,7 @@ from functools import partial
 
 from attrs import evolve, frozen
 
+from e2d import shell
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
@@ -109,16 +110,16 @@ class StoreSurvey:
         try:
             newest = self._newest(contents, heartbeats, found.claims)
         except Refusal as error:
+            ways = ((e.what, shell.restore(*e.arguments)) for e in error.choices)
             return evolve(
                 found,
                 doubt=error.reason,
-                choices=tuple(
-                    (e.what, f"{e.restore_command} -c CONFIG") for e in error.choices
-                ),
+                choices=tuple(ways),
                 unlisted=str(error.name) if isinstance(error, NotListed) else None,
             )
         except KeyMissing as error:
-            return evolve(found, doubt=error.reason, advice=error.advice_to_restore())
+            advice = error.advice(shell.restore())
+            return evolve(found, doubt=error.reason, advice=advice)
         except ArchiveError as error:
             return evolve(found, doubt=str(error))
         if newest is None:

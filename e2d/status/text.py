@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from datetime import datetime
 
+from e2d import shell
 from e2d.cluster.wording import duration_text
 
 
@@ -54,4 +54,4 @@ def with_config(advice: str, config: object) -> str:
     """
     path = str(config)
     known = path.startswith("/")
-    return advice.replace("-c CONFIG", f"-c {shlex.quote(path)}") if known else advice
+    return advice.replace("-c CONFIG", shell.command("-c", path)) if known else advice

@@ -23,6 +23,7 @@ from e2d.cli.undo_output import (
 from e2d.undo.history_reading import HistoryReader
 from e2d.undo.past import Past
 from e2d.undo.putting_back import Plan
+from tests.harness.pasting import parameters
 from tests.undo.samples import at, compared, delete, history_of, put
 
 EVERY_BYTE = bytes(range(256))
@@ -85,7 +86,7 @@ class AdviceTests(SynchronousTestCase):
             for is_prefix in (False, True):
                 selection = Selection(key, is_prefix)
                 line = undo._command(selection, "my file", (("a key",), True), "diff")
-                given = undo.diff.make_context("diff", shlex.split(line)[3:]).params
+                given = parameters(line)
                 self.assertEqual(
                     undo._selection(given["name"], given["prefix"]), selection
                 )

@@ -18,6 +18,7 @@ from e2d.archive.recipients import Passphrase, parse_key
 from e2d.cluster.recovery.choosing import log_advice
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
+from e2d.shell import restore
 from e2d.snapshots.keys import SnapshotKeys, load_keys
 from tests.archive.test_sealing import CURVE, RSA
 from tests.pki.samples import ca_key
@@ -151,7 +152,7 @@ class KeyTests(SynchronousTestCase):
         wrapped = Passphrase("correct horse", bytes(16)).wrap(b"k" * 32)
         error = self.assertRaises(KeyMissing, keys.opening_keys.unwrap, [wrapped])
         self.assertTrue(error.reason.endswith("needs a different passphrase"))
-        self.assertIsNone(log_advice(error.advice_to_restore("--revision 7")))
+        self.assertIsNone(log_advice(error.advice(restore("--revision", "7"))))
 
     def test_named_twice(self) -> None:
         """A configured key still signs if it is also given on the command line."""

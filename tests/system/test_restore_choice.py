@@ -6,6 +6,10 @@ import shutil
 from datetime import UTC, datetime
 from pathlib import Path
 
+from attrs import evolve
+
+from e2d.archive.manifest import decode_heartbeat, encode_heartbeat
+from e2d.archive.names import ClusterFolder
 from tests.harness.cluster_node import Places
 from tests.harness.clusters import FORMING, long
 from tests.harness.daemon import E2D
@@ -101,6 +105,36 @@ class SetBackTests(ChoiceCase):
         self.assertIn("5 deleted", self.keys(*self.advised(told, "diff")).out)
         self.assertEqual(node.e2d(*advised(refused.err, "generation 1")).code, 0)
         self.assertEqual(self.content(b"/k/"), dict.fromkeys(numbered(5), b"old"))
+
+
+class SharedLogTests(ChoiceCase):
+    """A clone at the same address has marked the heartbeat."""
+
+    def test_warned(self) -> None:
+        """Each command that reads that log warns, and goes on."""
+        self.begin(newest())
+        node, warning = self.node, "WARNING: a clone"
+        self.stored(self.gateway.put("first", "x"), node)
+        last = self.write(numbered(5))
+        self.stored(last, node)
+        node.stop()
+        self.gateway.close()
+        (path,) = self.store.glob("*/*/head.json")
+        folder = ClusterFolder.parse(str(path.parent.relative_to(self.store)))
+        beat = decode_heartbeat(path.read_bytes(), folder, ())
+        path.write_bytes(encode_heartbeat(evolve(beat, is_shared=True), None))
+        node.serve()
+        self.await_generation(node, 2)
+        fetch = ("snapshot", "fetch", "--output")
+        for words in (
+            (*fetch, "old.db"),
+            ("snapshot", "restore", "--dry-run"),
+            ("keys", "restore", "--prefix=/k/", "--dry-run"),
+        ):
+            done = command(node, *words, f"--revision={last}", "--generation=1")
+            self.assertIn(warning, done.err)
+        self.assertNotIn(warning, command(node, *fetch, "new.db").err)
+        self.assertIn("never pruned", node.log())
 
 
 @long

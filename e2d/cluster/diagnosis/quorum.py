@@ -27,6 +27,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import define, field, frozen
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, NoQuorum
 from e2d.cluster.observation import Observation
@@ -286,6 +287,7 @@ def no_quorum(situation: Situation) -> Halt | None:
 def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
     heard = list_names(map(_peer_in_words, situation.peers))
     missing = "" if presence is None else list_names(presence.missing)
+    recover = shell.with_gone("e2d recover", unaccounted(fences(situation)))
     return Halt(
         code=Code.NOT_ENOUGH,
         reason="etcd has had no quorum for ten minutes, because too few members are"
@@ -293,14 +295,8 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
         f" {missing or 'no known member'}",
         remedy="bring the missing members back with their disks; a node that has data"
         " starts etcd automatically. If a majority is permanently lost, restore the"
-        f" cluster from the remaining data with e2d recover{_gone_option(situation)};"
-        " nothing is deleted",
+        f" cluster from the remaining data with {recover}; nothing is deleted",
     )
-
-
-def _gone_option(situation: Situation) -> str:
-    gone = unaccounted(fences(situation))
-    return f" --gone {','.join(gone)}" if gone else ""
 
 
 def _all_moved(presence: _VoterPresence) -> Halt:

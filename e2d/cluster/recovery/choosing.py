@@ -17,6 +17,7 @@ import re
 
 from attrs import frozen
 
+from e2d import shell
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
 from e2d.cluster.codes import Code
@@ -122,25 +123,23 @@ def log_advice(problem: str) -> str | None:
 
     Other nodes' reports and stored orders carry a problem only as text.
     """
-    command = re.search(
-        r"later changes, run (e2d snapshot restore( --\w+ \d+)+)", problem
-    )
-    return command and (
+    found = re.search(r"changes, run e2d snapshot restore((?: --\w+ \d+)+)", problem)
+    return found and (
         "put the missing or damaged object back if you have a copy, or accept the loss"
-        f" of the later changes and run {command[1]}"
+        f" of the later changes and run {shell.restore(*found[1].split())}"
     )
 
 
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
-    store, unheard = situation.recovery.store, unaccounted(fences(situation))
+    store, unreachable = situation.recovery.store, unaccounted(fences(situation))
     ways = [f"for {what}, run {command}" for what, command in store.choices]
     ways += filter(None, [store.advice])
-    if not ways or not unheard:
+    if not ways or not unreachable:
         return "; ".join(ways) or None
-    gone = "; ".join(f"{each} --gone {','.join(unheard)}" for each in ways)
+    gone = "; ".join(shell.with_gone(each, unreachable) for each in ways)
     here = {each.name for each in situation.recovery.nodes}
-    old = (f"the other machine named {n}" if n in here else n for n in unheard)
+    old = (f"the other machine named {n}" if n in here else n for n in unreachable)
     return f"make sure that {list_names(old)} will never run again; then, {gone}"
 
 

@@ -7,6 +7,7 @@ from hashlib import sha256
 
 from attrs import evolve, frozen
 
+from e2d import shell
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.membership.requests import Refusal
@@ -101,7 +102,7 @@ class RecoveryPreview:
         return (
             "some voters are unreachable and may still be running:"
             f" {list_names(self.unnamed)}; start them or, if they are gone for good,"
-            f" add --gone {','.join(self.unnamed)}"
+            f" add {shell.with_gone('', self.unnamed)}"
         )
 
 

@@ -85,7 +85,7 @@ def may_be_alive(situation: Situation) -> str:
     idle = (stored_generation(situation, each).idle_seconds for each in view.stored)
     silence = duration_text(max(0.0, min([*ages, *filter(None, idle)])))
     return (
-        "WARNING: the old cluster may still be running, cut off from this node. e2d has"
-        f" seen no sign of life in the snapshot store for only {silence}, and --now"
-        " does not wait for the next one. Check that its machines are off."
+        "WARNING: the old cluster may still be running, cut off from this node. It may"
+        f" have written to the snapshot store as recently as {silence} ago, and --now"
+        " does not wait for its next write. Check that its machines are off."
     )

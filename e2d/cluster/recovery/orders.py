@@ -14,6 +14,7 @@ from datetime import timedelta
 
 from attrs import evolve
 
+from e2d import shell
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
@@ -131,10 +132,10 @@ def broken_premise(situation: Situation, order: RecoveryOrder) -> str | None:
 
 def _overdue(situation: Situation, order: RecoveryOrder) -> str | None:
     """What only the node that took an order can judge."""
-    observation, unheard = situation.observation, unaccounted(fences(situation))
-    if order.kind is OrderKind.SNAPSHOT and order.replaces and unheard:
+    observation, unreachable = situation.observation, unaccounted(fences(situation))
+    if order.kind is OrderKind.SNAPSHOT and order.replaces and unreachable:
         # They may serve on, and must not be set back whenever this node returns.
-        return f"e2d was restarted, or lost contact with {', '.join(unheard)}"
+        return f"e2d was restarted, or lost contact with {', '.join(unreachable)}"
     view, job = situation.recovery, observation.jobs.get(JobKind.RESTORE)
     logs = filter(None, (n.state.last_entry for n in view.holders(order.cluster_id)))
     own = view.local.state.last_entry
@@ -171,7 +172,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
     if saved <= revision and saved < stored.revision:
         why = (
             "the survivors missed an election, and may lack writes that the backup has;"
-            " for the backup, run e2d snapshot restore -c CONFIG"
+            f" for the backup, run {shell.restore()}"
         )
         return give_up(situation, order, or_keep(view, why))
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
@@ -189,10 +190,10 @@ def other_history(situation: Situation) -> str | None:
         return None
     ways = "".join(
         f"; for generation {each.generation} (revision {each.backup_revision}), run"
-        f" e2d snapshot restore --generation {each.generation} -c CONFIG"
+        f" {shell.restore('--generation', str(each.generation))}"
         for each in found[-2:]
     )
-    why = "a backup is of another generation than the survivors, so either may be newer"
+    why = "a backup and the survivors have different generations: either may be newer"
     return or_keep(view, f"{why} (see e2d snapshot list){ways}")
 
 
@@ -208,13 +209,11 @@ def or_keep(view: RecoveryView, problem: str) -> str:
     """Complete the commands in a problem, and add the one for the survivors' data."""
     order, restore = view.order, "e2d snapshot restore"
     assert order is not None
-    gone = f" --gone {','.join(order.gone)}" if order.gone else ""
-    flags, name = (
-        " --now" if order.now else gone,
-        view.holders(order.cluster_id)[0].name,
-    )
-    advice = f"; for the surviving data, run e2d recover --keep {name}{flags}"
-    problem, room = problem.replace(restore, restore + flags), MAX_TEXT - len(advice)
+    flags = "--now" if order.now else shell.with_gone("", order.gone)
+    keep = shell.keep(view.holders(order.cluster_id)[0].name)
+    advice = f"; for the surviving data, run {keep} {flags}".rstrip()
+    problem = problem.replace(restore, f"{restore} {flags}".rstrip())
+    room = MAX_TEXT - len(advice)
     if len(problem) > room:  # half a command would be worse than none
         problem = problem.partition("; ")[0][:room]
     return problem + advice

@@ -15,6 +15,7 @@ from math import ceil
 
 from attrs import evolve
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import PromisesAwaited
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
@@ -160,7 +161,7 @@ def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
         why,
         "start the old nodes, or empty nodes at their addresses (a node that waits for"
         " its disk counts as unreachable: see e2d explain E2D-W06); if they are gone"
-        f" for good, run e2d recover --gone {','.join(unaccounted(found))}",
+        f" for good, run {shell.with_gone('e2d recover', unaccounted(found))}",
     )
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
@@ -126,8 +127,8 @@ def _remedy(situation: Situation, *both: Generation) -> str:
             " stays, with that node's name"
         )
     return (
-        f"choose one cluster. To keep {new_id}, run e2d recover --keep {new_id} on a"
+        f"choose one cluster. To keep {new_id}, run {shell.keep(new_id)} on a"
         f" node of {old_id} ({list_names(old.names)}). To keep {old_id}, first stop e2d"
-        f" on {list_names(new.names)}, then run e2d recover --keep {old_id} on one of"
+        f" on {list_names(new.names)}, then run {shell.keep(old_id)} on one of"
         " its own nodes, and name the stopped ones with --gone"
     )

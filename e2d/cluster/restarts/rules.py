@@ -12,6 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
+from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.membership.evidence import is_close_to_leader
@@ -42,7 +43,7 @@ meanwhile, and an etcd that ends right after its start stops the rolling restart
 
 UNDECODABLE = (
     f"the key {RESTART.decode()} cannot be decoded: update e2d on this node or, once"
-    f" all members are serving, run etcdctl del {RESTART.decode()}"
+    f" all members are serving, run {shell.etcdctl('del', RESTART.decode())}"
 )
 
 

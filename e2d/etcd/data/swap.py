@@ -15,6 +15,7 @@ import os
 import re
 from datetime import datetime
 
+from e2d import shell
 from e2d.etcd.data.disk import disk_error
 from e2d.etcd.data.record_store import (
     fields_of,
@@ -83,7 +84,7 @@ def _count_below_limit(aside: str) -> int:
         raise DataDirectoryError(
             f"{aside}: {count} old copies of etcd's data are already set aside, which"
             " is the limit; find out in e2d's log why, then remove the copies that"
-            f" you do not need: rm -r {aside}/<name>"
+            f" you do not need: {shell.command('rm -r', f'{aside}/NAME')}"
         )
     return count
 

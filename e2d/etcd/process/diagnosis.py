@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from attrs import evolve, frozen
 
+from e2d import shell
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 
@@ -34,7 +35,7 @@ class Exit:
 _QUOTE_LIMIT = 300
 
 _DATA_DIR = "{data_dir}"
-"""In a remedy: the data directory's path."""
+"""In a remedy: the data directory's path, quoted for a shell."""
 
 _ETCD = "{etcd}"
 """In a message: etcd with its version, as far as that is known."""
@@ -46,8 +47,8 @@ _FULL_REMEDY = (
 _CERTIFICATE_REMEDY = "check the files configured in caCert and certs"
 _CORRUPT_REMEDY = (
     "delete nothing, and check the disk. If the other members are serving, make this"
-    f" node rejoin as a new member: mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged."
-    " If it is the only member, restore a snapshot: see e2d explain E2D-H01"
+    f" node rejoin as a new member: mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged;"
+    " if it is the only member, restore a snapshot: see e2d explain E2D-H01"
 )
 
 
@@ -263,7 +264,7 @@ def diagnose(
     return evolve(
         problem,
         message=problem.message.replace(_ETCD, etcd),
-        remedy=problem.remedy.replace(_DATA_DIR, data_dir),
+        remedy=problem.remedy.replace(_DATA_DIR, shell.command("", data_dir)),
     )
 
 

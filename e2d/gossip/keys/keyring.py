@@ -24,6 +24,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
+from e2d import shell
 from e2d.files import (
     RunInPool,
     explain_error,
@@ -104,8 +105,8 @@ class KeyringState:
         if self.change is not None and self.change != change:
             raise KeyOperationRefused(
                 f"a change to the gossip key {self.change.new} is under way: finish it"
-                f" with e2d gossip keys use {self.change.new}, or run e2d gossip keys"
-                " abort"
+                f" with {shell.command('e2d gossip keys use', self.change.new)} or run"
+                " e2d gossip keys abort"
             )
         keys = self.keys if key in self.keys else (*self.keys, key)
         if len(keys) > MAX_KEYS:

@@ -266,7 +266,7 @@ class NewerBackupTests(SynchronousTestCase):
         failed = with_job(seen, step(seen, POLICY).request, problem=why, failures=1)
         problem = step(failed, POLICY).record.order.problem
         self.assertRegex(
-            problem, "--gone n2,n3 --revision 5;.* --keep n1 --gone n2,n3$"
+            problem, "--gone n2,n3 --revision 5 -c CONFIG;.* --keep n1 --gone n2,n3$"
         )
 
     def test_newer_survivor_appears(self):
@@ -355,7 +355,7 @@ class HurryTests(SynchronousTestCase):
     def test_may_be_alive(self):
         """The preview says how short the silence is, unless it is long enough."""
         line = self.preview(1, 4, 5, still_for=70.0)
-        self.assertRegex(line, "^WARNING: .* may still be running.* only 1 m 10 s")
+        self.assertRegex(line, "^WARNING: .* may still be running.* as 1 m 10 s ago")
         self.assertNotIn("WARNING", self.preview(1, 4, 5, still_for=180.0))
 
     def test_logged_since(self):
@@ -363,4 +363,4 @@ class HurryTests(SynchronousTestCase):
         since, before = (NOON - timedelta(seconds=each) for each in (40, 61))
         self.assertIn("even with --now", self.preview(1, 4, 5, last_write_at=since))
         line = self.preview(1, 4, 5, still_for=70.0, last_write_at=before)
-        self.assertIn("only 1 m 1 s", line)
+        self.assertIn("as recently as 1 m 1 s", line)

@@ -122,7 +122,9 @@ class MutantTests(SynchronousTestCase):
     def test_cut_off(self):
         """A node that has lost touch keeps no order to set a living cluster back."""
         seen = without_node(ordered(HEALTHY, snapshot=SOURCE), 2)
-        self.caught(("orders", "order.replaces and unheard", "False"), "nothing", seen)
+        self.caught(
+            ("orders", "order.replaces and unreachable", "False"), "nothing", seen
+        )
 
     def test_willing(self):
         """No member stops before all have heard the order."""

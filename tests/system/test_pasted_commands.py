@@ -1,0 +1,55 @@
+"""An operator pastes what e2d prints into a shell."""
+
+import re
+import shlex
+
+from e2d.cluster.etcd_keys import RESTART
+from tests.harness.clusters import long
+from tests.harness.lines import newest
+from tests.harness.logged import LOGGED
+from tests.harness.manual import shell_at
+from tests.harness.restores import await_code, command, lose
+from tests.harness.undoing import UndoCase
+
+
+def shell_without_defaults(node):
+    """No configuration file is in its directory."""
+    (directory := node.root / "elsewhere").mkdir()
+    return shell_at(node.places.machine, directory, node.environment())
+
+
+class PastedTests(UndoCase):
+    """With real daemons."""
+
+    def test_odd_name(self) -> None:
+        """The lost node's name has a dash, a quote and a command in it."""
+        cluster = self.backed_up(requiredClusterSize=1, discovery=None)
+        old, new = cluster.add("n1"), cluster.add("n4")
+        old.configure(
+            overrideName="-it's$(id)", snapshot={**old.keys["snapshot"], **LOGGED}
+        )
+        old.serve()
+        self.stored(self.put(cluster, old), old)
+        lose(old)
+        new.start()
+        await_code(new, "E2D-H23")
+        shell, pattern = shell_without_defaults(new), r"e2d recover -[^;\n]*"
+        (line,) = re.findall(pattern, new.e2d("status").out)
+        self.assertIn(str(new.config), shlex.split(line))
+        self.assertIn(line, new.e2d("why").out)
+        # With --now, the name would not be needed; without, a restore takes minutes.
+        done = shell(f"{line} --dry-run")
+        self.assertEqual(done.returncode, 0, done.stdout)
+
+    @long
+    def test_etcdctl(self) -> None:
+        """It reaches an etcd that is not at etcdctl's default address."""
+        self.begin_without_store(newest())
+        node, key = self.node, RESTART.decode()
+        self.gateway.put(key, "garbage")
+        refused = command(node, "restart", "--rolling", "--yes", code=1).err
+        line, shell = refused.rpartition(" run ")[2], shell_without_defaults(node)
+        self.assertIn(str(node.config), line)
+        self.assertEqual(node.e2d("endpoints").code, 0)
+        done = shell(line)
+        self.assertEqual(self.content(RESTART), {}, done.stdout)

@@ -1,0 +1,185 @@
+"""Printed commands work when they are pasted, and `e2d.shell` makes all of them."""
+
+import ast
+import re
+from pathlib import Path
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+import e2d.shell
+from e2d.archive.errors import KeyMissing
+from e2d.archive.refusals import Choice, Refusal
+from e2d.cli.program import COMMANDS
+from e2d.cli.recover import recover
+from e2d.cli.terminal import Failed
+from e2d.cli.text import section
+from e2d.cluster.recovery.choosing import log_advice
+from e2d.etcd.process.diagnosis import Exit, diagnose
+from e2d.etcd.process.log_lines import parse_line
+from e2d.status.text import with_config
+from tests.cluster.restores import HEALTHY, SOURCE, typed
+from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
+
+
+def advised(text):
+    """The parameters of the command at the end of the daemon's message."""
+    return parameters(with_config(text, ODD_PATH).rpartition(" run ")[2])
+
+
+class PastedTests(SynchronousTestCase):
+    """Messages, through a shell and e2d's parser."""
+
+    def test_gone(self):
+        """A name arrives as it is."""
+        preview = typed(HEALTHY, snapshot=SOURCE)
+        for name in ODD_NAMES:
+            option = evolve(preview, unnamed=(name, "n3")).refusal.split(" add ")[1]
+            given = parameters(f"e2d recover {option}")
+            self.assertEqual(given["gone"], (f"{name},n3",))
+
+    def test_restore(self):
+        """A restore has no default configuration, so each choice names the file."""
+        given = advised(str(Refusal("no", [Choice("it", revision=5, generation=2)])))
+        self.assertEqual(
+            (given["revision"], given["generation"], given["config"]), (5, 2, ODD_PATH)
+        )
+
+    def test_problem_of_an_older_node(self):
+        """Its command is completed, too."""
+        problem = "without the later changes, run e2d snapshot restore --revision 5"
+        self.assertEqual(advised(log_advice(problem))["config"], ODD_PATH)
+
+    def test_key_files(self):
+        """They may have any name."""
+        error = KeyMissing("no key", to_check=True)
+        error.key_files = (*ODD_NAMES, ODD_PATH)
+        given = advised(error.advice("e2d snapshot verify"))
+        self.assertEqual(given["key"], error.key_files)
+
+    def test_data_directory(self):
+        """The advice after a failure of etcd names it in one word."""
+        member = f"{ODD_PATH}/member"
+        for logged, pattern, paths in (
+            ("permission denied", "chown -R USER (.*)", [ODD_PATH]),
+            ("cannot lock", "fuser -v (.*) and stop", [f"{member}/snap/db"]),
+            ("walpb: crc mismatch", " mv (.*); if", [member, f"{member}.damaged"]),
+        ):
+            remedy = diagnose(
+                Exit(code=1), [parse_line(logged.encode())], data_dir=ODD_PATH
+            ).remedy
+            self.assertEqual(arguments(re.search(pattern, remedy)[1]), paths)
+
+    def test_keep(self):
+        """A name that begins with a dash is not taken for an option."""
+        for name in ODD_NAMES:
+            self.assertEqual(parameters(e2d.shell.keep(name))["keep"], name)
+
+    def test_key_after_two_dashes(self):
+        """Options that are added after ``--`` would be arguments."""
+        error = KeyMissing("no key", to_check=True)
+        given = advised(error.advice("e2d keys diff", "--revision=5", "--", "-a"))
+        self.assertEqual((given["name"], given["unsigned"]), ("-a", True))
+
+    def test_same_daemon(self):
+        """The advice leads to the daemon that was asked, as there may be several."""
+        for option in ("config", "socket"):
+            with recover.make_context("recover", [f"--{option}={ODD_PATH}"]):
+                for words in ("recover --keep n1", "gossip keys use 0badf00d"):
+                    message = Failed(Failed(f"e2d {words}").message).message
+                    self.assertEqual(parameters(message)[option], ODD_PATH)
+                    self.assertEqual(arguments(message).count(ODD_PATH), 1)
+
+    def test_another_node(self):
+        """This node's file is not advised there."""
+        text = "run e2d recover --keep c2 on a node of c1"
+        with recover.make_context("recover", ["-c", "here.yaml"]):
+            self.assertEqual(Failed(text).message, text)
+
+    def test_one_line(self):
+        """No command is wrapped, wherever it begins: half of it would run."""
+        for whole in (
+            "e2d recover --keep node --gone 'it'\"'\"'s,n3'",
+            "e2d recover --keep node --now",
+            "e2d snapshot restore --now --generation 1 -c '/a; b c'",
+            "e2d snapshot restore 20260301T140320Z-0badf00d -c /a --key KEYFILE",
+            "ETCDCTL_ENDPOINTS=$(e2d endpoints) etcdctl member promote a1",
+            "mv '/my data'/member '/my data'/member.damaged",
+            "chown -R USER /data",
+            "rm -r /data/e2d/aside/NAME",
+            "kill 1234",
+        ):
+            for column in range(70):
+                lines = section("do:", [f"{'x' * column} {whole}; then wait"])
+                self.assertIn(whole, "\n".join(each.text for each in lines))
+
+
+_PROGRAMS = (
+    f"e2d (?:{'|'.join(COMMANDS)})|etcdctl|etcdutl|systemctl|journalctl|openssl|curl"
+    "|chown|chmod|chgrp|mkdir|mv|cp|rm|ln|kill|fuser|lsof|ss|sudo|df|du"
+)
+_PROSE = "on|there|and|or|to|with|for|it|shows|may"
+_BY_HAND = re.compile(
+    rf"(?<![\w-])(?:(?:{_PROGRAMS})(?: (?!(?:{_PROSE}) )[\w=-]+)* [:'\"]?"
+    r"|(?:--[a-z][a-z-]*|-c)[ =]['\"]?)(?:\{(?!shell\.)|%s)"
+)
+_HARMLESS = re.compile(
+    r"e2d explain \{[\w.]*code\}|e2d certs rotate \{following.word\}"  # e2d's own words
+    r"|\{[\w.]+\.(?:pid|port)\}|--revision \{end\}|enable \{back\}"  # numbers
+    r"|\{_DATA_DIR\}"  # replaced with a quoted path: see test_data_directory
+)
+_NOT_PRINTED = {"shell.py", "etcd/scratch/restore_tool.py", "etcd/scratch/tools.py"}
+"""Apart from the first, they make lists of arguments, which no shell reads."""
+
+
+def _template(node):
+    match node:
+        case ast.Constant(value=str(text)):
+            return text
+        case ast.JoinedStr(values=parts):
+            return "".join(map(_template, parts))
+        case ast.BinOp(op=ast.Add()):
+            return _template(node.left) + _template(node.right)
+        case ast.FormattedValue():
+            return _template(node.value)
+    return f"{{{ast.unparse(node)}}}"
+
+
+def made_by_hand(source):
+    """The texts in which a value follows a command or an option without `e2d.shell`."""
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {each.value for each in nodes if isinstance(each, ast.Expr)}
+    kinds = ast.Constant | ast.JoinedStr | ast.BinOp
+    texts = (
+        _template(e) for e in nodes if isinstance(e, kinds) and e not in docstrings
+    )
+    found = [each for each in texts if _BY_HAND.search(_HARMLESS.sub("", each))]
+    return found + re.findall(r"shlex\.(?:quote|join)|from shlex", source)
+
+
+class OnePlaceTests(SynchronousTestCase):
+    """No other module puts a value into a command."""
+
+    def test_source(self):
+        """If this fails, use `e2d.shell.command`."""
+        root = Path(e2d.__file__).parent
+        found = [
+            f"{path.relative_to(root)}: {text}"
+            for path in root.rglob("*.py")
+            if str(path.relative_to(root)) not in _NOT_PRINTED
+            for text in made_by_hand(path.read_text())
+        ]
+        self.assertFalse(found, "\n".join(found))
+
+    def test_noticed(self):
+        """The check knows each way to format a text."""
+        for source in (
+            'x = f"run e2d member remove {name}"',
+            "x = f\"add --gone '{name}'\"",
+            'x = "chown -R USER " + path',
+            'x = "etcdctl del %s" % key',
+            'log.warn("run rm -r {path}", path=path)',
+            "x = shlex.quote(path)",
+        ):
+            self.assertTrue(made_by_hand(source), source)
