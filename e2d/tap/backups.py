@@ -16,7 +16,7 @@ from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import DAY
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.etcd.data.records import is_own_folder
+from e2d.etcd.data.records import is_own_folder, read_identity
 from e2d.interfaces import (
     IChangeSource,
     IDaemonReactor,
@@ -262,6 +262,8 @@ def make_taker(
         keys=lambda: load_keys(configuration, secrets.token_bytes),
         run_in_pool=pool.run,
         wall_clock=wall_clock,
-        is_own=lambda folder: is_own_folder(configuration.data_dir, folder),
+        is_own=lambda folder: is_own_folder(
+            read_identity(f"{configuration.data_dir}/e2d"), folder
+        ),
         nonce=secrets.token_bytes,
     )

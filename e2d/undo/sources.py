@@ -6,7 +6,6 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import islice
 from typing import TypeVar
 
 from attrs import define, field, frozen
@@ -19,8 +18,9 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import Selection, changes_in, compacted_revision
-from e2d.cluster.etcd_keys import LINEAGE, continues, read_keys
+from e2d.cluster.etcd_keys import LINEAGE, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.records import is_own_folder
 from e2d.etcd.key_scan import KeyScan
 from e2d.interfaces import ISnapshotStore, KeyValue
 from e2d.model import ClusterID, Revision
@@ -39,10 +39,7 @@ Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None
 PAGE_KEYS = 500
 """The most keys in one request. `KeyScan` asks for fewer where values are large."""
 
-_ROWS_AT_ONCE = 16
-"""Of a database; each may have a megabyte."""
-
-_BYTES_AT_ONCE = 4 * 1024 * 1024
+_BYTES_AT_ONCE = 1024 * 1024
 
 
 @frozen(kw_only=True)
@@ -100,10 +97,7 @@ async def look_at_cluster(
     keys = read_keys((each.key, each.value) for each in page.items)
     status = await client.status()
     folder = folder_of(keys, status)
-    if on_disk is not None and on_disk.cluster_id == status.cluster_id:
-        in_etcd = keys.lineage, keys.generation
-        if not continues((on_disk.lineage, on_disk.generation), in_etcd):
-            folder = on_disk
+    unnamed = ClusterFolder(lineage="", generation=1, cluster_id=status.cluster_id)
     return ServingCluster(
         clock=clock,
         client=client,
@@ -111,7 +105,7 @@ async def look_at_cluster(
         revision=page.revision,
         raft_term=status.raft_term,
         cluster_id=status.cluster_id,
-        folder=folder,
+        folder=folder if is_own_folder(on_disk, folder or unnamed) else on_disk,
     )
 
 
@@ -175,10 +169,10 @@ class Backups:
     ) -> int:
         database = open_database(lambda at, size: os.pread(file, size, at), whole=True)
         compacted = compacted_revision(database)
-        changes, batch, size = changes_in(database, selection.key), [], 0
-        while some := list(islice(changes, _ROWS_AT_ONCE)):
-            batch += some
-            size += sum(len(each.row) for each in some)
+        batch, size = [], 0
+        for change in changes_in(database, selection.key):
+            batch.append(change)
+            size += len(change.row)
             if size >= _BYTES_AT_ONCE:
                 take(batch)
                 batch, size = [], 0

@@ -16,8 +16,8 @@ from attrs import define, evolve, field, frozen
 from zope.interface import implementer
 
 from e2d.archive.names import ClusterFolder
-from e2d.cluster.etcd_keys import continues
 from e2d.cluster.recovery.documents import record_from_json, record_to_json
+from e2d.etcd.data.records import is_own_folder
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
     MAX_WITHDRAWN,
@@ -137,10 +137,7 @@ class FakeDisk:
     def is_own_folder(self, folder: ClusterFolder) -> bool:
         """As `e2d.etcd.data.records.is_own_folder`."""
         own = self.identity
-        if self.failing or own is None or own.cluster_id != folder.cluster_id:
-            return True
-        found = (folder.lineage, folder.generation)
-        return continues((own.lineage, own.generation), found)
+        return bool(self.failing) or is_own_folder(own, folder)
 
     def lose_member(self) -> None:
         """Lose ``member/``; the records of e2d beside it stay."""

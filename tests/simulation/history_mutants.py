@@ -111,7 +111,7 @@ MUTANTS = (
     _mutant(
         "keys diff believes any lineage in etcd",
         ("undo: wrong generation", "overwrite, set back", 11),
-        ("undo.sources", "if not continues(", "if False and not continues("),
+        ("undo.sources", "is_own_folder(on_disk,", "is_own_folder(None,"),
     ),
     _mutant(
         "a clone at another address stays in its original's folder",

@@ -150,9 +150,8 @@ def read_identity(e2d_directory: str) -> ClusterFolder | None:
     return ClusterFolder.parse(str(record.get("folder")))
 
 
-def is_own_folder(data_directory: str, folder: ClusterFolder) -> bool:
-    """Whether the identity on record, if any, allows backups in a folder. Blocks."""
-    own = read_identity(os.path.join(data_directory, "e2d"))
+def is_own_folder(own: ClusterFolder | None, folder: ClusterFolder) -> bool:
+    """Whether the identity on record, if any, allows backups in a folder."""
     if own is None or own.cluster_id != folder.cluster_id:
         return True
     return continues((own.lineage, own.generation), (folder.lineage, folder.generation))

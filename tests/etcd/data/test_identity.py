@@ -39,20 +39,24 @@ class OwnFolderTests(SynchronousTestCase):
         allowed = [
             each
             for each in (1, 2, 3, 4, 100_000, 100_001, 999_999)
-            if is_own_folder(self.data, evolve(OWN, generation=each))
+            if is_own_folder(
+                read_identity(f"{self.data}/e2d"), evolve(OWN, generation=each)
+            )
         ]
         self.assertEqual(allowed, [3, 4, 100_000])
 
     def test_other_lineage(self) -> None:
         """It is refused, unless the cluster ID is another one too."""
-        self.assertFalse(is_own_folder(self.data, FOREIGN))
+        self.assertFalse(is_own_folder(read_identity(f"{self.data}/e2d"), FOREIGN))
         restored = evolve(FOREIGN, cluster_id=ClusterID(0xC2))
-        self.assertTrue(is_own_folder(self.data, restored))
+        self.assertTrue(is_own_folder(read_identity(f"{self.data}/e2d"), restored))
 
     def test_no_record(self) -> None:
         """A record that is damaged or missing stops no backup."""
         for content in ("{", "{}", '{"folder": 1}'):
             self.record.write_text(content)
-            self.assertTrue(is_own_folder(self.data, FOREIGN), content)
+            self.assertTrue(
+                is_own_folder(read_identity(f"{self.data}/e2d"), FOREIGN), content
+            )
         self.record.unlink()
-        self.assertTrue(is_own_folder(self.data, FOREIGN))
+        self.assertTrue(is_own_folder(read_identity(f"{self.data}/e2d"), FOREIGN))
