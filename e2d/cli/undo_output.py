@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import heapq
 import json
-import re
 import sys
 from base64 import b64encode
 from collections import Counter, deque
@@ -40,7 +39,7 @@ SHOWN = 5
 _SHOWN_BYTES = 200
 """Of a key in a table or a preview."""
 
-_UNSAFE = re.compile(rb"[^ -\[\]-~]")
+_UNSAFE = {e: f"\\x{e:02x}" for e in (*range(32), ord("\\"), *range(127, 256))}
 
 
 def _keys(count: int) -> str:
@@ -52,7 +51,7 @@ def _short(key: bytes) -> str:
 
 
 def _value(value: bytes) -> str:
-    return _UNSAFE.sub(lambda found: b"\\x%02x" % found[0][0], value).decode("ascii")
+    return value.decode("latin-1").translate(_UNSAFE)
 
 
 def _base64(data: bytes | None) -> str | None:

@@ -37,7 +37,7 @@ from e2d.interfaces import EtcdRefused, EtcdUnavailable, IEtcdClient, Page
 from e2d.model import Revision
 
 PAGE_KEYS = 32
-"""Values of etcd's default limit, 1.5 MiB, make 48 MiB. The client accepts 64 MiB."""
+"""Values of etcd's default limit, 1.5 MiB, make 48 MiB. The daemon accepts 64 MiB."""
 
 PAGE_BYTES = 4 * 1024 * 1024
 """The size of a page once the values are known to be large."""
@@ -148,7 +148,8 @@ class KeyScan:
         self._ranges.advance(page)
         if page.items:
             largest = max(len(each.key) + len(each.value) for each in page.items)
-            self._page_keys = max(2, min(self._most_keys, PAGE_BYTES // largest))
+            most = min(self._most_keys, 2 * self._page_keys)
+            self._page_keys = max(2, min(most, PAGE_BYTES // largest))
         self._retries = RETRIES
         return page
 
@@ -174,7 +175,7 @@ class KeyScan:
             if error.code != "RESOURCE_EXHAUSTED":
                 raise
         # Large values have begun, and the page was too large for gRPC.
-        self._most_keys = min(self._most_keys, PAGE_KEYS)
+        self._most_keys, self._page_keys = min(self._most_keys, PAGE_KEYS), 1
         return await read(1)
 
 

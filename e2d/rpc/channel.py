@@ -235,7 +235,7 @@ def open_channel(
         ca_cert=ca,
         cert_cert=cert,
         cert_key=key,
-        grpc_options=[*_OPTIONS, *override, *options],
+        grpc_options=list(dict([*_OPTIONS, *override, *options]).items()),
     )
     return GrpcChannel(client, client.channel)
 

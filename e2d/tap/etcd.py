@@ -226,11 +226,15 @@ def peers_of(configuration: Configuration) -> partial[EtcdPeers]:
 
 
 def make_client(configuration: Configuration, pool: SnapshotThreads) -> EtcdClient:
-    """Make a client of this node's etcd."""
+    """Make a command's client of this node's etcd."""
+    # A reply takes four times its size in memory. 12 MiB hold the largest value that
+    # etcd recommends (``recommendedMaxRequestBytes`` in its ``server.go``).
+    is_raised = "max-request-bytes" in dict(configuration.etcd.extra_args)
     return EtcdClient(
         pool.reactor,
         pool.threads,
         own_etcd_address(configuration),
         tls=own_etcd_tls(configuration),
         login=etcd_login(configuration),
+        grpc=() if is_raised else (("grpc.max_receive_message_length", 12 << 20),),
     )

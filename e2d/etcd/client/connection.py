@@ -167,6 +167,7 @@ class Connection:
     timeouts: Timeouts
     _sessions: ClusterSessions = field(factory=ClusterSessions)
     _redirect: Redirect = no_redirect
+    _options: tuple[tuple[str, int], ...] = ()
     tls_error: str = field(default="", init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
     _channel_address: Address | None = field(default=None, init=False)
@@ -355,7 +356,7 @@ class Connection:
         )
 
         host, port = address.host, address.port
-        options = [SINGLE_THREADED_STREAMS]  # for snapshots
+        options = [SINGLE_THREADED_STREAMS, *self._options]  # the first: for snapshots
         if tls is None:
             return open_channel(host, port, options=options)
         cert, key = tls.client_certificate()

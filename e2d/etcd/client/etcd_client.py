@@ -95,6 +95,7 @@ class EtcdClient:
     :param sessions: the sessions with the members of the cluster; this client adds its
         own.
     :param redirect: lets the client follow this node's etcd into quarantine and back.
+    :param grpc: channel arguments, which replace the usual ones.
     """
 
     def __init__(
@@ -108,12 +109,13 @@ class EtcdClient:
         timeouts: Timeouts | None = None,
         sessions: ClusterSessions | None = None,
         redirect: Redirect = no_redirect,
+        grpc: tuple[tuple[str, int], ...] = (),
     ) -> None:
         self.endpoint = str(address)
         self._timeouts = timeouts or Timeouts()
         shared = ClusterSessions() if sessions is None else sessions
         self._connection = Connection(
-            reactor, pool, address, tls, login, self._timeouts, shared, redirect
+            reactor, pool, address, tls, login, self._timeouts, shared, redirect, grpc
         )
         self._defragmenting = DeferredLock()
         self._snapshots: set[PullStream] = set()

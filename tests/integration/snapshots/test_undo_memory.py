@@ -1,0 +1,71 @@
+"""The memory of ``e2d keys diff`` and ``restore`` after a huge delete."""
+
+import os
+import sys
+
+from tests.harness.clusters import long
+from tests.harness.daemon import E2D
+from tests.harness.lines import on_newest_line
+from tests.harness.restores import command
+from tests.harness.undoing import UndoCase, numbered
+
+MEGABYTES = 200
+
+_MEASURE = """
+import resource, subprocess, sys
+subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss * 1024 // 10**6)
+"""
+
+
+@long
+@on_newest_line
+class MemoryTests(UndoCase):
+    """The keys of ``/k/`` are read from the cluster, and then from a snapshot."""
+
+    timeout = 3600
+
+    def peak(self, *words):
+        """The most megabytes that a command has."""
+        line = (*E2D, "keys", *words, "--prefix=/k/", "-c", str(self.node.config))
+        done = self.node.run(sys.executable, "-c", _MEASURE, *line, seconds=1800)
+        self.assertEqual(done.code, 0, done.err)
+        return int(done.out)
+
+    def undo(self, count) -> None:
+        """Delete so many keys, and put them back."""
+        at = f"--revision={self.gateway.put('before', 'x')}"
+        peaks = {"unchanged": self.peak("diff", at)}
+        deleted = self.delete(b"/k/")
+        peaks["diff"] = self.peak("diff", at, "--values")
+        command(self.node, "snapshot", "save")
+        self.node.ctl("compact", str(deleted))
+        peaks["json"] = self.peak("diff", at, "--values", "--json")
+        peaks["restore"] = self.peak("restore", at, "--yes")
+        print(f"\n{self.id()}: {peaks}", flush=True)  # noqa: T201 - for the manual
+        self.assertLess(max(peaks.values()), MEGABYTES, peaks)
+        found = self.node.ctl("get", "--prefix", "/k/", "--limit=1", "-w", "json")
+        self.assertIn(f'"count":{count}', found)
+
+    def large_values(self, etcd, count) -> None:
+        """They follow small ones, and so come as a surprise."""
+        self.begin_without_log(etcd)
+        self.write(numbered(600))
+        for number in range(count):
+            self.write({b"/k/large/%03d" % number: os.urandom(1_000_000)})
+        self.undo(600 + count)
+
+    def test_large_values(self, etcd) -> None:
+        """300 values of 1 MB are more than one answer of etcd may have."""
+        self.large_values(etcd, 300)
+
+    def test_largest_answer(self, etcd) -> None:
+        """65 such values fit into 64 MiB."""
+        self.large_values(etcd, 65)
+
+    def test_many_keys(self, etcd) -> None:
+        """Two million keys."""
+        self.begin_without_log(etcd)
+        for part in range(200):
+            self.write({b"/k/%03d/%04d" % (part, n): b"x" for n in range(10_000)})
+        self.undo(2_000_000)
