@@ -138,6 +138,7 @@ class LastSnapshot:
     :param state: a short digest of users and members, which change without a revision.
     :param seconds: how long it took: the next one waits at least as long.
     :param number: counts the snapshots; 0 if an e2d took it that does not count.
+    :param etcd_minor: the minor version of the member that sent it; 0 if not known.
     """
 
     name: str
@@ -147,6 +148,7 @@ class LastSnapshot:
     state: str
     seconds: int = 0
     number: int = 0
+    etcd_minor: int = 0
 
     @property
     def version(self) -> str:
@@ -306,6 +308,7 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
             "state": snapshot.state,
             "seconds": snapshot.seconds,
             **({"number": snapshot.number} if snapshot.number else {}),
+            **({"etcd_minor": snapshot.etcd_minor} if snapshot.etcd_minor else {}),
         }
     )
 
@@ -425,6 +428,7 @@ def _snapshot(value: bytes | None) -> LastSnapshot | None:
             state=record.required("state", _text),
             seconds=max(0, record.if_valid("seconds", check.integer) or 0),
             number=max(0, record.if_valid("number", check.integer) or 0),
+            etcd_minor=record.if_valid("etcd_minor", check.integer) or 0,
         )
     except InvalidDocument:
         return None

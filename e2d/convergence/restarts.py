@@ -212,7 +212,7 @@ async def restart_refusal(server: IEtcdServer) -> str | None:
     """Why a running etcd must not be stopped for a restart; None if it may."""
     runs = isinstance(server.state(), Starting | Serving)
     why = await server.restart_problem() if runs else None
-    return why and f"etcd was not stopped, because it would not start again: {why}"
+    return why and f"etcd was not stopped: {why}"
 
 
 @implementer(IDefragControl)

@@ -71,10 +71,19 @@ class ClusterState:
         return hashlib.sha256(repr((known, users, *enabled)).encode()).hexdigest()[:16]
 
     @property
+    def etcd_minor(self) -> int:
+        """The minor version of the member: 6 for 3.6.14."""
+        return int(self.status.version.split(".")[1])
+
+    def fits(self, last: LastSnapshot) -> bool:
+        """Whether a snapshot has these members and users, and is of no newer etcd."""
+        return last.state == self.members_digest and last.etcd_minor <= self.etcd_minor
+
+    @property
     def changed(self) -> bool:
         """Whether anything has changed since the last snapshot."""
         last = self.last_snapshot
-        if last is None or last.state != self.members_digest:
+        if last is None or not self.fits(last):
             return True
         # Recording the last snapshot in etcd was a write, too.
         own_writes = int(self.recorded_at > last.revision) + self.keys.drill_writes

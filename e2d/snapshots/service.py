@@ -353,7 +353,7 @@ class SnapshotService(Service):
         if age < self._interval:
             return min(self._interval, MAX_AGE_SECONDS) - age
         # The log has neither users nor members. Alerts wait for a success to follow.
-        is_due = last.state != state.members_digest or self._problem is not None
+        is_due = not state.fits(last) or self._problem is not None
         if self._taker.unlogged.keys_differ:
             return 0.0
         is_logged = not is_due and age < self._logged_interval(last)

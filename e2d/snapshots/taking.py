@@ -429,6 +429,7 @@ class SnapshotTaker:
             taken_at=manifest.taken_at,
             stored_bytes=manifest.stored_bytes,
             state=state.members_digest,
+            etcd_minor=state.etcd_minor,
             seconds=int((self._wall_clock() - name.taken_at).total_seconds()),
             number=1 if before is None else before.number + 1,
         )

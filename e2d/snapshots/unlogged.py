@@ -41,7 +41,7 @@ _LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
 @define(eq=False, kw_only=True)
 class UnloggedChanges:
     """
-    Those are changes of users, roles and authentication, and of the keys for backups.
+    Changes of users, authentication and the keys for backups, and downgrades.
 
     :ivar sealed: the last snapshot that this node took, and the identity of its keys.
     :ivar keys_differ: whether the last snapshot was sealed or signed with other keys.
@@ -65,7 +65,7 @@ class UnloggedChanges:
     _saved_auth: AuthState | None = field(default=None, init=False)
     _saved_at: float | None = field(default=None, init=False)
     _users_differ: bool = field(default=False, init=False)
-    _is_unrecorded: bool = field(default=False, init=False)
+    _is_unusable: bool = field(default=False, init=False)
 
     @property
     def users_unsaved_seconds(self) -> float | None:
@@ -77,11 +77,11 @@ class UnloggedChanges:
     @property
     def needs_snapshot(self) -> bool:
         """As of the last `look`."""
-        return self._users_differ or self.keys_differ or self._is_unrecorded
+        return self._users_differ or self.keys_differ or self._is_unusable
 
     def forget(self) -> None:
         """Another node has the duty now."""
-        self._users_differ = self.keys_differ = self._is_unrecorded = False
+        self._users_differ = self.keys_differ = self._is_unusable = False
         self._raft_index = self._saved_at = self.unrestorable = None
         self._compared, self._log_checks = ("", None), []
 
@@ -112,7 +112,8 @@ class UnloggedChanges:
             before = self._last  # a client may delete its record
             is_own = before and before.name.startswith(f"{state.folder}/")
             self._last = state.last_snapshot or (before if is_own else None)
-            self._is_unrecorded = self._last != state.last_snapshot
+            too_new = bool(self._last and self._last.etcd_minor > state.etcd_minor)
+            self._is_unusable = too_new or self._last != state.last_snapshot
             self._compare_users(state)
             self._raft_index = None if state.auth is None else index
         if not self._users_differ:

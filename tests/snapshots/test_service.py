@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from twisted.internet.defer import Deferred
 from twisted.logger import LogLevel, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,6 +16,7 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
+from e2d.model import EtcdVersion
 from e2d.snapshots.listing import named_by_heartbeat
 from e2d.snapshots.service import WATCH_SECONDS
 from tests.snapshots.saved import INTERVAL, OURS, Saving
@@ -75,6 +78,17 @@ class ScheduleTests(SavingCase):
         self.assertEqual(self.saving.ages(), [0])
         self.saving.pass_seconds(2)
         self.assertEqual(self.saving.ages(), [0, DAY])
+
+    def test_downgrade(self) -> None:
+        """An older etcd gets one snapshot at once: it cannot restore the last one."""
+        self.start()
+        (cluster,) = self.saving.world.clusters.values()
+        cluster.rules = evolve(cluster.rules, version=EtcdVersion(3, 4, 45))
+        self.saving.put()  # a restart, too, adds to Raft's log
+        self.saving.pass_seconds(10)
+        self.assertEqual(self.service.report().taken, 2)
+        self.saving.pass_seconds(2 * INTERVAL)
+        self.assertEqual(self.service.report().taken, 2)
 
     def test_key(self) -> None:
         """A write is saved at the next interval."""

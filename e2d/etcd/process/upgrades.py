@@ -141,8 +141,8 @@ def _data_format_problem(
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
         return _problem(
-            f"etcd {version} would use the peer URLs from before the switch to TLS: up"
-            " to 3.5.19, etcd does not write changed peer URLs to its database",
+            f"etcd {version} would use the peer URLs from before the switch to TLS,"
+            " which 3.5.19 and older keep",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
             " set each voter's peer URL again: etcdctl member update ID"
             " --peer-urls=URL",

@@ -22,7 +22,7 @@ from e2d.etcd.data.database import (
 from e2d.etcd.data.wal import WalError, read_newest_head
 from e2d.etcd.process.binary import Binary, BinaryFinder, BinaryUnusable
 from e2d.etcd.process.command_line import EtcdSettings, max_learners
-from e2d.etcd.process.upgrades import upgrade_problem
+from e2d.etcd.process.upgrades import newer_line_needed, upgrade_problem
 from e2d.etcd.process.versions import version_refusal
 from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
@@ -161,6 +161,13 @@ class EtcdTools:
     def _require_fit(self, version: EtcdVersion, written: DataFormat | None) -> None:
         """Refuse what `e2d.etcd.process.launcher` would."""
         settings, options = self._settings, self._settings.options
+        flags = [f"{flag}={value}" for flag, value in options.extra_args]
+        if written and (needed := newer_line_needed(version, written, flags)):
+            newer = f"etcd {needed[0]}.{needed[1]}"
+            raise JobFailed(
+                f"the data was written by {newer}, and the installed etcd {version} is"
+                f" older; install {newer} to restore it, or choose another backup"
+            )
         problem = version_refusal(
             version, cluster_size=settings.cluster_size, allowed=options.allow_version
         ) or upgrade_problem(
@@ -168,7 +175,7 @@ class EtcdTools:
             written,
             (),
             max_learners=max_learners(settings, version),
-            flags=[f"{flag}={value}" for flag, value in options.extra_args],
+            flags=flags,
         )
         if problem is not None:
             raise JobFailed(f"{problem.message}; {problem.remedy}")

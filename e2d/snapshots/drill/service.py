@@ -248,7 +248,7 @@ class DrillService(Service):
         state = await self._snapshots.hashed_state()
         last, expected = state.last_snapshot, state.key_hash
         # With other users than the cluster, it might refuse this node's login.
-        fits = last is not None and last.state == state.members_digest
+        fits = last is not None and state.fits(last)
         name = SnapshotName.parse(last.name) if last and fits else None
         if name is None or expected is None:
             return None

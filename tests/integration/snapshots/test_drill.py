@@ -18,9 +18,9 @@ from e2d.archive.bbolt_layout import parse_meta
 from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine, Etcds
-from tests.harness.lines import newest, on_newest_line
+from tests.harness.lines import line_at_hand, newest, on_newest_line
 from tests.harness.load import Gateway, Load
-from tests.harness.watching import until
+from tests.harness.watching import get, until
 from tests.snapshots.released import unpack
 
 KILLS = 20 if "E2D_LONG" in os.environ else 2
@@ -218,6 +218,48 @@ class ReleasedTests(DaemonTestCase):
         self.assertEqual(done.code, 0, done.err)
         self.assertIn("keys not compared: no hash", done.out)
         self.assertIn("drilled at", node.e2d("snapshot", "show").out)
+
+
+@long
+class DowngradeTests(DaemonTestCase):
+    """The manual's downgrade from 3.7, whose snapshots 3.6 cannot restore."""
+
+    def downgraded(self) -> tuple[Daemon, Path]:
+        """A node that runs 3.6, and the manifest of its snapshot of 3.7."""
+        old, node = line_at_hand("3.6"), self.daemon(line_at_hand("3.7"))
+        store = with_store(node, {"enabled": False}, interval="1h")
+        node.serve()
+        manifest = until("a snapshot", lambda: _manifests(store, "3.7"))[0]
+        self.assertEqual(node.etcdctl("downgrade", "enable", "3.6").code, 0)
+        until("it is ready", lambda: 'age":"3.6' in get(node.client, "/version", 5)[1])
+        node.configure(etcd={**node.keys["etcd"], "binary": old.binary("etcd")})
+        done = node.e2d("restart", "--rolling", "--yes")
+        self.assertEqual(done.code, 0, done)
+        return node, manifest
+
+    def test_new_snapshot(self) -> None:
+        """One is taken at once; for the older one, the advice is to install 3.7."""
+        node, before = self.downgraded()
+        until("a snapshot of 3.6", lambda: _manifests(node.root / "store", "3.6"))
+        done = node.e2d("snapshot", "verify", "--drill", before.stem.split("-")[-1])
+        self.assertIn("install etcd 3.7", done.out + done.err)
+        self.assertNotIn("downgrade enable", done.out + done.err)
+
+    def test_drill(self) -> None:
+        """The next drill passes."""
+        node, _ = self.downgraded()
+        node.kill()  # a clean stop would take a snapshot
+        with_store(node, {"delay": "10s"}, interval="1h")  # the change log runs by then
+        node.serve()
+        passed(node)
+
+
+def _manifests(store: Path, line: str) -> list[Path]:
+    return [
+        path
+        for path in sorted(store.rglob("*-*.json"))
+        if json.loads(path.read_bytes()).get("etcd_version", "").startswith(line)
+    ]
 
 
 def _damage_a_page(manifest_path: Path) -> None:

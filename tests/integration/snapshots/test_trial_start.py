@@ -191,7 +191,7 @@ class VersionTests(TrialTestCase):
         await self.found()
         self.give()
         await self.refused(
-            "etcd 3.5, .*etcd 3.4.* is older",
+            "etcd 3.5, .*etcd 3.4.* is older; install etcd 3.5",
             binary=line_at_hand("3.4").binary("etcd"),
         )
 
