@@ -36,8 +36,8 @@ _T = TypeVar("_T")
 Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 """Shows a bar, given its label, the total, and the unit: empty for bytes."""
 
-PAGE_KEYS = 500
-"""The most keys in one request. `KeyScan` asks for fewer where values are large."""
+PAGE_KEYS = 64
+"""Each may have a megabyte, and etcd and gRPC 1.51 hold even a refused page whole."""
 
 _BYTES_AT_ONCE = 1024 * 1024
 
