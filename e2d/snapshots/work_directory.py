@@ -174,9 +174,12 @@ class WorkDirectory:
     def keep(self, restored: str) -> None:
         """Sync ``<restored>/member``, and then make it ``member`` of this directory."""
         for folder, _, files in os.walk(restored):
-            for path in (*(os.path.join(folder, name) for name in files), folder):
-                self.give_to_owner(path)
-                _sync(path)
+            for name in files:
+                with open(os.path.join(folder, name), "rb") as file:
+                    self.give_to_owner(file.name)
+                    os.fsync(file.fileno())
+            self.give_to_owner(folder)
+            sync_directory(folder)
         os.rename(os.path.join(restored, "member"), os.path.join(self.path, "member"))
         shutil.rmtree(restored)
         sync_directory(self.path)
@@ -185,11 +188,3 @@ class WorkDirectory:
 def _give(path: str, owner: os.stat_result) -> None:
     if os.geteuid() == 0 and os.lstat(path).st_uid != owner.st_uid:
         os.lchown(path, owner.st_uid, owner.st_gid)
-
-
-def _sync(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -233,15 +233,13 @@ class Drill:
     ) -> DrillResult:
         total = None if backup.manifest is None else backup.manifest.snapshot_bytes
 
-        def counted(stage: str) -> Callable[[int], None]:
-            return lambda done: report(
-                JobProgress(f"{stage} {backup.title}", done, total)
-            )
+        def count(stage: str, done: int) -> None:
+            report(JobProgress(f"{stage} {backup.title}", done, total))
 
         def grown(done: int) -> None:  # no manifest says what the change log adds
             free = shutil.disk_usage(self._directory).free + done
             Room(disk_bytes=free, memory_bytes=None).require(room_to_restore(done))
-            counted("fetching")(done)
+            count("fetching", done)
 
         workspace = Workspace(self._directory)
         try:
@@ -252,7 +250,7 @@ class Drill:
             revision = await fetcher.fetch_unsynced(backup, snapshot, grown)
             seconds = self._clock.seconds() - began
             keys = await check_pages(
-                self._clock, self._run_in_pool, snapshot, counted("checking")
+                self._clock, self._run_in_pool, snapshot, partial(count, "checking")
             )
             await self._require(room_to_boot(keys))
             report(JobProgress(f"restoring {backup.title}"))
