@@ -42,7 +42,9 @@ _ETCD = "{etcd}"
 
 _LOG_REMEDY = f"see etcd's log for details: {_DATA_DIR}/e2d/etcd.log"
 _FULL_REMEDY = (
-    "free some space (etcd needs 150 MB for its log alone) or enlarge the disk"
+    "free some space (etcd needs 150 MB for its log alone) or enlarge the disk. In"
+    f" {_DATA_DIR}/e2d, etcd needs neither changes/ (the change log's spool) nor aside/"
+    " (old data), drill/ or etcd.log.1"
 )
 _CERTIFICATE_REMEDY = "check the files configured in caCert and certs"
 _CORRUPT_REMEDY = (

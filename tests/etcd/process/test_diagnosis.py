@@ -119,6 +119,7 @@ class RealWordsTests(SynchronousTestCase):
         problem = diagnose(Exit(code=1), [], _DATA, disk_full=True)
         self.assertEqual(problem.kind, ProblemKind.DISK_FULL)
         self.assertRegex(problem.message, "disk is full.*code 1")
+        self.assertRegex(problem.remedy, f"{_DATA}/e2d.*spool")
 
     def test_words_on_a_full_disk(self) -> None:
         """On a full disk, log lines still count first."""
