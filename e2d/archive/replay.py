@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import heapq
 import struct
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
 
@@ -19,14 +19,16 @@ from attrs import define, field
 from e2d.archive.bbolt_writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import split_row
-from e2d.archive.segments import Header, Segment, fingerprint
-from e2d.model.changes import Change
+from e2d.archive.segments import Header, Records, Segment, fingerprint
+from e2d.model.changes import Change, has_hole
 
 GONE_LEASE_SECONDS = 60
 """The TTL of a lease that had ended when e2d asked. Without one, keys never expire."""
 
 REVISION_KEY = struct.Struct(">QcQ")
 """The key of a row: its revision, ``_``, and its position in that revision."""
+
+_OTHER_REVISIONS = "it does not have the revisions that its header states"
 
 _LEASE_ID = struct.Struct(">q")
 
@@ -46,6 +48,8 @@ class Replay:
     target: int
     _fingerprint: bytes | None = field(default=None, init=False)
     _leases: dict[int, int] = field(factory=dict, init=False)
+    _last_row: tuple[int, int] = field(default=(0, 0), init=False)
+    _is_torn: bool = field(default=False, init=False)
     _keys: Tree | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -65,34 +69,54 @@ class Replay:
         """
         Apply what is new in a segment that it `needs`.
 
-        :raises ArchiveError: it is damaged, or does not follow. Nothing was applied.
+        :raises ArchiveError: it is damaged, or does not follow. After any error, the
+            database cannot be used.
         """
-        start, end = segment.header.start, segment.header.end
-        if start.revision > self.revision:
-            raise ArchiveError(f"it begins only after revision {start.revision}")
-        records = segment.open(data_key)
-        changes = records.changes
-        revisions = [revision for revision, _ in groupby(changes, itemgetter(0))]
-        if not _counts_up(revisions, start.revision + 1, end.revision):
-            raise ArchiveError("it does not have the revisions that its header states")
-        follows = start.revision == self.revision
-        known = records.follows if follows else fingerprint(changes, self.revision)
+        start, end = segment.header.start.revision, segment.header.end.revision
+        if self._is_torn:
+            raise ArchiveError("it was removed while it was read: try again")
+        if start > self.revision:
+            raise ArchiveError(f"it begins only after revision {start}")
+        last, follows = min(self.target, end), start == self.revision
+        known = newest = None
+        ttls: dict[int, int] = {}
+        self._is_torn = True
+        for part in _without_hole(segment.open(data_key), start, end):
+            found = (
+                part.follows if follows else fingerprint(part.changes, self.revision)
+            )
+            known = found or known
+            newest = fingerprint(part.changes, last) or newest
+            ttls.update(part.leases)
+            self._append(part.changes, last, ttls)
         is_sure = known or not follows  # an overlapping one has all of that revision
         if is_sure and self._fingerprint and known != self._fingerprint:
             raise ArchiveError(
                 f"it continues another history, whose revision {self.revision} differs"
             )
-        last = min(self.target, end.revision)
-        if self._keys is not None:
-            leases = records.leases
-            if leases and not (follows and last == end.revision):
-                rows = (e.row for e in changes if self.revision < e.revision <= last)
-                named = {split_row(each)[2] for each in rows}
-                leases = {each: leases[each] for each in named & leases.keys()}
-            self._keys.add(_rows(changes, self.revision, last))
-            for lease, ttl in leases.items():
+        self.revision, self._fingerprint, self._is_torn = last, newest, False
+
+    def _append(
+        self, changes: Sequence[Change], last: int, ttls: Mapping[int, int]
+    ) -> None:
+        if self._keys is None:
+            return
+        new = [each for each in changes if self.revision < each.revision <= last]
+        self._keys.add(self._rows(new))
+        if ttls:
+            named = {split_row(each.row)[2] for each in new if not each.is_delete}
+            for lease in named & ttls.keys():
+                ttl = ttls[lease]
                 self._leases[lease] = ttl if ttl > 0 else self._leases.get(lease, 0)
-        self.revision, self._fingerprint = last, fingerprint(changes, last)
+
+    def _rows(self, changes: Sequence[Change]) -> Iterator[Row]:
+        before, position = self._last_row
+        for revision, is_delete, row in changes:
+            position = position + 1 if revision == before else 0
+            before = revision
+            key = REVISION_KEY.pack(revision, b"_", position)
+            yield (key + b"t" if is_delete else key), row
+        self._last_row = before, position
 
     def finish(self) -> int:
         """Write the leases, and return the size of the database in bytes."""
@@ -108,17 +132,17 @@ class Replay:
         return self._file.commit()
 
 
-def _counts_up(revisions: Sequence[int], first: int, last: int) -> bool:
-    whole = len(revisions) == last - first + 1
-    return whole and all(each == first + n for n, each in enumerate(revisions))
-
-
-def _rows(changes: Sequence[Change], after: int, last: int) -> Iterator[Row]:
-    for revision, same in groupby(changes, itemgetter(0)):
-        if after < revision <= last:
-            for position, (_, is_delete, row) in enumerate(same):
-                key = REVISION_KEY.pack(revision, b"_", position)
-                yield (key + b"t" if is_delete else key), row
+def _without_hole(parts: Iterable[Records], after: int, last: int) -> Iterator[Records]:
+    """:raises ArchiveError: they do not have each of these revisions, in order."""
+    reached = after
+    for part in parts:
+        if part.changes:
+            if part.changes[0].revision <= after or has_hole(part.changes, reached):
+                raise ArchiveError(_OTHER_REVISIONS)
+            reached = part.changes[-1].revision
+        yield part
+    if reached != last:
+        raise ArchiveError(_OTHER_REVISIONS)
 
 
 def _lease_row(lease: int, ttl: int) -> Row:

@@ -37,7 +37,7 @@ class Selection:
 
 def numbers_in(row: bytes) -> bytes:
     """The revisions and the version in an encoded ``KeyValue``, as they are encoded."""
-    size, at = _varint(row, 1) if row else (0, 0)
+    size, at = read_varint(row, 1) if row else (0, 0)
     return _numbers(row, at + size)
 
 
@@ -52,20 +52,20 @@ def split_row(row: bytes) -> tuple[bytes, bytes, int]:
 
     :raises BboltError: it is damaged.
     """
-    size, at = _varint(row, 1)
+    size, at = read_varint(row, 1)
     key, value, lease = row[at : at + size], b"", 0
     at += size + len(_numbers(row, at + size))
     if row[at : at + 1] == _VALUE:
-        size, at = _varint(row, at + 1)
+        size, at = read_varint(row, at + 1)
         value, at = row[at : at + size], at + size
     if row[at : at + 1] == _LEASE:
-        lease, at = _varint(row, at + 1)
+        lease, at = read_varint(row, at + 1)
     if at != len(row) or lease >> 64:
         raise BboltError("a row of the history is damaged")
     return key, value, lease - (lease >> 63 << 64)
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
+def read_varint(data: bytes, at: int) -> tuple[int, int]:
     """A number and the offset behind it."""
     number = 0
     for count, byte in enumerate(data[at : at + 10]):

@@ -37,14 +37,16 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import chain
+from typing import IO
 
 import zstandard
 from attrs import evolve, field, frozen
 from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from e2d import fields as check
 from e2d.archive.errors import ArchiveError
@@ -60,9 +62,18 @@ MAGIC = b"e2d changes 1\n"
 EXACT = timedelta(seconds=5)
 """A time is exact if a `Mark` is so near. A log that is written has one each second."""
 
-MAX_RECORDS_BYTES = 256 * 1024 * 1024
-"""Of one segment. A writer stops after the message of etcd's that passes 4 MiB."""
+MAX_SEGMENT_BYTES = 1 << 36
+"""What AES-GCM can encrypt. A revision is never divided, and may delete all keys."""
 
+MAX_RECORD_BYTES = 256 * 1024 * 1024
+"""Of one key with its value. Etcd accepts 1.5 MiB, and advises against more than 10."""
+
+HELD_BYTES = 8 * 1024 * 1024
+"""A payload up to this size is held in memory. A larger one is streamed."""
+
+PIECE_BYTES = 256 * 1024
+
+_TAG_BYTES = 16
 NONCE_BYTES = 12
 
 _LENGTH = struct.Struct(">I")
@@ -122,15 +133,29 @@ class Header:
 @frozen
 class Records:
     """
-    The content of a segment.
+    A part of the content of a segment.
 
-    :param leases: the TTLs in seconds of all that its puts name, by their ids.
+    :param leases: the TTLs in seconds by their ids, before the puts that name them.
     :param follows: the `fingerprint` of the revision before it.
     """
 
     changes: Sequence[Change]
     leases: Mapping[int, int]
     follows: bytes | None
+
+
+@frozen
+class Payload:
+    """
+    The stored form of a segment's records.
+
+    :param pieces: above `HELD_BYTES` they can be read only once, before the next
+        segment, and damage shows only at their end, as an `ArchiveError`.
+    """
+
+    size_bytes: int
+    sha256: str
+    pieces: Iterable[bytes] = field(repr=False)
 
 
 @frozen
@@ -142,10 +167,10 @@ class Segment:
     """
 
     header: Header
-    payload: bytes = field(repr=False)
+    payload: Payload
     head: bytes = field(default=b"", repr=False, eq=False)
 
-    def encode(self, signing_key: bytes | None) -> bytes:
+    def encode(self, signing_key: bytes | None) -> Iterator[bytes]:
         """See Note [The format of a segment]."""
         header = self.header
         document = {
@@ -153,32 +178,33 @@ class Segment:
             "start": _position_to_json(header.start),
             "end": _position_to_json(header.end),
             "records_bytes": header.records_bytes,
-            "payload_bytes": len(self.payload),
-            "payload_sha256": hashlib.sha256(self.payload).hexdigest(),
+            "payload_bytes": self.payload.size_bytes,
+            "payload_sha256": self.payload.sha256,
             "keys": [dict(each) for each in header.keys],
         }
         written = encode_with_signer(document, signing_key, indent=None)
-        return b"".join((MAGIC, _LENGTH.pack(len(written)), written, self.payload))
+        yield MAGIC + _LENGTH.pack(len(written)) + written
+        yield from self.payload.pieces
 
     def with_keys(self, keys: Sequence[WrappedKey]) -> Segment:
         """The same with its data key wrapped for others."""
         return Segment(evolve(self.header, keys=tuple(keys)), self.payload)
 
-    def open(self, data_key: bytes | None) -> Records:
+    def open(self, data_key: bytes | None) -> Iterator[Records]:
         """
-        Decrypt and decode it.
+        Decrypt and decode it, in parts. None of them counts before the last has come.
 
         :raises ArchiveError: it is damaged.
         """
-        packed, size = self.payload, self.header.records_bytes
+        pieces = iter(self.payload.pieces)
+        if data_key is not None:
+            pieces = _decrypted(ByteReader(pieces), self.payload.size_bytes, data_key)
         try:
-            if data_key is not None:
-                nonce, sealed = packed[:NONCE_BYTES], packed[NONCE_BYTES:]
-                packed = AESGCM(data_key).decrypt(nonce, sealed, None)
-            records = zstandard.ZstdDecompressor().stream_reader(packed).read(size + 1)
-            if len(records) != size:
-                raise ArchiveError("its records do not have the stated size")
-            return _decode_records(records)
+            packed = ByteReader(pieces)
+            unpacked = zstandard.ZstdDecompressor().stream_reader(packed)  # type: ignore[arg-type]
+            yield from _decode_parts(unpacked.read, self.header.records_bytes)
+            if packed.read(1):  # also lets the checks at the end run
+                raise ArchiveError("it has more than its records")
         except (InvalidTag, ValueError, zstandard.ZstdError, struct.error):
             raise ArchiveError("its records cannot be decoded") from None
 
@@ -191,41 +217,61 @@ class DataKey:
     wrapped: tuple[WrappedKey, ...]
 
 
-def make_segment(
-    folder: ClusterFolder,
-    start: Position,
-    mark: Mark,
-    content: Records,
-    *,
-    key: DataKey | None,
-    nonce: bytes,
-) -> Segment:
+class SegmentWriter:
     """
-    Pack the changes that follow a position.
+    Packs the changes that follow a position.
 
-    :param mark: the last one at or before the end of the changes.
+    :param file: an empty one, which holds the payload until the segment is encoded.
+    :ivar records_bytes: of all that was added.
     """
-    changes = content.changes
-    others = [(_LEASE, lease, _TTL.pack(ttl)) for lease, ttl in content.leases.items()]
-    if content.follows is not None:
-        others.append((_FINGERPRINT, start.revision, content.follows))
-    puts = ((_DELETE if e.is_delete else _PUT, e.revision, e.row) for e in changes)
-    records = bytearray()  # a join would hold them twice
-    for kind, number, data in chain(others, puts):
-        records += _RECORD.pack(kind, number, len(data))
-        records += data
-    payload = zstandard.ZstdCompressor(_ZSTD_LEVEL).compress(records)
-    if key is not None:
-        payload = nonce + AESGCM(key.key).encrypt(nonce, payload, None)
-    last = changes[-1].revision
-    header = Header(
-        folder=folder,
-        start=start,
-        end=Position(revision=last, hash=public_hash(changes, last), mark=mark),
-        records_bytes=len(records),
-        keys=() if key is None else key.wrapped,
-    )
-    return Segment(header, payload)
+
+    def __init__(self, file: IO[bytes], key: DataKey | None, nonce: bytes) -> None:
+        self._file, self._key, self._digest = file, key, hashlib.sha256()
+        self._packer = zstandard.ZstdCompressor(_ZSTD_LEVEL).compressobj()
+        self.records_bytes = 0
+        self._cipher = None
+        if key is not None:
+            self._cipher = Cipher(algorithms.AES(key.key), modes.GCM(nonce)).encryptor()
+            self._write(nonce)
+
+    def add(self, part: Records, after: int) -> None:
+        """:param after: the revision that the segment follows."""
+        others = [(_LEASE, lease, _TTL.pack(ttl)) for lease, ttl in part.leases.items()]
+        if part.follows is not None:
+            others.append((_FINGERPRINT, after, part.follows))
+        rows = (
+            (_DELETE if e.is_delete else _PUT, e.revision, e.row) for e in part.changes
+        )
+        records = bytearray()  # a join would hold them twice
+        for kind, number, data in chain(others, rows):
+            records += _RECORD.pack(kind, number, len(data))
+            records += data
+        self.records_bytes += len(records)
+        self._seal(self._packer.compress(records))
+
+    def finish(self, folder: ClusterFolder, start: Position, end: Position) -> Segment:
+        """The segment, which can be encoded once."""
+        self._seal(self._packer.flush())
+        if self._cipher is not None:
+            self._write(self._cipher.finalize() + self._cipher.tag)
+        header = Header(
+            folder=folder,
+            start=start,
+            end=end,
+            records_bytes=self.records_bytes,
+            keys=() if self._key is None else self._key.wrapped,
+        )
+        size = self._file.tell()
+        self._file.seek(0)
+        pieces = iter(partial(self._file.read, PIECE_BYTES), b"")
+        return Segment(header, Payload(size, self._digest.hexdigest(), pieces))
+
+    def _seal(self, packed: bytes) -> None:
+        self._write(packed if self._cipher is None else self._cipher.update(packed))
+
+    def _write(self, data: bytes) -> None:
+        self._digest.update(data)
+        self._file.write(data)
 
 
 def fingerprint(changes: Sequence[Change], revision: int) -> bytes | None:
@@ -252,7 +298,7 @@ def read_segments(
     source: Iterator[bytes], trust: Callable[[Header, Mapping[str, object]], None]
 ) -> Iterator[Segment]:
     """
-    The segments of an object, each checked against its header.
+    The segments of an object, each checked against its header; see `Payload`.
 
     :param trust: checks the signature in a header's JSON; raises `ArchiveError`.
     :raises ArchiveError: the object is damaged; the segments before were whole.
@@ -273,20 +319,58 @@ def read_segments(
         except InvalidDocument as error:
             raise ArchiveError(f"a header is damaged ({error})") from None
         trust(header, fields.document)
-        payload = reader.read(size)
-        if hashlib.sha256(payload).hexdigest() != sha256:
-            how = "truncated" if len(payload) < size else "damaged"
-            raise ArchiveError(f"it is {how}: its SHA-256 does not match")
+        pieces = _checked(reader, size, sha256)
+        payload = Payload(size, sha256, list(pieces) if size <= HELD_BYTES else pieces)
         yield Segment(header, payload, magic + _LENGTH.pack(length) + written)
+        for _piece in pieces:  # what the caller has not read
+            pass
 
 
-def _decode_records(records: bytes) -> Records:
+def _pieces(reader: ByteReader, size: int) -> Iterator[bytes]:
+    while size > 0:
+        if not (piece := reader.read_some(size)):
+            raise ArchiveError("it is truncated: its SHA-256 does not match")
+        size -= len(piece)
+        yield piece
+
+
+def _checked(reader: ByteReader, size: int, sha256: str) -> Iterator[bytes]:
+    digest = hashlib.sha256()
+    for piece in _pieces(reader, size):
+        digest.update(piece)
+        yield piece
+    if digest.hexdigest() != sha256:
+        raise ArchiveError("it is damaged: its SHA-256 does not match")
+
+
+def _decrypted(reader: ByteReader, size: int, key: bytes) -> Iterator[bytes]:
+    nonce = reader.read(NONCE_BYTES)
+    cipher = Cipher(algorithms.AES(key), modes.GCM(nonce)).decryptor()
+    yield from map(cipher.update, _pieces(reader, size - NONCE_BYTES - _TAG_BYTES))
+    # One byte more than is left, so that the reader's own check runs.
+    cipher.finalize_with_tag(reader.read(_TAG_BYTES + 1))
+
+
+def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
+    rest = b""
+    while size >= 0 and (piece := read(max(PIECE_BYTES, len(rest)))):
+        size -= len(piece)
+        part, rest = _decode_records(rest + piece)
+        yield part
+    if size or rest:
+        raise ArchiveError("its records do not have the stated size")
+
+
+def _decode_records(records: bytes) -> tuple[Records, bytes]:
+    """The whole records, and the bytes behind them."""
     changes, leases, follows, at = [], {}, None, 0
-    while at < len(records):
+    while at + _RECORD.size <= len(records):
         kind, number, size = _RECORD.unpack_from(records, at)
-        at += _RECORD.size + size
-        if at > len(records) or kind > _FINGERPRINT:
+        if size > MAX_RECORD_BYTES or kind > _FINGERPRINT:
             raise ValueError(kind)
+        if at + _RECORD.size + size > len(records):
+            break
+        at += _RECORD.size + size
         content = records[at - size : at]
         if kind == _LEASE:
             leases[number] = _TTL.unpack(content)[0]
@@ -294,11 +378,11 @@ def _decode_records(records: bytes) -> Records:
             follows = content
         else:
             changes.append(Change(number, kind == _DELETE, content))
-    return Records(changes, leases, follows)
+    return Records(changes, leases, follows), records[at:]
 
 
 _revision = check.number((1 << 63) - 1)
-_size = check.number(MAX_RECORDS_BYTES)
+_size = check.number(MAX_SEGMENT_BYTES)
 _sha256 = check.matching("[0-9a-f]{64}", "64 hex digits")
 _wrapped_key = check.typed(dict, "a JSON object")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from zope.interface import Interface
 
 from e2d.model import LeaseID
-from e2d.model.changes import Changes
+from e2d.model.changes import TakeChanges
 
 __all__ = ["IChangeSource"]
 
@@ -16,15 +16,16 @@ class IChangeSource(Interface):
     async def revision() -> int:
         """The cluster's revision, read linearizably."""
 
-    async def changes(first: int, last: int, most_bytes: int) -> Changes:
+    async def changes(first: int, last: int, take: TakeChanges) -> int:
         """
-        The changes of these revisions, both included. Call `revision` right before.
+        Pass on the changes of these revisions, both included, in small parts.
 
-        It returns fewer if they take more bytes or are many thousands, but at least one
-        after the first.
+        Call `revision` right before. Etcd has read them all before the first part, so a
+        later compaction does not matter.
 
-        :raises EtcdRefused: with the code ``OUT_OF_RANGE`` if they are compacted, and
-            ``RESOURCE_EXHAUSTED`` if etcd sends too many of them at once.
+        :return: the last revision, which is whole. It is an earlier one if there are
+            many thousands, but at least the one after the first.
+        :raises EtcdRefused: with the code ``OUT_OF_RANGE`` if they are compacted.
         """
 
     async def has_history(revision: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple
 
 from attrs import frozen
@@ -22,10 +23,22 @@ class Change(NamedTuple):
 @frozen
 class Changes:
     """
-    Whole revisions, in their order.
+    One change or more, in their order. Only those of one revision may end within it.
 
     :param leases: the ids of those that the puts name.
     """
 
     changes: list[Change]
     leases: frozenset[int]
+
+
+TakeChanges = Callable[[Changes], Awaitable[None]]
+
+
+def has_hole(changes: Iterable[Change], reached: int) -> bool:
+    """Whether changes skip or repeat a revision, after those that reached this one."""
+    for each in changes:
+        if each.revision - reached not in {0, 1}:
+            return True
+        reached = each.revision
+    return False

@@ -25,6 +25,7 @@ from e2d.rpc.methods import Reply
 _PACKAGE = "e2d.etcd"
 _TYPES = {
     "bool": FieldDescriptorProto.TYPE_BOOL,
+    "bytes": FieldDescriptorProto.TYPE_BYTES,
     "int64": FieldDescriptorProto.TYPE_INT64,
     "string": FieldDescriptorProto.TYPE_STRING,
     "uint64": FieldDescriptorProto.TYPE_UINT64,
@@ -63,6 +64,19 @@ _FIELDS: dict[str, dict[str, tuple[int, str]]] = {
         "dbSizeInUse": (9, "int64"),
         "isLearner": (10, "bool"),
     },
+    "WatchCreateRequest": {
+        "key": (1, "bytes"),
+        "range_end": (2, "bytes"),
+        "start_revision": (3, "int64"),
+        "prev_kv": (6, "bool"),
+        "fragment": (8, "bool"),
+    },
+    "WatchCancelRequest": {"watch_id": (1, "int64")},
+    "WatchRequest": {
+        "create_request": (1, "WatchCreateRequest"),
+        "cancel_request": (2, "WatchCancelRequest"),
+    },
+    "Fragment": {"fragment": (7, "bool")},  # the newer field of a WatchResponse
 }
 
 

@@ -9,14 +9,14 @@ they do not fit, it gives the cluster the next generation.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
-from math import inf
 
 from attrs import define, evolve, field
 
-from twisted.internet.defer import DeferredLock
+from twisted.internet.defer import DeferredLock, execute
 from twisted.logger import Logger
 
 from e2d.archive.catalogue import Catalogue
@@ -47,7 +47,7 @@ from e2d.interfaces import (
 )
 from e2d.model.changes import Change
 from e2d.snapshots.changes.reading import LogReader, list_log
-from e2d.snapshots.changes.recording import MAX_BACKLOG, SEGMENT_BYTES
+from e2d.snapshots.changes.recording import MAX_BACKLOG
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
@@ -218,30 +218,42 @@ class GenerationCheck:
         with suppress(EtcdRefused):  # it is compacting them
             while after < last and not await source.has_history(after):
                 after += 1
-            stored = {each for each in stored if each.revision > after}
-            found = stored and await source.changes(after + 1, last, SEGMENT_BYTES)
-            if found and found.changes:
-                others = (each.revision for each in stored.difference(found.changes))
-                differs = min(others, default=inf) <= found.changes[-1].revision
+            stored = {each for each in stored if each[0] > after}
+            if stored:
+                found = Counter[int]()
+                reached = await source.changes(
+                    after + 1, last, lambda some: execute(_sum_up, found, some.changes)
+                )
+                differs = any(
+                    at <= reached and found[at] != each for at, each in stored
+                )
         # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
         differs = differs and await source.has_history(after)
         self._compared = after if differs else last
         return differs
 
-    async def _changes_in(self, names: Iterable[LogName]) -> set[Change]:
-        """Those that are still to be compared."""
+    async def _changes_in(self, names: Iterable[LogName]) -> set[tuple[int, int]]:
+        """The revisions that are still to be compared, with their sums."""
         reader = LogReader(self._store, await self._run_in_pool(self._keys))
-        found, after, until = set[Change](), self._compared, self._until
+        found, after, until = set[tuple[int, int]](), self._compared, self._until
 
         def is_near(header: Header) -> bool:
             return after < header.end.revision and header.start.revision < until
 
         def take(segment: Segment) -> None:
-            changes = reader.open(segment).changes
-            found.update(each for each in changes if after < each.revision <= until)
+            sums = Counter[int]()
+            for part in reader.open(segment):
+                _sum_up(sums, part.changes)
+            found.update(each for each in sums.items() if after < each[0] <= until)
 
         for name in names:
             if name.first <= until:
                 with suppress(ArchiveError):
                     await reader.read(name, take, is_near)
         return found
+
+
+def _sum_up(sums: Counter[int], changes: Iterable[Change]) -> None:
+    """Add up the hashes of each revision, which may have millions of changes."""
+    for each in changes:
+        sums[each.revision] += hash(each)

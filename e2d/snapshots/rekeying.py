@@ -11,6 +11,8 @@ from tempfile import TemporaryFile
 
 from attrs import evolve, frozen
 
+from twisted.internet.defer import succeed
+
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
@@ -26,6 +28,7 @@ from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing
 from e2d.snapshots.changes.reading import LogReader, list_log
+from e2d.snapshots.changes.uploading import upload_pieces
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import STALL_SECONDS, heartbeat_interval
@@ -168,15 +171,11 @@ async def rekey_object(
         def rewrite(segment: Segment) -> None:
             key = reader.data_key(segment.header)
             changed = segment if key is None else segment.with_keys(wrap(key))
-            file.write(changed.encode(keys.signing_key))
+            file.writelines(changed.encode(keys.signing_key))
 
         await reader.read(name, rewrite)
-        upload = await store.upload(str(name), file.tell())
-        try:
-            file.seek(0)
-            while piece := file.read(_PIECE_BYTES):
-                await upload.write(piece)
-            await upload.complete()
-        except BaseException:
-            await upload.abort()
-            raise
+        size = file.tell()
+        file.seek(0)
+        await upload_pieces(
+            store, str(name), size, lambda: succeed(file.read(_PIECE_BYTES))
+        )

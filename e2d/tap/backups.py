@@ -18,19 +18,20 @@ from e2d.config.quantities import DAY
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import is_own_folder, read_identity
 from e2d.interfaces import (
-    IChangeSource,
     IDaemonReactor,
     ILoop,
     ISnapshotStore,
 )
 from e2d.jobs import JobRunner
 from e2d.services import ResourceService
+from e2d.snapshots.changes.backlog import BacklogMemory
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.changes.waiting import LogWait
 from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.drill.room import free_room
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.workspace import remove_leftovers
 from e2d.snapshots.duties import SnapshotDuties
@@ -178,7 +179,7 @@ def backup_parts(
 
 def make_change_log(
     configuration: Configuration,
-    client: IChangeSource,
+    client: EtcdClient,
     store: ISnapshotStore,
     pool: SnapshotThreads,
     taker: SnapshotTaker,
@@ -191,6 +192,7 @@ def make_change_log(
         os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")
     )
     keys = partial(load_keys, configuration, secrets.token_bytes)
+    free_memory = partial(pool.run, lambda: free_room("/").memory_bytes)
     return ChangeLogService(
         clock=pool.reactor,
         wall_clock=wall_clock,
@@ -203,6 +205,7 @@ def make_change_log(
             keys=keys,
             run_in_pool=pool.run,
             nonce=secrets.token_bytes,
+            has_memory=BacklogMemory(client, free_memory).fits,
         ),
         spool=spool,
         upkeep=LogUpkeep(

@@ -1,9 +1,8 @@
 """
 Fills a `History` from the cluster, the change log and the snapshots.
 
-The cluster comes first, but a watch that is far behind holds up etcd's writes. So the
-log is preferred for all but the newest revisions. A snapshot has the history since its
-last compaction, and is fetched only for revisions that neither of the others has.
+The log comes first, since a watch that is far behind holds up etcd's writes. A snapshot
+has the history since its last compaction, and is fetched only to fill gaps.
 """
 
 from __future__ import annotations
@@ -15,17 +14,18 @@ from functools import partial
 
 from attrs import define, field
 
+from twisted.internet.defer import execute
+
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import mark_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.segments import Mark, Segment
-from e2d.etcd.client.changes import REVISIONS_A_WATCH
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.snapshots.changes.reading import LogReader, list_log
-from e2d.snapshots.changes.recording import MAX_BACKLOG, SEGMENT_BYTES
+from e2d.snapshots.changes.recording import MAX_BACKLOG
 from e2d.undo.history import History, Span
 from e2d.undo.scratch import UndoError
 from e2d.undo.sources import Backups, ServingCluster
@@ -38,7 +38,10 @@ _FIRST = 1
 _ATTEMPTS = 3
 """A merge may remove an object between a listing and its reading."""
 
-_TOO_LARGE = "some revisions in etcd's history are too large to be read together"
+_HEAVY_BYTES = 16 * 1024 * 1024
+"""To fill a gap, etcd reads all behind it. With so much log, snapshots come first."""
+
+_ALL = (0, 1 << 62)
 
 
 @define(eq=False, kw_only=True)
@@ -65,6 +68,7 @@ class HistoryReader:
     sources: dict[str, Span] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
     _snapshots: list[SnapshotName] = field(factory=list, init=False)
+    _logged_bytes: int = field(default=0, init=False)
     _key_missing: KeyMissing | None = field(default=None, init=False)
     _opens: Callable[[Span], bool] = field(default=lambda _span: True, init=False)
 
@@ -80,11 +84,14 @@ class HistoryReader:
             await self._unless_it_fails(
                 self._begin_with_store(self._backups, since, oldest)
             )
+        spares_etcd = self._logged_bytes > _HEAVY_BYTES
+        if spares_etcd and self._backups is not None:
+            await self._unless_it_fails(self._fill(self._backups))
         if cluster is not None and oldest is not None:
             if self._snapshots:
                 self.history.add_mark(Mark(now_at, now_at, cluster.revision))
             await self._from_cluster(cluster, oldest)
-        if self._backups is not None:
+        if not spares_etcd and self._backups is not None:
             await self._unless_it_fails(self._fill(self._backups))
 
     def generation_at(self, revision: int) -> int | None:
@@ -110,7 +117,7 @@ class HistoryReader:
     async def _begin_with_store(
         self, backups: Backups, since: int | datetime, oldest: int | None
     ) -> None:
-        """Find the first revision, all times, and the changes before the cluster's."""
+        """Find the first revision, all times, and the changes in the log."""
         *earlier, own = await backups.ask(lambda h: h.lines(self.generation)) or [[]]
         self.earlier = sorted({e.folder.generation for line in earlier for e in line})
         self._snapshots = sorted(own, key=lambda each: each.revision)
@@ -129,14 +136,14 @@ class HistoryReader:
         if oldest is None:
             newest = max((each.revision for each in self._snapshots), default=_FIRST)
             self.span = self.span[0], max(self.span[1], newest)
-        else:
+        elif not await backups.match_cluster():
             limit = max(oldest, self.span[1] - MAX_BACKLOG)
             self._opens = lambda span: span[0] < limit
         await self._from_log(backups)
 
     async def _fill(self, backups: Backups) -> None:
         """Read what is still missing, also if etcd has compacted it meanwhile."""
-        self._opens = lambda _span: True
+        self._opens, self._key_missing = lambda _span: True, None
         if self.history.missing(self.span):
             await self._from_log(backups, only_missing=True)
         for gap in self.history.missing(self.span):
@@ -158,22 +165,20 @@ class HistoryReader:
 
     async def _some_changes(self, cluster: ServingCluster, at: int, last: int) -> int:
         """Read or skip some revisions after one, and return the last of them."""
-        try:
-            found = await cluster.client.changes(at + 1, last, SEGMENT_BYTES)
-        except EtcdRefused as error:
-            if error.code == "OUT_OF_RANGE":  # it has been compacted meanwhile
-                return max(
-                    at + 1, await oldest_revision(cluster.client, Revision(last))
-                )
-            if error.code != "RESOURCE_EXHAUSTED":
-                raise
-            if _TOO_LARGE not in self.problems:
-                self.problems.append(_TOO_LARGE)
-            return at + max(1, min(last - at, REVISIONS_A_WATCH) // 4)
         self.history.next_source()
-        self.history.add(found.changes)
-        self._covered(CLUSTER, (at, found.changes[-1].revision))
-        return found.changes[-1].revision
+        await cluster.client.revision()  # a token may have expired since the last call
+        try:
+            reached = await cluster.client.changes(
+                at + 1, last, lambda some: execute(self.history.add, some.changes)
+            )
+        except EtcdRefused as error:
+            if error.code != "OUT_OF_RANGE":
+                raise
+            # It has been compacted meanwhile.
+            self.history.discard((at, last))
+            return max(at + 1, await oldest_revision(cluster.client, Revision(last)))
+        self._covered(CLUSTER, (at, reached))
+        return reached
 
     async def _from_log(self, backups: Backups, *, only_missing: bool = False) -> None:
         for folder in sorted({each.folder for each in self._snapshots}, reverse=True):
@@ -227,14 +232,18 @@ class HistoryReader:
         self.history.add_mark(end.mark)
         span = max(start.revision, self.span[0]), min(end.revision, self.span[1])
         if self._opens(span) and self.history.missing(span):
+            self.history.next_source()
             try:
-                changes = reader.open(segment).changes
+                for part in reader.open(segment):
+                    self.history.add(e for e in part.changes if e.revision <= span[1])
             except KeyMissing as error:
                 self._key_missing = error
                 return
-            self.history.next_source()
-            self.history.add(e for e in changes if e.revision <= span[1])
+            except BaseException:
+                self.history.discard(_ALL)
+                raise
             self._covered(LOG, span)
+            self._logged_bytes += segment.header.records_bytes
 
     async def _from_snapshots(self, backups: Backups, gap: Span) -> None:
         """From new to old, each time the oldest one that reaches far enough."""
@@ -250,7 +259,7 @@ class HistoryReader:
                     backup, self.history.selection, self.history.add
                 )
             except (ArchiveError, StoreError, UndoError) as error:
-                self.history.discard((0, 1 << 62))
+                self.history.discard(_ALL)
                 if not isinstance(error, ArchiveError | ObjectMissing) or isinstance(
                     error, KeyMissing
                 ):

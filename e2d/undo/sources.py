@@ -137,6 +137,14 @@ class Backups:
             )
         return await answer(partial(question, self._histories))
 
+    async def match_cluster(self) -> bool:
+        """Until a heartbeat follows etcd's start, its disk may have been set back."""
+        cluster = self.cluster
+        if cluster is None or (folder := cluster.folder) is None:
+            return False
+        beat = await self.ask(lambda found: found.of(folder).heartbeat)
+        return beat is None or beat.raft_term in (0, cluster.raft_term)
+
     async def read(
         self,
         backup: Backup,

@@ -21,7 +21,7 @@ from e2d.interfaces import (
     TxnResult,
 )
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, LeaseID, MemberID, Revision
-from e2d.model.changes import Changes
+from e2d.model.changes import Changes, TakeChanges
 from simulation.backups.states import Item, State, database_of, item_in
 from simulation.backups.truth import Life
 
@@ -129,7 +129,7 @@ class LifeClient:
         """See `IChangeSource.revision`."""
         return self._state().revision
 
-    async def changes(self, first: int, last: int, most_bytes: int) -> Changes:
+    async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """See `IChangeSource.changes`."""
         state = self._state()
         if first < state.compacted:
@@ -137,7 +137,9 @@ class LifeClient:
         assert last <= state.revision, "this watch would wait for a future revision"
         last = min(last, first + _MOST_REVISIONS)
         rows = [each for each in state.rows if first <= each.revision <= last]
-        return Changes(rows, frozenset(item_in(e.row)[1].lease for e in rows) - {0})
+        for each in rows:
+            await take(Changes([each], frozenset({item_in(each.row)[1].lease}) - {0}))
+        return last
 
     async def has_history(self, revision: int) -> bool:
         """See `IChangeSource.has_history`."""

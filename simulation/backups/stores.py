@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 from base64 import b64encode
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from io import BytesIO
 from math import inf
 
 from attrs import define, field, frozen
@@ -15,7 +16,7 @@ from twisted.internet.defer import Deferred
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase, Secret
 from e2d.archive.sealing import WrappedKey
-from e2d.archive.segments import Header
+from e2d.archive.segments import Header, Segment
 from e2d.interfaces import IUpload, StoreError
 from e2d.snapshots.changes.spool import Spooled
 from e2d.snapshots.keys import SnapshotKeys
@@ -129,16 +130,25 @@ class MemorySpool:
             found.append(Spooled(header, len(content), has_new_keys=not is_same))
         return found
 
-    def add(self, header: Header, content: bytes) -> Spooled:
+    def draft(self) -> BytesIO:
+        """See `Spool.draft`."""
+        return BytesIO()
+
+    def must_give_way(self) -> bool:
+        """See `Spool.must_give_way`."""
+        return False
+
+    def add(self, segment: Segment, signing_key: bytes | None) -> Spooled:
         """See `Spool.add`."""
+        header, content = segment.header, b"".join(segment.encode(signing_key))
         self._files[_file(header)] = header, content
         return Spooled(header, len(content))
 
-    def read(self, segments: Sequence[Spooled]) -> bytes:
+    def read(self, segments: Sequence[Spooled]) -> Iterator[bytes]:
         """See `Spool.read`."""
         if any(_file(each.header) not in self._files for each in segments):
             raise FileNotFoundError
-        return b"".join(self._files[_file(each.header)][1] for each in segments)
+        yield from (self._files[_file(each.header)][1] for each in segments)
 
     def remove(self, segments: Sequence[Spooled]) -> None:
         """See `Spool.remove`."""

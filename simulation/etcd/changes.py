@@ -12,7 +12,7 @@ from e2d.archive.replay import Replay
 from e2d.archive.segments import Segment
 from e2d.interfaces import IChangeSource
 from e2d.model import LeaseID, Revision
-from e2d.model.changes import Change, Changes
+from e2d.model.changes import Change, Changes, TakeChanges
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.store import Store, item_of, row_of
 
@@ -32,7 +32,7 @@ class FakeChangeSource(FakeEtcdClient):
         await self._with_quorum()
         return self._node.replica.store.revision
 
-    async def changes(self, first: int, last: int, most_bytes: int) -> Changes:
+    async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """See `IChangeSource.changes`."""
         await self._as_voter()
         events = self._node.replica.store.events(b"\0", b"\0", Revision(first))
@@ -44,7 +44,9 @@ class FakeChangeSource(FakeEtcdClient):
             )
             for each in items
         ]
-        return Changes(changes, frozenset(each.lease for each in items if each.lease))
+        if changes:
+            await take(Changes(changes, frozenset(e.lease for e in items if e.lease)))
+        return last
 
     async def has_history(self, revision: int) -> bool:
         """See `IChangeSource.has_history`."""
@@ -68,9 +70,9 @@ class StoreReplay(Replay):
         """See `Replay.apply`."""
         before = self.revision
         super().apply(segment, data_key)
-        records = segment.open(data_key)
-        for each in records.changes:
-            if before < each.revision <= self.revision:
-                self._store.append(item_of(json.loads(each.row)))
-        for lease, ttl in records.leases.items():
-            self._store.leases.setdefault(LeaseID(lease), ttl)
+        for records in segment.open(data_key):
+            for each in records.changes:
+                if before < each.revision <= self.revision:
+                    self._store.append(item_of(json.loads(each.row)))
+            for lease, ttl in records.leases.items():
+                self._store.leases.setdefault(LeaseID(lease), ttl)

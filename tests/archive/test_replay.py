@@ -2,10 +2,11 @@
 
 import struct
 from datetime import UTC, datetime
+from io import BytesIO
 from itertools import count
 from tempfile import TemporaryFile
 
-from attrs import frozen
+from attrs import evolve, frozen
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -15,7 +16,7 @@ from e2d.archive.bbolt_writer import open_for_writing
 from e2d.archive.database import RevisionFinder
 from e2d.archive.names import ClusterFolder
 from e2d.archive.replay import Replay, _varint
-from e2d.archive.segments import Mark, Position, Records, fingerprint, make_segment
+from e2d.archive.segments import Mark, Position, Records, SegmentWriter, fingerprint
 from e2d.model.changes import Change
 from e2d.snapshots.changes.reading import LogBroken, LogReader, name_of
 from e2d.snapshots.keys import SnapshotKeys
@@ -85,6 +86,15 @@ def between(events, after, last):
     return [each for each in events if after < each.change.revision <= last]
 
 
+def make_segment(start, records, key=None):
+    """One that can be encoded many times."""
+    writer = SegmentWriter(BytesIO(), key, bytes(12))
+    writer.add(records, start.revision)
+    end = evolve(start, revision=records.changes[-1].revision)
+    made = writer.finish(FOLDER, start, end)
+    return evolve(made, payload=evolve(made.payload, pieces=list(made.payload.pieces)))
+
+
 def segment(events, after, last):
     """As a writer makes it, that has recorded a revision already."""
     inside, mark = between(events, after, last), Mark(NOW, NOW, last)
@@ -94,7 +104,7 @@ def segment(events, after, last):
         fingerprint([each.change for each in events], after),
     )
     start = Position(revision=after, hash=None, mark=mark)
-    return make_segment(FOLDER, start, mark, records, key=None, nonce=b"")
+    return make_segment(start, records)
 
 
 @st.composite
@@ -114,7 +124,7 @@ def logs(draw, events):
     left = [[each] for group in groups for each in group if draw(st.booleans())]
     return {
         name_of(group[0].header, group[-1].header): b"".join(
-            each.encode(None) for each in group
+            b"".join(each.encode(None)) for each in group
         )
         for group in [*left, *groups]
     }
@@ -176,8 +186,8 @@ class ReplayTests(SynchronousTestCase):
         for revision, ttl in enumerate(ttls, after + 1):
             records = Records([Change(revision, False, b"\n\1k0\1")], {1: ttl}, None)
             start = Position(revision=revision - 1, hash=None, mark=mark)
-            made = make_segment(FOLDER, start, mark, records, key=None, nonce=b"")
-            objects[name_of(made.header, made.header)] = made.encode(None)
+            made = make_segment(start, records)
+            objects[name_of(made.header, made.header)] = b"".join(made.encode(None))
         restored = self.replayed(database, objects, after, after + len(ttls))
         return restored, dict(rows_of(restored, b"lease"))[(1).to_bytes(8)]
 

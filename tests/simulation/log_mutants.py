@@ -104,8 +104,8 @@ LOG_MUTANTS = (
         (_SERVICE, "        del waiting[: len(segments)]\n", ""),
         (
             _SERVICE,
-            "await self._write(",
-            "del waiting[: len(segments)]; await self._write(",
+            "await self._uploader.write(",
+            "del waiting[: len(segments)]; await self._uploader.write(",
         ),
     ),
     _mutant(

@@ -1,6 +1,8 @@
 """
 Reads the changes of all keys from watches that catch up, as rows of etcd's database.
 
+Importing this module loads gRPC and protobuf, so it is done after the first call.
+
 Note [A watch for each thousand revisions]
 ------------------------------------------
 Ten times a second, etcd reads all revisions that any of its watches lacks, under a lock
@@ -8,110 +10,174 @@ that writes need. But it gives only 1,000 to each watch (``watchBatchMaxRevs`` i
 ``watcher_group.go``). One watch would fall behind at about 8,000 writes a second, and
 would cost etcd the square of its backlog. Several that begin 1,000 revisions apart are
 all served from one reading. With another limit in etcd they are just as correct.
+
+Each is cancelled when its answer begins, so that etcd does not read and hold more.
+
+Note [Fragments are the last resort]
+------------------------------------
+To cut an answer into fragments, etcd measures a fragment again for each event in it
+(``sendFragments`` in ``v3rpc/watch.go``). That costs it ten seconds of processor time
+for a delete of 40,000 keys. So the answer is one message, which is decoded as it
+arrives. Only above 2 GiB (``maxSendBytes``) does etcd refuse to send it that way.
 """
 
 from __future__ import annotations
 
-from contextlib import ExitStack
-from functools import partial
+from bisect import bisect_left
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
 from typing import TYPE_CHECKING
 
 from attrs import define, field
 
+from e2d.archive.bbolt import BboltError
+from e2d.archive.rows import read_varint
 from e2d.etcd.client.connection import Connection
+from e2d.etcd.client.errors import error_of
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
-from e2d.model.changes import Change, Changes
+from e2d.model.changes import Change, Changes, TakeChanges
 from e2d.rpc import methods
-from e2d.rpc.errors import CallError, split_status
+from e2d.rpc.errors import split_status
+from e2d.rpc.messages import message_class
 from e2d.rpc.methods import Reply
 
 if TYPE_CHECKING:
-    from e2d.rpc.channel import GrpcStream
+    from e2d.etcd.client.http2 import Http2Stream
 
 REVISIONS_A_WATCH = 1000
 
 MAX_WATCHES = 10
-"""gRPC may receive 1 MiB for each before it is read."""
+"""etcd compares each event with each of them, under the same lock."""
 
-_TOO_LARGE = "message larger than max"
-"""How gRPC refuses a message above ``grpc.max_receive_message_length``."""
+_PIECE_BYTES = 256 * 1024
+"""Are decoded at once, in the reactor's thread: about 20 ms for the smallest events."""
+
+_TOO_LARGE = ("message larger than max", "message too large")
+"""How gRPC in etcd refuses to send more than 2 GiB, and more than 4 GiB."""
+
+_HAS_LENGTH = 2
+"""A wire type of protobuf. The other fields of etcd's answer are varints."""
 
 
 async def read_changes(
-    connection: Connection, first: int, last: int, most_bytes: int
-) -> Changes:
+    connection: Connection, first: int, last: int, take: TakeChanges
+) -> int:
     """See `IChangeSource.changes`, and Note [A watch for each thousand revisions]."""
-    found, watches = _Collector(first, most_bytes), []
+    starts = range(first, last + 1, REVISIONS_A_WATCH)[:MAX_WATCHES]
     with ExitStack() as stack:
-        for start in range(first, last + 1, REVISIONS_A_WATCH)[:MAX_WATCHES]:
-            request = {"key": b"\0", "range_end": b"\0", "start_revision": start}
-            watch = await connection.open_stream(
-                methods.WATCH,
-                {"create_request": request},
-                partial(found.read, min(last, start + REVISIONS_A_WATCH - 1)),
-                token_works=True,
-            )
-            stack.callback(watch.stop)
-            watches.append(watch)
-        for watch in watches:
-            try:
-                await watch.receive(connection.timeouts.stall)
-            except EtcdUnavailable as error:
-                if _TOO_LARGE in str(error):
-                    raise EtcdRefused("RESOURCE_EXHAUSTED", str(error)) from None
+        try:
+            watches = await _begin(connection, stack, starts, fragment=False)
+        except (EtcdRefused, EtcdUnavailable) as error:
+            if not any(each in str(error) for each in _TOO_LARGE):
                 raise
-            watch.stop()
-            if found.is_full():
-                break
-    return Changes(found.changes, frozenset(found.leases - {0}))
+            stack.close()
+            watches = await _begin(connection, stack, starts, fragment=True)
+        reached = first - 1
+        for start, watch in zip(starts, watches, strict=True):
+            if reached == start - 1:
+                end = min(last, start + REVISIONS_A_WATCH - 1)
+                reached = await watch.read(end, take)
+            watch.stream.close()
+        return reached
+
+
+async def _begin(
+    connection: Connection, stack: ExitStack, starts: range, *, fragment: bool
+) -> list[_Watch]:
+    """Open watches, and wait until etcd has read the answer of each."""
+    watches = []
+    for start in starts:
+        stream = stack.enter_context(
+            closing(await connection.open_http2(methods.WATCH))
+        )
+        fields = {"key": b"\0", "range_end": b"\0", "start_revision": start}
+        stream.send(_request(create_request={**fields, "fragment": fragment}))
+        watches.append(_Watch(connection.endpoint, stream))
+    for watch in watches:
+        await watch.wait_for_answer()
+    return watches
+
+
+def _request(**fields: object) -> bytes:
+    return bytes(message_class("WatchRequest")(**fields).SerializeToString())
 
 
 @define(eq=False)
-class _Collector:
-    """Collects the changes of watches, which are read one after the other."""
+class _Watch:
+    """Reads the first answer of a watch. It has whole revisions."""
 
-    _first: int
-    _bytes_left: int
-    changes: list[Change] = field(factory=list, init=False)
-    leases: set[int] = field(factory=set, init=False)
+    _endpoint: str
+    stream: Http2Stream
+    _bytes_left: int = field(default=0, init=False)
+    _undecoded: bytes = field(default=b"", init=False)
+    _is_fragment: bool = field(default=False, init=False)
 
-    def is_full(self) -> bool:
-        """Whether it has enough bytes, and a revision after the first."""
-        return self._bytes_left <= 0 and self.changes[-1].revision > self._first
+    async def wait_for_answer(self) -> None:
+        """Read that the watch was created, and the size of the message after that."""
+        await self._next_events()
+        self._bytes_left = await self.stream.next_message()
+        self.stream.send(_request(cancel_request={"watch_id": 0}))
 
-    def read(self, last: int, stream: GrpcStream) -> None:
-        """
-        Block until a revision has arrived, or until it is full.
+    async def read(self, last: int, take: TakeChanges) -> int:
+        """Pass on the changes up to a revision, and return the last one among them."""
+        reached = 0
+        while reached <= last and (self._bytes_left or self._is_fragment):
+            if not (events := await self._next_events()):
+                continue
+            reached = _revision(events[-1])
+            end = bisect_left(events, last + 1, key=_revision)
+            # The last revision may go on in the next piece.
+            border = bisect_left(events, reached, hi=end, key=_revision)
+            for part in filter(None, (events[:border], events[border:end])):
+                await take(_changes_of(part))
+        if not reached:
+            raise EtcdUnavailable(self._endpoint, "the watch has sent no changes")
+        return min(reached, last)
 
-        Each message holds whole revisions, since the watch does not ask for fragments.
+    async def _next_events(self) -> Sequence[Reply]:
+        if not self._bytes_left:
+            self._bytes_left = await self.stream.next_message()
+            self._is_fragment = False
+        piece = await self.stream.read(min(self._bytes_left, _PIECE_BYTES))
+        self._bytes_left -= len(piece)
+        data = self._undecoded + piece
+        end = _end_of_whole_fields(data) if self._bytes_left else len(data)
+        self._undecoded = data[end:]
+        answer = message_class("WatchResponse").FromString(data[:end])
+        if answer.compact_revision:
+            compacted = "etcdserver: mvcc: required revision has been compacted"
+            raise EtcdRefused("OUT_OF_RANGE", compacted)
+        if answer.canceled:
+            raise error_of(self._endpoint, *split_status(answer.cancel_reason))
+        self._is_fragment |= message_class("Fragment").FromString(data[:end]).fragment
+        return list(answer.events)
 
-        :raises CallError: the watch has ended.
-        """
+
+def _end_of_whole_fields(data: bytes) -> int:
+    """Any run of fields is a message: https://protobuf.dev/programming-guides/encoding"""
+    end = 0
+    with suppress(BboltError):  # the data ends within a number
         while True:
-            events = _next_message(stream).events
-            for event in events:
-                row = event.kv
-                revision, is_delete = row.mod_revision, bool(event.type)
-                if revision > last:
-                    return
-                if is_delete:  # the database has only the key of a delete
-                    row = type(row)(key=row.key)
-                encoded = row.SerializeToString()
-                self.changes.append(Change(revision, is_delete, encoded))
-                self.leases.add(row.lease)
-                self._bytes_left -= len(encoded)
-            if events and (self.changes[-1].revision == last or self.is_full()):
-                return
+            number, behind = read_varint(data, end + 1)  # each tag has one byte
+            if data[end] & 7 == _HAS_LENGTH:
+                behind += number
+            if behind > len(data):
+                break
+            end = behind
+    return end
 
 
-def _next_message(stream: GrpcStream) -> Reply:
-    message = stream.next_message()
-    if message is None:
-        raise CallError("UNAVAILABLE", "the watch ended")
-    if message.compact_revision:
-        raise CallError(
-            "OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted"
-        )
-    if message.canceled:
-        raise CallError(*split_status(message.cancel_reason))
-    return message
+def _revision(event: Reply) -> int:
+    return int(event.kv.mod_revision)
+
+
+def _changes_of(events: Sequence[Reply]) -> Changes:
+    changes, leases = [], set()
+    for event in events:
+        row = event.kv
+        revision, is_delete = row.mod_revision, bool(event.type)
+        if is_delete:  # the database has only the key of a delete
+            row.mod_revision = 0
+        changes.append(Change(revision, is_delete, row.SerializeToString()))
+        leases.add(row.lease)
+    return Changes(changes, frozenset(leases - {0}))

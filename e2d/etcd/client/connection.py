@@ -67,6 +67,7 @@ from e2d.rpc.errors import (
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 if TYPE_CHECKING:
+    from e2d.etcd.client.http2 import Http2Channel, Http2Stream
     from e2d.rpc.channel import GrpcChannel, GrpcStream
 
 
@@ -77,6 +78,8 @@ GRPC_EXTRA_SECONDS = 3600.0
 
 NO_CREDENTIALS = "credentials: "
 """Begins the reason of a call that failed because a file could not be used."""
+
+_CLOSED = "e2d has closed this connection"
 
 _MAX_FILE_BYTES = 1024 * 1024
 
@@ -172,6 +175,8 @@ class Connection:
     _channel: GrpcChannel | None = field(default=None, init=False)
     _channel_address: Address | None = field(default=None, init=False)
     _channel_lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _http2: Http2Channel | None = field(default=None, init=False)
+    _http2_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _session: Session | None = field(default=None, init=False)
     _cluster_id: int | None = field(default=None, init=False)
     _closed: bool = field(default=False, init=False)
@@ -236,8 +241,6 @@ class Connection:
         fields: Fields,
         read_piece: Callable[[GrpcStream], Reply],
         metadata: Metadata = (),
-        *,
-        token_works: bool = False,
     ) -> PullStream:
         """
         Open a stream.
@@ -246,12 +249,10 @@ class Connection:
         new one.
 
         :param read_piece: reads the next piece; called in the pool.
-        :param token_works: a call has just succeeded, so etcd is spared a login.
         """
         session = self._session
         if session is not None:
-            if not token_works:
-                await session.renew(session.token)
+            await session.renew(session.token)
             metadata = (*session.metadata, *metadata)
         channel = await self._open_channel()
         stream = channel.stream(method, fields, metadata)
@@ -261,11 +262,34 @@ class Connection:
         self._streams.add(pull_stream)
         return pull_stream
 
+    async def open_http2(self, method: Method) -> Http2Stream:
+        """Open a stream for large messages, with the token of a call just before."""
+        address, tls = self.target()
+
+        def make() -> Http2Channel:
+            from e2d.etcd.client.http2 import Http2Channel  # noqa: PLC0415 - see there
+
+            return Http2Channel(self._reactor, address, tls, self.timeouts.stall)
+
+        async with self._http2_lock:
+            if self._http2 is not None and self._http2.address != address:
+                self._http2.abort("etcd has moved to another address")
+            if self._http2 is None or self._http2.error is not None:
+                self._check_not_closed()
+                channel = await self._in_pool(make)
+                await channel.connect()
+                self._http2 = channel
+        if self._closed:
+            self._http2.abort(_CLOSED)
+        return self._http2.open(method, self._session.metadata if self._session else ())
+
     async def close(self) -> None:
         """End all calls and streams. Idempotent."""
         self._closed = True
         if self._session is not None:
             self._session.close()
+        if self._http2 is not None:
+            self._http2.abort(_CLOSED)
         channel, self._channel = self._channel, None
         for stream in tuple(self._streams):
             stream.stop()
@@ -346,7 +370,7 @@ class Connection:
 
     def _check_not_closed(self) -> None:
         if self._closed:
-            raise EtcdUnavailable(self.endpoint, "e2d has closed this connection")
+            raise EtcdUnavailable(self.endpoint, _CLOSED)
 
     def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.

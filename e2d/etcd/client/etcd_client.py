@@ -20,7 +20,6 @@ from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
 from e2d.cluster.quota import disk_seconds
-from e2d.etcd.client.changes import read_changes
 from e2d.etcd.client.connection import (
     ClientTLS,
     Connection,
@@ -67,7 +66,7 @@ from e2d.model import (
     MemberID,
     Revision,
 )
-from e2d.model.changes import Changes
+from e2d.model.changes import TakeChanges
 from e2d.rpc import methods
 from e2d.rpc.errors import is_auth_disabled, is_compacted, is_denial
 from e2d.rpc.methods import Fields, Method, Reply
@@ -346,9 +345,11 @@ class EtcdClient:
         reply = await self._call(methods.RANGE, {"key": _PROBE_KEY})
         return int(reply.header.revision)
 
-    async def changes(self, first: int, last: int, most_bytes: int) -> Changes:
+    async def changes(self, first: int, last: int, take: TakeChanges) -> int:
         """``Watch.Watch``, until it has caught up."""
-        return await read_changes(self._connection, first, last, most_bytes)
+        from e2d.etcd.client.changes import read_changes  # noqa: PLC0415 - see there
+
+        return await read_changes(self._connection, first, last, take)
 
     async def has_history(self, revision: int) -> bool:
         """``KV.Range``."""

@@ -22,6 +22,7 @@ from http import HTTPStatus
 
 from attrs import define, field, frozen
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
+from cryptography.x509.oid import NameOID
 from OpenSSL.crypto import X509, PKey, X509StoreFlags
 from OpenSSL.SSL import VERIFY_FAIL_IF_NO_PEER_CERT, VERIFY_PEER, Connection
 from OpenSSL.SSL import Error as SSLError
@@ -70,10 +71,13 @@ LIMIT_BYTES = 4 * 1024 * 1024
 _MAX_FILE_BYTES = 1024 * 1024
 
 
-def tls_options(host: str, tls: ClientTLS) -> IOpenSSLClientConnectionCreator:
+def tls_options(
+    host: str, tls: ClientTLS, protocols: list[bytes] | None = None
+) -> IOpenSSLClientConnectionCreator:
     """
     Read the credentials, and make the TLS options for a host. Blocks.
 
+    :param protocols: those to offer by ALPN.
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
@@ -89,11 +93,22 @@ def tls_options(host: str, tls: ClientTLS) -> IOpenSSLClientConnectionCreator:
         options = optionsForClientTLS(
             name,
             trustRoot=trustRootFromCertificates(authorities),
+            acceptableProtocols=protocols,
             extraCertificateOptions=ours,
         )
     except SSLError as error:
         raise ValueError(f"{cert} and {key}: {error_text(error)}") from error
     return _GoVerification(options, name)
+
+
+def endpoint_of(
+    reactor: IDaemonReactor,
+    address: Address,
+    options: IOpenSSLClientConnectionCreator | None,
+) -> IStreamClientEndpoint:
+    """:param options: from `tls_options`; None for plain text."""
+    endpoint = HostnameEndpoint(reactor, address.host, address.port)
+    return endpoint if options is None else wrapClientTLS(options, endpoint)
 
 
 @implementer(IOpenSSLClientConnectionCreator)
@@ -131,6 +146,10 @@ class _GoVerification:
             names = names_of(certificate.to_cryptography())
         except EXTENSION_ERRORS:
             return False
+        if not names:  # gRPC then accepts the common name, so such a member is in use
+            subject = certificate.to_cryptography().subject
+            common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+            names = tuple(str(each.value) for each in common)
         return names_host(names, self._name)
 
 
@@ -213,10 +232,7 @@ class Scrape:
         return Deferred.fromCoroutine(self._connect(protocolFactory))
 
     async def _connect(self, factory: IProtocolFactory) -> IProtocol:
-        host, port = self._address.host, self._address.port
-        endpoint: IStreamClientEndpoint = HostnameEndpoint(self._reactor, host, port)
-        if self._options is not None:
-            endpoint = wrapClientTLS(self._options, endpoint)
+        endpoint = endpoint_of(self._reactor, self._address, self._options)
         self._connection = await connect_limited(endpoint, factory, LIMIT_BYTES)
         return self._connection.wrappedProtocol
 

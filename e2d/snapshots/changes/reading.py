@@ -143,7 +143,7 @@ class LogReader:
             self._data_key = wrapped, self._keys.opening_keys.unwrap(header.keys)
         return self._data_key[1]
 
-    def open(self, segment: Segment) -> Records:
+    def open(self, segment: Segment) -> Iterator[Records]:
         """The content of a segment. Blocks, and raises as `data_key` does."""
         return segment.open(self.data_key(segment.header))
 

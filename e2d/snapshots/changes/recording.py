@@ -1,5 +1,5 @@
 """
-Turns the changes since a position into a segment.
+Turns the changes since a position into segments, in bounded memory.
 
 Note [A watch for each tick]
 ----------------------------
@@ -14,12 +14,15 @@ recorded already, and counts only if that is still not compacted afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from datetime import datetime
+from functools import partial
 from math import inf
 
 from attrs import define, evolve, field
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
@@ -30,29 +33,31 @@ from e2d.archive.segments import (
     Mark,
     Position,
     Records,
+    SegmentWriter,
     fingerprint,
-    make_segment,
     public_hash,
 )
 from e2d.files import RunInPool
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
-from e2d.model.changes import Change, Changes
+from e2d.model.changes import Change, Changes, has_hole
 from e2d.services import for_each
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.keys import SnapshotKeys
 
-MAX_BACKLOG = 30_000
-"""Revisions. For each segment etcd reads all that are left, under a lock that writes
+MAX_BACKLOG = 100_000
+"""Revisions. For each 10,000, etcd reads all that are left, under a lock that writes
 need. So to catch up costs it their square."""
 
 SEGMENT_BYTES = 4 * 1024 * 1024
-"""A segment ends with the message of etcd's that makes it larger than this."""
+"""A segment ends with the revision that makes it larger than this."""
 
 DATA_KEY_SECONDS = 600.0
 """For how long one data key is used. A passphrase takes 0.3 s to unwrap each."""
 
 _LEASES_AT_ONCE = 16
+
+_HOLE = "etcd's watch has left out a revision"
 
 
 class Gap(Exception):
@@ -63,6 +68,44 @@ class Diverged(Exception):
     """The cluster has another history than the log: it was restored by hand."""
 
 
+@define(eq=False)
+class _Run:
+    """
+    One call of `Recorder.record`.
+
+    :param start: of the segment that is being written.
+    :param reached: the revision of the last change.
+    :param last_put: a list of one, or of none so far.
+    :param leases: those that the segment has.
+    """
+
+    folder: ClusterFolder
+    start: Position
+    mark: Mark
+    keys: SnapshotKeys
+    key: DataKey | None
+    keep: Callable[[Spooled], Awaitable[None]]
+    reached: int
+    has_begun: bool = False
+    writer: SegmentWriter | None = None
+    files: ExitStack = field(factory=ExitStack)
+    last_put: list[Change] = field(factory=list)
+    leases: set[int] = field(factory=set)
+
+    def note(self, changes: Sequence[Change]) -> None:
+        """Move on to the last of these."""
+        if changes:
+            self.reached = changes[-1].revision
+        if puts := [each for each in changes if not each.is_delete]:
+            self.last_put = puts[-1:]
+
+    def position(self) -> Position:
+        """Where the log ends, if the last revision is whole."""
+        mark = self.mark if self.reached == self.mark.revision else self.start.mark
+        known = public_hash(self.last_put, self.reached)
+        return Position(revision=self.reached, hash=known, mark=mark)
+
+
 @define(eq=False, kw_only=True)
 class Recorder:
     """
@@ -70,6 +113,7 @@ class Recorder:
 
     :param keys: loads the keys that seal and sign; called in a thread.
     :param nonce: returns random bytes, given their number.
+    :param has_memory: whether etcd can hold the changes from a position up to a mark.
     """
 
     _clock: IReactorTime
@@ -79,6 +123,7 @@ class Recorder:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
+    _has_memory: Callable[[Position, Mark], Awaitable[bool]] = lambda *_: succeed(True)
     _key: DataKey | None = field(default=None, init=False)
     _recorded_with: object = field(default=None, init=False, repr=False)
     _made_for: object = field(default=None, init=False, repr=False)
@@ -95,54 +140,96 @@ class Recorder:
         return Mark(began_at, self._wall_clock(), revision)
 
     async def record(
-        self, folder: ClusterFolder, start: Position, mark: Mark
-    ) -> Spooled:
+        self,
+        folder: ClusterFolder,
+        start: Position,
+        mark: Mark,
+        keep: Callable[[Spooled], Awaitable[None]],
+    ) -> bool:
         """
-        Record the changes up to a mark, or the first of them if they are large.
+        Record the changes up to a mark. False if they were too many to record all.
 
+        :param keep: called with each segment. The recording waits for it.
         :raises Gap: see there; likewise `Diverged`.
         :raises EtcdError: etcd failed. The next attempt may succeed.
         :raises StoreError: a key file cannot be read.
         :raises OSError: the spool cannot be written.
         """
-        found = await self._read(start, mark.revision)
-        changes = [each for each in found.changes if each.revision > start.revision]
-        # No TTL is remembered: a client may grant the ID of an ended lease again.
-        leases = await self._ttls(sorted(found.leases))
-        records = Records(changes, leases, fingerprint(found.changes, start.revision))
+        await self._check_backlog(start, mark)
         keys = await self._run_in_pool(self._keys)
-        key, signing_key = await self._data_key(keys), keys.signing_key
-        last = mark if changes[-1].revision == mark.revision else start.mark
-
-        def write() -> Spooled:
-            nonce = self._nonce(NONCE_BYTES)
-            made = make_segment(folder, start, last, records, key=key, nonce=nonce)
-            return self._spool.add(made.header, made.encode(signing_key))
-
-        spooled = await self._run_in_pool(write)
-        before, self._recorded_with = self._recorded_with, keys.identity
-        return evolve(spooled, has_new_keys=before != keys.identity)
-
-    async def _read(self, start: Position, revision: int) -> Changes:
-        """See Note [A watch for each tick]."""
-        if revision < start.revision:
-            raise Diverged
-        if revision - start.revision > MAX_BACKLOG:
-            raise Gap(f"it was {revision - start.revision} revisions behind")
+        key = await self._data_key(keys)
+        run = _Run(folder, start, mark, keys, key, keep, reached=start.revision)
         try:
-            found = await self._source.changes(start.revision, revision, SEGMENT_BYTES)
+            with run.files:
+                take = partial(self._take, run)
+                await self._source.changes(start.revision, mark.revision, take)
+                await self._end_segment(run)
         except EtcdRefused as error:
-            if error.code not in {"OUT_OF_RANGE", "RESOURCE_EXHAUSTED"}:
+            if error.code != "OUT_OF_RANGE":
                 raise
             raise Gap(error.message) from None
-        if not await self._source.has_history(start.revision):
-            raise Gap("etcd has compacted changes that were not recorded yet")
-        if not _has_no_hole(found.changes, start.revision):
-            raise Gap("etcd's watch has left out a revision")
-        differs = start.hash not in (None, public_hash(found.changes, start.revision))
-        if differs and await self._source.has_history(start.revision - 1):
+        return run.reached == mark.revision
+
+    async def _check_backlog(self, start: Position, mark: Mark) -> None:
+        behind = mark.revision - start.revision
+        if behind < 0:
             raise Diverged
-        return found
+        if behind > MAX_BACKLOG:
+            raise Gap(f"it was {behind} revisions behind")
+        if not await self._has_memory(start, mark):
+            raise Gap(f"etcd might run out of memory if it sent {behind} revisions")
+
+    async def _take(self, run: _Run, found: Changes) -> None:
+        """See Note [A watch for each tick]."""
+        changes, start = found.changes, run.start
+        if not run.has_begun and not await self._source.has_history(start.revision):
+            raise Gap("etcd has compacted changes that were not recorded yet")
+        run.has_begun = True
+        if has_hole(changes, run.reached):
+            raise Gap(_HOLE)
+        if run.writer is None:
+            run.note([each for each in changes if each.revision == start.revision])
+            changes = [each for each in changes if each.revision > start.revision]
+            if not changes:
+                return
+            differs = start.hash not in (None, run.position().hash)
+            if differs and await self._source.has_history(start.revision - 1):
+                raise Diverged
+        elif (
+            changes[0].revision > run.reached
+            and run.writer.records_bytes >= SEGMENT_BYTES
+        ):
+            await self._end_segment(run)
+        await self._add(run, changes, found.leases)
+
+    async def _add(
+        self, run: _Run, changes: list[Change], leases: frozenset[int]
+    ) -> None:
+        follows, after = None, run.start.revision
+        if run.writer is None:
+            file = run.files.enter_context(await self._run_in_pool(self._spool.draft))
+            run.writer = SegmentWriter(file, run.key, self._nonce(NONCE_BYTES))
+            # No TTL is remembered: a client may grant the ID of an ended lease again.
+            follows, run.leases = fingerprint(run.last_put, after), set()
+        part = Records(changes, await self._ttls(sorted(leases - run.leases)), follows)
+        await self._run_in_pool(partial(run.writer.add, part, after))
+        run.leases |= leases
+        run.note(changes)
+
+    async def _end_segment(self, run: _Run) -> None:
+        writer, end = run.writer, run.position()
+        if writer is None:
+            raise Gap(_HOLE)
+
+        def write() -> Spooled:
+            segment = writer.finish(run.folder, run.start, end)
+            return self._spool.add(segment, run.keys.signing_key)
+
+        with run.files:
+            spooled = await self._run_in_pool(write)
+        run.writer, run.start = None, end
+        before, self._recorded_with = self._recorded_with, run.keys.identity
+        await run.keep(evolve(spooled, has_new_keys=before != run.keys.identity))
 
     async def _ttls(self, leases: Sequence[int]) -> dict[int, int]:
         ttls = dict.fromkeys(leases, 0)
@@ -168,12 +255,3 @@ class Recorder:
         key = self._nonce(KEY_BYTES)
         wrapped = tuple(each.wrap(key) for each in keys.recipients)
         return DataKey(key, wrapped) if wrapped else None
-
-
-def _has_no_hole(changes: Sequence[Change], after: int) -> bool:
-    last = after
-    for each in changes:
-        if each.revision - last not in {0, 1}:
-            return False
-        last = each.revision
-    return last > after

@@ -26,10 +26,9 @@ so `e2d.snapshots.unlogged` also tries the keys on the log behind that snapshot.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from itertools import accumulate, takewhile
 from math import ceil, inf
 from typing import Any
 
@@ -39,36 +38,42 @@ from twisted.application.service import Service
 from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.files import RunInPool, explain_error
+from e2d.files import NoRoom, RunInPool, explain_error
 from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
 from e2d.services import Repeater
-from e2d.snapshots.changes.reading import name_of
-from e2d.snapshots.changes.recording import MAX_BACKLOG, Diverged, Gap, Recorder
+from e2d.snapshots.changes.recording import (
+    MAX_BACKLOG,
+    SEGMENT_BYTES,
+    Diverged,
+    Gap,
+    Recorder,
+)
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.changes.uploading import Uploader, next_object
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import NotReady, SnapshotTaker
 from e2d.status.report import ChangeLogReport
 
 MAX_SPOOL_BYTES = 256 * 1024 * 1024
+"""While the store fails. A burst that the store is too slow for may take more."""
+
 MAX_SPOOLED = 7200
 """Two hours at the default interval. Then the log pauses until the store is back."""
 
-UPLOAD_BYTES = 8 * 1024 * 1024
-"""Segments that have waited are uploaded together, up to this size."""
+EARLY_REVISIONS = 5000
+"""So many are recorded before the interval has ended: a backlog costs etcd more."""
 
-UPLOAD_SECONDS = 5.0
-UPLOAD_BYTES_PER_SECOND = 100_000
-"""An upload is begun again after the time of both; the seconds double for each further
-attempt. The client of S3 would wait a minute for a connection that has died."""
+_POLL_SECONDS = 0.05
 
 RETRY_SECONDS = 2.0
 SNAPSHOT_RETRY_SECONDS = 30.0
@@ -87,6 +92,8 @@ LATE_SECONDS = 30.0
 
 LIGHT_BYTES = 16 * 1024 * 1024
 """A smaller log takes seconds to replay, so it never outweighs its snapshot."""
+
+_SILENT = "the snapshot store does not answer"
 
 _FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 
@@ -122,7 +129,9 @@ class ChangeLogService(Service):
     _gap: Position | None = field(default=None, init=False)
     _unreported: tuple[int, str] | None = field(default=None, init=False)
     _tidyings_left: int = field(default=_TIDYINGS, init=False)
-    _upload_seconds: float = field(default=UPLOAD_SECONDS, init=False)
+    _due: float = field(default=-inf, init=False)
+    _lacks_room: bool = field(default=False, init=False)
+    _uploader: Uploader = field(init=False)
     _snapshot_due: float = field(default=0.0, init=False)
     _problems: dict[str, str] = field(factory=dict, init=False)
     _reported: bool = field(default=False, init=False)
@@ -130,6 +139,9 @@ class ChangeLogService(Service):
     _repeaters: dict[str, Repeater] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._uploader = Uploader(
+            self._clock, self._store, self._spool, self._run_in_pool
+        )
         turns = {"record": self._tick, "upload": self._upload, "merge": self._tidy}
         self._repeaters = {name: self._repeat(name, turns[name]) for name in turns}
 
@@ -167,13 +179,15 @@ class ChangeLogService(Service):
         tried = self._clock.seconds() - self._writing_since
         late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
         failing = self._problems.get("upload") or self._problems.get("record")
+        if paused := self._why_paused():
+            failing = f"{failing or _SILENT}; recording is paused, because {paused}"
         if self._gap is not None or self._taker.unlogged.keys_differ:
             after = "a change of keys" if self._gap is None else "a gap"
             failing = failing or f"it waits for a snapshot after {after}"
         return ChangeLogReport(
             revision=None if stored is None else stored.revision,
             lag_seconds=lag,
-            problem=failing or "the snapshot store does not answer" if late else None,
+            problem=failing or _SILENT if late else None,
             merge_problem=self._problems.get("merge"),
             gaps=self._upkeep.recent_gaps(),
         )
@@ -220,9 +234,8 @@ class ChangeLogService(Service):
                 return RETRY_SECONDS
             except _FAILURES as error:
                 self._problems[name] = self._explain(error)
-                wait = {"record": self._interval, "upload": RETRY_SECONDS}.get(
-                    name, UPKEEP_SECONDS
-                )
+                waits = {"record": min(self._interval, 1.0), "upload": RETRY_SECONDS}
+                wait = waits.get(name, UPKEEP_SECONDS)
             else:
                 self._problems.pop(name, None)
             self._log_news()
@@ -239,42 +252,95 @@ class ChangeLogService(Service):
         if self._waiting is None:
             self._waiting = await self._run_in_pool(self._spool.load)
             self._repeaters["upload"].wake()
-        if folder is not None and not await self._record(folder):
-            return 0.0
-        return (
-            min(self._interval, 1.0)
-            if folder is None
-            else (self._interval - (self._clock.seconds() - began))
-        )
+        await self._give_way(self._waiting)
+        if folder is None:
+            return min(self._interval, 1.0)
+        if await self._is_due():
+            if not await self._record(folder):
+                return 0.0
+            self._due = began + self._interval
+        return min(self._due - self._clock.seconds(), 1.0)
+
+    async def _is_due(self) -> bool:
+        position = self._position
+        if position is None or self._clock.seconds() >= self._due - _POLL_SECONDS:
+            return True
+        mark = await self._recorder.mark()
+        return mark.revision - position.revision >= EARLY_REVISIONS
+
+    async def _give_way(self, waiting: Sequence[Spooled]) -> None:
+        """Delete the spool if etcd needs its room. Etcd may still have the changes."""
+        has_files = bool(waiting) and not waiting[0].in_memory
+        if has_files and await self._run_in_pool(self._spool.must_give_way):
+            self._log.warn(
+                "Deleting the changes that wait for the snapshot store in {directory},"
+                " because etcd needs the room on that disk",
+                directory=self._spool.directory,
+            )
+            await self._discard()
+
+    def _why_paused(self) -> str | None:
+        waiting = self._waiting or ()
+        held = sum(each.size_bytes for each in waiting if each.in_memory)
+        if held >= SEGMENT_BYTES or (waiting and self._lacks_room):
+            return f"the disk of {self._spool.directory} has no room to spare"
+        is_large = sum(each.size_bytes for each in waiting) >= MAX_SPOOL_BYTES
+        if (is_large and self.upload_fails) or len(waiting) >= MAX_SPOOLED:
+            return f"the spool in {self._spool.directory} is full"
+        return None
 
     async def _record(self, folder: ClusterFolder) -> bool:
         """Record what is new. Returns whether that was all."""
-        waiting = self._waiting
-        assert waiting is not None
-        size = sum(each.size_bytes for each in waiting)
-        if size >= MAX_SPOOL_BYTES or len(waiting) >= MAX_SPOOLED:
+        if self._why_paused():
             return True
         start = self._position = self._position or await self._resume(folder)
         mark = await self._recorder.mark()
+        if self._position is not start:  # the spool was dropped meanwhile
+            return False
         if mark.revision == start.revision:
             self._position = evolve(start, mark=mark)
-            if not waiting and self._gap is None:
+            if not self._waiting and self._gap is None:
                 self._note_stored(folder, mark)
                 self._idle = mark
             return True
         try:
-            spooled = await self._recorder.record(folder, start, mark)
+            return await self._record_from(folder, start, mark)
         except Gap as gap:
-            self._position = await self._after_gap(folder, start, mark, str(gap))
+            if (reached := self._position) is not None:
+                self._position = await self._after_gap(folder, reached, mark, str(gap))
             return False
         except Diverged:
             await self._taker.generations.move(folder)
             self._position = self._stored = None
             raise NotReady("the cluster was restored with etcd's own tools") from None
-        waiting.append(spooled)
+
+    async def _record_from(
+        self, folder: ClusterFolder, start: Position, mark: Mark
+    ) -> bool:
+        """A huge revision that finds no room is tried again once the spool is empty."""
+        is_last_try, self._lacks_room = self._lacks_room, False
+        try:
+            return await self._recorder.record(folder, start, mark, self._keep)
+        except NoRoom as error:
+            if is_last_try and self._position is start:
+                raise Gap(self._explain(error)) from None
+            self._lacks_room = True
+            return False
+
+    async def _keep(self, spooled: Spooled) -> None:
+        assert self._waiting is not None
+        if self._position is None:
+            await self._discard([spooled])
+            raise NotReady("the segments before this one were dropped")
+        self._waiting.append(spooled)
         self._position = spooled.header.end
         self._repeaters["upload"].wake()
-        return spooled.header.end.revision == mark.revision
+        # A new watch would make etcd read all again, so this one waits for the store.
+        deadline = self._clock.seconds() + LATE_SECONDS
+        while self._why_paused():
+            if self.upload_fails or self._clock.seconds() >= deadline:
+                raise NotReady(_SILENT)
+            await deferLater(self._clock, _POLL_SECONDS)
 
     async def _upload(self) -> float:
         waiting = self._waiting
@@ -282,21 +348,15 @@ class ChangeLogService(Service):
             gap, folder = self._gap, self._writing
             is_done = gap is None or folder is None or await self._reach(folder, gap)
             return UPKEEP_SECONDS if is_done else RETRY_SECONDS  # a segment wakes it
-        first = waiting[0].header
-        if not await self._may_upload(waiting[0]):
+        if not await self._may_upload(waiting[0]) or waiting is not self._waiting:
             return RETRY_SECONDS
-        follows = takewhile(
-            lambda n: not n or _follows(waiting[n - 1], waiting[n]), range(len(waiting))
-        )
-        sizes = accumulate(waiting[each].size_bytes for each in follows)
-        segments = waiting[: max(1, sum(each <= UPLOAD_BYTES for each in sizes))]
+        segments = next_object(waiting)
         last = segments[-1].header
         try:
-            content = await self._run_in_pool(lambda: self._spool.read(segments))
+            await self._uploader.write(segments)
         except FileNotFoundError:  # deleted by hand: read them from etcd again
             await self._discard()
             return 0.0
-        await self._write(str(name_of(first, last)), content)
         del waiting[: len(segments)]
         self._tidyings_left = _TIDYINGS
         if self._writing == last.folder:
@@ -326,16 +386,6 @@ class ChangeLogService(Service):
         elif self._taker.unlogged.keys_differ:
             await self._discard()  # the next writer records it with its own keys
         return False
-
-    async def _write(self, name: str, content: bytes) -> None:
-        seconds = self._upload_seconds + len(content) / UPLOAD_BYTES_PER_SECOND
-        writing = Deferred.fromCoroutine(self._store.write(name, content))
-        try:
-            await writing.addTimeout(seconds, self._clock)
-        except defer.TimeoutError:
-            self._upload_seconds *= 2
-            raise StoreError(f"{self._store.url} does not answer") from None
-        self._upload_seconds = UPLOAD_SECONDS
 
     async def _tidy(self) -> float:
         folder = self._folder()
@@ -464,9 +514,11 @@ class ChangeLogService(Service):
             await self._discard()
         return state if state.folder == folder else None
 
-    async def _discard(self) -> None:
+    async def _discard(self, more: Sequence[Spooled] = ()) -> None:
+        """Begin a new list, since an upload may still work on the old one."""
         assert self._waiting is not None
-        segments, self._waiting[:], self._position = list(self._waiting), [], None
+        segments, self._waiting, self._position = [*self._waiting, *more], [], None
+        self._recorder.forget_keys()
         await self._run_in_pool(lambda: self._spool.remove(segments))
 
     # -- the rest ----------------------------------------------------------------------
@@ -505,12 +557,6 @@ class ChangeLogService(Service):
         elif problem is None and self._reported and self._writing is not None:
             self._log.info("The change log has caught up")
         self._reported = problem is not None
-
-
-def _follows(before: Spooled, segment: Spooled) -> bool:
-    one, other = before.header, segment.header
-    is_next = (one.folder, one.end.revision) == (other.folder, other.start.revision)
-    return is_next and other.start.hash is not None and not segment.has_new_keys
 
 
 def _position_of(snapshot: LastSnapshot) -> Position:

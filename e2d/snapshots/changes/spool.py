@@ -3,31 +3,44 @@ The segments that wait for the store, as files in the data directory. All of it 
 
 They are not synced: a segment is no backup before it is in the store, and after a power
 cut etcd still has the changes.
+
+Where the disk has no room to spare, they wait in memory. So the log goes on as long as
+the store keeps up. No file follows a segment in memory: a crash would leave a hole.
 """
 
 from __future__ import annotations
 
+import errno
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
+from tempfile import SpooledTemporaryFile
+from typing import IO
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.segments import Header, read_segments
+from e2d.archive.segments import HELD_BYTES, PIECE_BYTES, Header, Segment, read_segments
+from e2d.files import NoRoom, require_room, spare_bytes
+
+MARGIN_BYTES = 64 * 1024 * 1024
+"""The spool stops so far before it would have to give way: one more WAL file fits."""
 
 
 @frozen
 class Spooled:
     """
-    One segment on the disk.
+    One segment that waits.
 
     :param has_new_keys: whether the one before may have been sealed with other keys.
+    :param in_memory: whether the disk had no room for it.
     """
 
     header: Header
     size_bytes: int
     has_new_keys: bool = False
+    in_memory: bool = False
 
 
 @frozen
@@ -35,6 +48,7 @@ class Spool:
     """:param directory: is made when it is needed; its parent exists."""
 
     directory: str
+    _held: dict[str, list[bytes]] = field(factory=dict, init=False)
 
     def load(self) -> list[Spooled]:
         """What an earlier e2d has left, in order, up to a file that is not whole."""
@@ -53,47 +67,82 @@ class Spool:
             os.unlink(os.path.join(self.directory, name))
         return found
 
-    def add(self, header: Header, content: bytes) -> Spooled:
-        """Keep a segment."""
+    def draft(self) -> IO[bytes]:
+        """A file for a payload while it is made. A write may raise `NoRoom`."""
+        return _Draft(self._volume())
+
+    def add(self, segment: Segment, signing_key: bytes | None) -> Spooled:
+        """:raises NoRoom: it fits neither on the disk nor into memory."""
+        header, size = segment.header, segment.payload.size_bytes
+        path, pieces = self._path(header), segment.encode(signing_key)
+        if self._held or spare_bytes(self._volume()) < size + MARGIN_BYTES:
+            if size > HELD_BYTES:
+                raise NoRoom(errno.ENOSPC, "its disk has no room to spare")
+            self._held[path] = held = list(pieces)
+            return Spooled(header, sum(map(len, held)), in_memory=True)
         with suppress(FileExistsError):
             os.mkdir(self.directory, 0o700)
-        spooled = Spooled(header, len(content))
         try:
-            with open(self._path(header), "wb", opener=_private) as file:
-                file.write(content)
-        except OSError:  # the next start would delete all that is behind it
-            self.remove([spooled])
+            with open(path, "wb", opener=_private) as file:
+                file.writelines(pieces)
+                return Spooled(header, file.tell())
+        except BaseException:  # the next start would delete all that is behind it
+            self.remove([Spooled(header, size)])
             raise
-        return spooled
 
-    def read(self, segments: Sequence[Spooled]) -> bytes:
+    def must_give_way(self) -> bool:
+        """Whether etcd has less than its reserve on this disk."""
+        return spare_bytes(self._volume()) < 0
+
+    def read(self, segments: Sequence[Spooled]) -> Iterator[bytes]:
         """The content of an object that holds these."""
-        return b"".join(_read(self._path(each.header)) for each in segments)
+        for each in segments:
+            path = self._path(each.header)
+            yield from self._held.get(path) or _read(path)
 
     def remove(self, segments: Sequence[Spooled]) -> None:
-        """Delete their files."""
+        """Delete them."""
         for each in segments:
+            self._held.pop(self._path(each.header), None)
             with suppress(FileNotFoundError):
                 os.unlink(self._path(each.header))
 
     def _load(self, name: str) -> Spooled | None:
         path = os.path.join(self.directory, name)
-        content = _read(path)
         try:
-            [segment] = read_segments(iter([content]), lambda *_: None)
+            [segment] = read_segments(_read(path), lambda *_: None)
         except (ArchiveError, ValueError):
             return None
         is_in_place = self._path(segment.header) == path
-        return Spooled(segment.header, len(content)) if is_in_place else None
+        return Spooled(segment.header, os.path.getsize(path)) if is_in_place else None
+
+    def _volume(self) -> str:
+        """A directory on the file system of the segments, which may be their own."""
+        exists = os.path.isdir(self.directory)
+        return self.directory if exists else os.path.dirname(self.directory)
 
     def _path(self, header: Header) -> str:
         name = f"{header.folder.generation:06d}-{header.end.revision:020d}"
         return os.path.join(self.directory, name)
 
 
-def _read(path: str) -> bytes:
+class _Draft(SpooledTemporaryFile[bytes]):
+    """In memory while it is small, and then a file without a name."""
+
+    def __init__(self, directory: str) -> None:
+        super().__init__(HELD_BYTES, dir=directory)
+        self._directory = directory
+
+    def write(self, data: bytes) -> int:  # type: ignore[override]
+        """:raises NoRoom: its copy in the spool would not fit."""
+        if (size := self.tell() + len(data)) > HELD_BYTES:
+            require_room(self._directory, size + MARGIN_BYTES)
+        return super().write(data)
+
+
+def _read(path: str) -> Iterator[bytes]:
     with open(path, "rb") as file:
-        return file.read()
+        yield from iter(partial(file.read, PIECE_BYTES), b"")
 
 
 def _private(path: str, flags: int) -> int:

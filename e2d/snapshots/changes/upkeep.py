@@ -208,7 +208,9 @@ class LogUpkeep:
             pieces = iter(lambda: source.read(_PIECE_BYTES), b"")
             segments = reader.segments(part.name, pieces)
             return deque(
-                e.head + e.payload for e in segments if e.header.end.revision > after
+                b"".join([each.head, *each.payload.pieces])
+                for each in segments
+                if each.header.end.revision > after
             )
 
         try:

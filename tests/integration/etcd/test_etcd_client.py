@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import gc
+from functools import partial
 
 from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import Deferred, execute, gatherResults
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
 
+from e2d.archive.rows import split_row
 from e2d.etcd.client.connection import ClientTLS, Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.session import Login
@@ -97,6 +99,19 @@ class PlainContract(ClientTestCase, EtcdClientContract):
     async def _begin(self) -> None:
         self.client = self.connect(shared("", self.line, 1).nodes[0])
         await self.serving(self.client)
+
+    @driven
+    async def test_changes_in_parts(self) -> None:
+        """An answer that is larger than the window of its stream comes in order."""
+        first, parts = await self.client.revision() + 1, []
+        values = [bytes([n]) * size for n, size in enumerate([1, 700_000, 0, 300_000])]
+        for value in values:
+            await self.client.put(b"parts", value, None)
+        last = await self.client.revision()
+        reached = await self.client.changes(first, last, partial(execute, parts.append))
+        rows = [split_row(each.row) for part in parts for each in part.changes]
+        self.assertEqual(reached, last)
+        self.assertTrue([value for key, value, _ in rows if key == b"parts"] == values)
 
 
 class TLSContract(PlainContract):
@@ -267,23 +282,34 @@ class Behaviour(ClientTestCase):
     @long
     @driven
     async def test_many_changes(self) -> None:
-        """Ten watches give each revision once, up to the last or to so many bytes."""
+        """Ten watches give each revision once, up to the last."""
         self.etcds.found(1)
         client = self.connect(self.etcds.nodes[0])
         await self.serving(client)
         for _ in range(101):
             puts = (client.put(b"key", bytes(1000), None) for _ in range(100))
             await gatherResults(map(Deferred.fromCoroutine, puts))
-        for last, most_bytes, end in (
-            (1001, 10**8, 1001),
-            (1002, 10**8, 1002),
-            (3500, 10**8, 3500),
-            (3500, 1_500_000, 2001),
-            (10_100, 10**8, 10_001),
-        ):
-            found = await client.changes(2, last, most_bytes)
-            revisions = [each.revision for each in found.changes]
+        for last, end in (1001, 1001), (1002, 1002), (3500, 3500), (10_100, 10_001):
+            parts = []
+            reached = await client.changes(2, last, partial(execute, parts.append))
+            revisions = [each.revision for part in parts for each in part.changes]
+            self.assertEqual(reached, end)
             self.assertEqual(revisions, list(range(2, end + 1)))
+
+    @driven
+    async def test_changes_break_off(self) -> None:
+        """Etcd's death within an answer is an error. The next call connects again."""
+        self.etcds.found(1)
+        (node,) = self.etcds.nodes
+        client = self.connect(node)
+        await self.serving(client)
+        for _ in range(5):
+            await client.put(b"key", bytes(1_000_000), None)
+        with self.assertRaises(EtcdUnavailable):
+            await client.changes(2, 6, lambda _part: execute(node.kill))
+        node.start()
+        await self.serving(client)
+        self.assertEqual(await client.changes(2, 6, partial(execute, bool)), 6)
 
     @driven
     async def test_snapshot_breaks_off(self) -> None:

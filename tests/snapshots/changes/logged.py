@@ -30,12 +30,14 @@ class History:
     The changes of the simulated etcd: one row for each revision.
 
     :ivar row: of each revision. Another one stands for another history.
+    :ivar rows: those of some revisions, in its place.
     """
 
     def __init__(self, saving):
         """Of this cluster."""
         (cluster,) = saving.world.clusters.values()
         (self._node,) = cluster.nodes.values()
+        self.rows, self.watches = {}, 0
         self.row = b"\n\x01k\x20\x01*\x01v"
 
     @property
@@ -47,13 +49,16 @@ class History:
         """See `IChangeSource`."""
         return self.store.revision
 
-    async def changes(self, first, last, most_bytes):
+    async def changes(self, first, last, take):
         """See `IChangeSource`; 50 revisions at most."""
-        assert most_bytes
+        self.watches += 1
         if first < self.store.compacted:
             raise EtcdRefused("OUT_OF_RANGE", "required revision has been compacted")
         revisions = range(first, min(last, first + 50) + 1)
-        return Changes([Change(e, False, self.row) for e in revisions], frozenset())
+        for each in revisions:
+            for row in self.rows.get(each, [self.row]):
+                await take(Changes([Change(each, False, row)], frozenset()))
+        return revisions[-1]
 
     async def has_history(self, revision):
         """See `IChangeSource`."""

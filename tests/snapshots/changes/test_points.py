@@ -136,8 +136,8 @@ class MomentTests(PointCase):
         """The log has the TTL of each time."""
         history, ttl, plain = self.log.history, [], self.log.history.changes
 
-        async def changes(*arguments):
-            return Changes((await plain(*arguments)).changes, frozenset({7}))
+        async def changes(first, last, take):
+            return await plain(first, last, lambda e: take(Changes(e.changes, {7})))
 
         async def granted_ttl(_lease):
             return ttl[-1]
@@ -148,7 +148,8 @@ class MomentTests(PointCase):
             ttl.append(each)
             self.log.write(1)
             result(reader.read(self.log.names()[-1], logged.append))
-        self.assertEqual([reader.open(e).leases for e in logged], [{7: 100}, {7: 900}])
+        leases = [part.leases for each in logged for part in reader.open(each)]
+        self.assertEqual(leases, [{7: 100}, {7: 900}])
 
 
 class GenerationTests(PointCase):

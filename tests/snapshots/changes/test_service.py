@@ -408,7 +408,11 @@ class SimulationTests(SynchronousTestCase):
         name = "snapshots.changes.service"
         for expected, old, new in [
             ("a hole behind the newest snapshot", "if start.hash is None", "if False"),
-            ("the lag is too low", "if not waiting and self._gap is None", "if True"),
+            (
+                "the lag is too low",
+                "if not self._waiting and self._gap is None",
+                "if True",
+            ),
         ]:
             code = load_changed(expected, [name], [(name, old, new)], [name])[name]
             found = (violation(seed, self.mktemp(), code=code) for seed in range(20))

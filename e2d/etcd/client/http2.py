@@ -1,0 +1,230 @@
+"""
+gRPC streams whose messages are read piece by piece, however large they are.
+
+The gRPC library holds a whole message in memory, several times. So this speaks the
+protocol itself: https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+
+Importing this module loads an HTTP client, so it is done late, and in a thread.
+"""
+
+from __future__ import annotations
+
+import struct
+from contextlib import suppress
+from typing import Any
+from urllib.parse import unquote
+
+import grpc
+from attrs import define, field
+from h2 import events
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import connectProtocol
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.python.failure import Failure
+
+from e2d.connections import REQUEST_ERRORS, error_text, is_cancellation
+from e2d.etcd.client.connection import ClientTLS
+from e2d.etcd.client.errors import error_of
+from e2d.etcd.client.scrape import endpoint_of, tls_options
+from e2d.interfaces import EtcdError, EtcdUnavailable, IDaemonReactor
+from e2d.model import Address
+from e2d.rpc.methods import Metadata, Method
+
+WINDOW_BYTES = 512 * 1024
+"""So much of each stream may be received before it is read."""
+
+_CONNECTION_WINDOW_BYTES = 1 << 30
+"""No limit: a stream that is not read must not hold up the others."""
+
+_PREFIX = struct.Struct(">?I")
+"""Of each message: whether it is compressed, and its length."""
+
+_CODES = {b"%d" % each.value[0]: each.name for each in grpc.StatusCode}
+
+
+class _State(H2Connection):
+    MAX_CLOSED_STREAMS = 1000  # h2 would remember 65,536
+
+
+class Http2Channel(Protocol):
+    """
+    One connection to a member. To make it reads the credentials, and blocks.
+
+    :param stall: for how many seconds a reader waits. Then the connection ends.
+    :ivar error: why it has ended; None until then.
+    """
+
+    transport: Any
+
+    def __init__(
+        self,
+        reactor: IDaemonReactor,
+        address: Address,
+        tls: ClientTLS | None,
+        stall: float,
+    ) -> None:
+        self.address, self._reactor, self._stall = address, reactor, stall
+        self._options = None if tls is None else tls_options(address.host, tls, [b"h2"])
+        self._state = _State()
+        self._streams: dict[int, Http2Stream] = {}
+        self.error: EtcdError | None = None
+
+    async def connect(self) -> None:
+        """:raises EtcdUnavailable: the member does not listen."""
+        endpoint = endpoint_of(self._reactor, self.address, self._options)
+        try:
+            await connectProtocol(endpoint, self)
+        except REQUEST_ERRORS as error:
+            if is_cancellation(error):
+                raise CancelledError from error
+            raise EtcdUnavailable(str(self.address), error_text(error)) from None
+        self.transport.setTcpNoDelay(True)
+        self._state.initiate_connection()
+        self._flush()
+
+    def open(self, method: Method, metadata: Metadata) -> Http2Stream:
+        """:raises EtcdUnavailable: the connection takes no further stream."""
+        headers = [
+            (":method", "POST"),
+            (":scheme", "http" if self._options is None else "https"),
+            (":authority", str(self.address)),
+            (":path", method.path),
+            ("content-type", "application/grpc"),
+            ("te", "trailers"),
+        ]
+        try:
+            number = self._state.get_next_available_stream_id()
+            self._state.send_headers(number, [*headers, *metadata])
+        except ProtocolError as error:
+            self.abort(f"HTTP/2: {error}")
+            raise EtcdUnavailable(str(self.address), f"HTTP/2: {error}") from None
+        self.allow(number, WINDOW_BYTES)
+        stream = self._streams[number] = Http2Stream(self, number)
+        return stream
+
+    def abort(self, reason: str) -> None:
+        """End the connection and its streams. Idempotent."""
+        if self.error is None:
+            self.error = EtcdUnavailable(str(self.address), reason)
+            self.transport.abortConnection()
+            self._wake_readers()
+
+    # -- called by streams, which etcd may have ended ---------------------------
+
+    def send(self, number: int, data: bytes) -> None:
+        """Send a few bytes on a stream."""
+        with suppress(ProtocolError):
+            self._state.send_data(number, data)
+        self._flush()
+
+    def allow(self, number: int, size_bytes: int) -> None:
+        """Let etcd send so many more bytes on a stream."""
+        with suppress(ProtocolError, KeyError):
+            self._state.increment_flow_control_window(size_bytes, number)
+        self._flush()
+
+    def reset(self, number: int) -> None:
+        """End a stream."""
+        if self._streams.pop(number, None) is not None:
+            with suppress(ProtocolError):
+                self._state.reset_stream(number, ErrorCodes.CANCEL)
+            self._flush()
+
+    async def wait(self, waiter: Deferred[None]) -> None:
+        """Wait for data, or for the end of the connection."""
+        reason = f"the stream was silent for {self._stall:g} s"
+        timeout = self._reactor.callLater(self._stall, self.abort, reason)
+        try:
+            await waiter
+        finally:
+            if timeout.active():
+                timeout.cancel()
+
+    # -- called by Twisted ------------------------------------------------------
+
+    def dataReceived(self, data: bytes) -> None:
+        """Pass the data and the status of each stream on."""
+        try:
+            for event in self._state.receive_data(data):
+                if isinstance(event, events.ConnectionTerminated):
+                    self.abort("etcd has closed the connection")
+                elif stream := self._streams.get(getattr(event, "stream_id", 0)):
+                    stream.take(event)
+            used = _CONNECTION_WINDOW_BYTES - self._state.inbound_flow_control_window
+            if used > WINDOW_BYTES:
+                self._state.increment_flow_control_window(used)
+        except ProtocolError as error:
+            self.abort(f"HTTP/2: {error}")
+        self._flush()
+        self._wake_readers()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """End all streams."""
+        assert reason.value is not None
+        self.abort(error_text(reason.value))
+
+    def _flush(self) -> None:
+        if self.error is None:
+            self.transport.write(self._state.data_to_send())
+
+    def _wake_readers(self) -> None:
+        for stream in tuple(self._streams.values()):
+            stream.wake()
+
+
+@define(eq=False)
+class Http2Stream:
+    """One call. A read raises `EtcdError` if the call has ended."""
+
+    _channel: Http2Channel
+    _number: int
+    _received: bytearray = field(factory=bytearray, init=False)
+    _error: EtcdError | None = field(default=None, init=False)
+    _waiter: Deferred[None] | None = field(default=None, init=False)
+
+    def send(self, message: bytes) -> None:
+        """Send a small message."""
+        self._channel.send(self._number, _PREFIX.pack(False, len(message)) + message)
+
+    async def next_message(self) -> int:
+        """Wait until a message begins, and return its size in bytes."""
+        return int(_PREFIX.unpack(await self.read(_PREFIX.size))[1])
+
+    async def read(self, size_bytes: int) -> bytes:
+        """Wait for so many bytes of the message: 1 to `WINDOW_BYTES`."""
+        while len(self._received) < size_bytes:
+            if error := self._error or self._channel.error:
+                raise error
+            self._waiter = Deferred()
+            await self._channel.wait(self._waiter)
+        piece = bytes(self._received[:size_bytes])
+        del self._received[:size_bytes]
+        self._channel.allow(self._number, size_bytes)
+        return piece
+
+    def close(self) -> None:
+        """End the call. Idempotent."""
+        self._channel.reset(self._number)
+
+    def take(self, event: events.Event) -> None:
+        """Note what the channel has received."""
+        endpoint = str(self._channel.address)
+        match event:
+            case events.DataReceived():
+                self._received += event.data
+            case events.ResponseReceived() | events.TrailersReceived():
+                headers = dict(event.headers)
+                if code := _CODES.get(headers.get(b"grpc-status", b"")):
+                    details = unquote(headers.get(b"grpc-message", b""))
+                    self._error = error_of(endpoint, code, details)
+            case events.StreamEnded() | events.StreamReset() if self._error is None:
+                self._error = EtcdUnavailable(endpoint, "etcd has ended the stream")
+
+    def wake(self) -> None:
+        """Let a reader that waits look again."""
+        if self._waiter is not None and not self._waiter.called:
+            self._waiter.callback(None)

@@ -1,0 +1,172 @@
+"""Bursts, huge revisions, and a disk without room."""
+
+from datetime import timedelta
+from pathlib import Path
+from random import Random
+from types import SimpleNamespace
+
+from twisted.internet.defer import succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d import files
+from e2d.archive.refusals import LogBroken
+from e2d.archive.segments import Mark, Position
+from e2d.snapshots.changes import service
+from e2d.snapshots.changes.backlog import BacklogMemory
+from tests.archive.test_replay import NOW
+from tests.snapshots.changes.logged import result
+from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
+
+MB = 1_000_000
+
+
+class LargeCase(LogCase):
+    """The log has begun."""
+
+    def setUp(self) -> None:
+        """With encryption."""
+        self.begin(keys=sealing(b"a"))
+        self.log.write(2)
+        self.spool = Path(self.log.nodes[0]._spool.directory)
+        self.snapshots, self.log.history.watches = self.saving.etcd.sent, 0
+
+    def burst(self, *megabytes):
+        """Write revisions of these sizes."""
+        for size in megabytes:
+            self.saving.put()
+            chance, row = Random(self.revision), self.log.history.row
+            rows = [row + chance.randbytes(MB) for _ in range(size)]
+            self.log.history.rows[self.revision] = rows
+
+    def assert_no_gap(self):
+        """All is stored, without another snapshot."""
+        self.assertEqual(self.log.restorable(), self.revision)
+        self.assertEqual(self.saving.etcd.sent, self.snapshots)
+
+
+class LargeTests(LargeCase):
+    """The disk has room."""
+
+    def test_one_watch(self) -> None:
+        """Etcd reads a burst once, and no revision is divided."""
+        before = len(self.log.names())
+        self.burst(3, 3, 12, 1)
+        self.saving.pass_seconds(2)
+        sizes = [len(self.store.content[str(e)]) // MB for e in self.log.names()]
+        self.assertEqual((sizes[before:], self.log.history.watches), ([6, 12, 1], 1))
+        self.assert_no_gap()
+
+    def test_damage(self) -> None:
+        """It is found anywhere in a streamed segment, also behind the target."""
+        for keys in sealing(b"a"), type(self.log.keys)():
+            self.begin(keys=keys)
+            self.burst(1, 9)
+            self.saving.pass_seconds(2)
+            name = str(self.log.names()[-1])
+            whole = self.store.content[name]
+            flipped = (
+                whole[:at] + bytes([whole[at] ^ 1]) + whole[at + 1 :]
+                for at in (5000, 5 * MB, len(whole) - 1)
+            )
+            for self.store.content[name] in (*flipped, whole[:-1], whole[: 5 * MB]):
+                self.assertRaises(LogBroken, self.log.restorable, self.revision - 1)
+
+    def test_restart(self) -> None:
+        """A huge segment in the spool is stored by the next e2d."""
+        self.store.refusal = AWAY
+        self.burst(9)
+        self.saving.pass_seconds(2)
+        self.log.kill(0)
+        self.store.refusal = None
+        self.log.start(0)
+        self.saving.pass_seconds(5)
+        self.assertEqual(self.log.history.watches, 1)
+        self.assert_no_gap()
+
+    def test_long_interval(self) -> None:
+        """Many revisions are recorded before it has ended, and few are not."""
+        self.patch(service, "EARLY_REVISIONS", 10)
+        self.log.nodes[0]._interval = 600.0
+        self.saving.pass_seconds(2)
+        self.log.write(9)
+        self.assertEqual(self.log.history.watches, 0)
+        self.log.write(1)
+        self.assert_no_gap()
+
+
+class NoRoomTests(LargeCase):
+    """All that is free on the disk is left to etcd."""
+
+    def fill_disk(self):
+        """From now on."""
+        self.patch(files, "ETCD_RESERVE_BYTES", 1 << 60)
+
+    def test_goes_on(self) -> None:
+        """A burst passes through memory, at the pace of the store."""
+        self.fill_disk()
+        self.burst(*[1] * 20)
+        self.saving.pass_seconds(8)
+        self.assertEqual(self.log.history.watches, 1)
+        self.assert_no_gap()
+
+    def test_pauses(self) -> None:
+        """Without the store it says so, leaves etcd alone, and catches up later."""
+        self.fill_disk()
+        self.store.refusal = AWAY
+        self.burst(*[1] * 10)
+        self.log.write(40)
+        self.assertEqual(
+            (list(self.spool.iterdir()), self.log.history.watches), ([], 1)
+        )
+        self.assertIn(f"{self.spool} has no room", self.log.nodes[0].report().problem)
+        self.store.refusal = None
+        self.log.write(8)
+        self.assert_no_gap()
+
+    def test_gives_way(self) -> None:
+        """What it deletes is read from etcd again."""
+        self.store.refusal = AWAY
+        self.log.write(5)
+        self.fill_disk()
+        self.log.write(1)
+        self.assertEqual(list(self.spool.iterdir()), [])
+        self.store.refusal = None
+        self.log.write(5)
+        self.assert_no_gap()
+
+    def test_huge_revision(self) -> None:
+        """A snapshot takes its place, and etcd is not asked for it again and again."""
+        self.fill_disk()
+        self.burst(9)
+        self.saving.pass_seconds(60)
+        self.assertLess(self.log.history.watches, 5)
+        self.assertEqual(self.log.restorable(), self.revision)
+        self.assertEqual(self.saving.etcd.sent, self.snapshots + 1)
+
+
+class BacklogMemoryTests(SynchronousTestCase):
+    """`BacklogMemory`, on a machine with a gigabyte free."""
+
+    def setUp(self) -> None:
+        """Of a new writer."""
+        self.status = SimpleNamespace()
+        client = SimpleNamespace(status=lambda: succeed(self.status))
+        self.memory = BacklogMemory(client, lambda: succeed(1000 * MB))
+
+    def fits(self, after, last, megabytes, seconds=1):
+        """For a database that has this size now."""
+        self.status.db_size_in_use_bytes = megabytes * MB
+        start = Position(revision=after, hash=None, mark=Mark(NOW, NOW, after))
+        later = NOW + timedelta(seconds=seconds)
+        return result(self.memory.fits(start, Mark(later, later, last)))
+
+    def test_growth(self) -> None:
+        """Only what the database has grown by counts, however long the pause was."""
+        self.assertTrue(self.fits(1, 5000, 4000))
+        self.assertTrue(self.fits(5000, 9000, 4100, seconds=600))
+        self.assertFalse(self.fits(9000, 12_000, 4600))
+
+    def test_unknown_growth(self) -> None:
+        """After a long time, each revision may be as large as etcd allows."""
+        self.assertTrue(self.fits(1, 100, 4000, seconds=600))
+        self.assertFalse(self.fits(1, 5000, 4000, seconds=600))
