@@ -121,9 +121,7 @@ class Comparer:
                 " set: give --revision, which e2d keys history shows"
             )
         point = await self._backups.ask(lambda found: found.at(moment, generation))
-        # Until a heartbeat has followed etcd's start, its disk may have been set back.
-        beat = await self._backups.ask(lambda h: h.of(point.base.folder).heartbeat)
-        is_checked = beat is None or beat.is_of_term(self._cluster.raft_term)
+        is_checked = await self._backups.match_cluster()
         is_own = is_checked and point.base.folder == self._cluster.folder
         is_present = is_own and point.revision == self._cluster.revision
         may_be_early = point.may_be_early(moment) and not is_present

@@ -143,7 +143,7 @@ class Backups:
         if cluster is None or (folder := cluster.folder) is None:
             return False
         beat = await self.ask(lambda found: found.of(folder).heartbeat)
-        return beat is None or beat.raft_term in (0, cluster.raft_term)
+        return beat is None or beat.is_of_term(cluster.raft_term)
 
     async def read(
         self,
