@@ -5,21 +5,31 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from math import inf
 
 from attrs import define, field, frozen
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ProcessExitedAlready, ProcessTerminated
-from twisted.internet.interfaces import IReactorProcess
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
+
+from e2d.interfaces import IDaemonReactor
 
 MAX_OUTPUT_BYTES = 1024 * 1024
 """For discovery, a kilobyte for each of the most machines that are read."""
 
 _ERROR_BYTES = 400
+
+_FLUSH_SECONDS = 1.0
+"""After a program's exit, for a filter such as tee(1) to pass on its last output."""
+
+_BACKGROUND_SECONDS = 30.0
+"""For how long the children of a hook can still print without getting SIGPIPE."""
 
 
 @frozen
@@ -37,13 +47,61 @@ class Outcome:
 
 
 @define(eq=False)
-class _Run(ProcessProtocol):
+class ClosesPipes(ProcessProtocol):
+    """Gets ``processEnded`` also if a child of the process keeps its pipes open."""
+
+    _clock: IReactorTime
+    _closing: IDelayedCall | None = field(default=None, init=False)
+
+    def processExited(self, reason: Failure) -> None:
+        """Close the pipes soon."""
+        self._closing = self._clock.callLater(_FLUSH_SECONDS, self._flushed, reason)
+
+    def processEnded(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's
+        """The pipes are closed."""
+        if self._closing is not None and self._closing.active():
+            self._closing.cancel()
+
+    def _flushed(self, reason: Failure) -> None:  # noqa: ARG002 - for subclasses
+        self._close()
+
+    def _close(self) -> None:
+        for number, pipe in self.transport.pipes.items():  # type: ignore[union-attr]
+            with suppress(OSError):  # a busy reactor may not have emptied it yet
+                self.childDataReceived(number, os.read(pipe.fd, MAX_OUTPUT_BYTES))
+            pipe.loseConnection()
+
+
+class BlockingProcess(subprocess.Popen[bytes]):
+    """Does not wait for a child of the process that keeps its pipes open."""
+
+    def communicate(
+        self, _input: object = None, timeout: float | None = None
+    ) -> tuple[bytes, bytes]:
+        """Read what it prints until it has exited, or kill it after the timeout."""
+        left = timeout or inf
+        with self:
+            while left > 0:
+                exited = self.poll() is not None
+                try:
+                    return super().communicate(timeout=min(left, _FLUSH_SECONDS))
+                except subprocess.TimeoutExpired as so_far:
+                    if exited:
+                        return so_far.stdout or b"", so_far.stderr or b""
+                left -= _FLUSH_SECONDS
+            self.kill()
+        raise subprocess.TimeoutExpired(self.args, timeout or inf)
+
+
+@define(eq=False)
+class ProgramRun(ClosesPipes):
     """:ivar ended: fires with how the program has ended; empty if it succeeded."""
 
     _input: bytes
     _keep_output: bool
     ended: Deferred[str] = field(factory=Deferred)
     output: bytearray = field(factory=bytearray)
+    first_errors: bytes = b""
     errors: bytes = b""
     _received: int = 0
     _group: int | None = None
@@ -56,18 +114,28 @@ class _Run(ProcessProtocol):
         self.transport.closeStdin()
 
     def childDataReceived(self, childFD: int, data: bytes) -> None:
-        """Keep the output, and the end of the errors."""
+        """Keep the output, and both ends of the errors."""
         if self._keep_output:
             self._received += len(data)
         if self._received > MAX_OUTPUT_BYTES:
             self.kill()
         elif childFD != 1:
+            self.first_errors = (self.first_errors + data)[:_ERROR_BYTES]
             self.errors = (self.errors + data)[-_ERROR_BYTES:]
         elif self._keep_output:
             self.output += data
 
+    def _flushed(self, reason: Failure) -> None:
+        if self._keep_output:
+            self._close()
+        else:
+            self.processEnded(reason)
+            self.ended = Deferred()  # for the second call, which nobody waits for
+            self._closing = self._clock.callLater(_BACKGROUND_SECONDS, self._close)
+
     def processEnded(self, reason: Failure) -> None:
         """Say how."""
+        super().processEnded(reason)
         self._group, error = None, reason.value
         if self._received > MAX_OUTPUT_BYTES:
             self.ended.callback(f"more than {MAX_OUTPUT_BYTES >> 20} MiB of output")
@@ -107,7 +175,7 @@ def find_program(
 
 
 async def run_program(
-    reactor: IReactorProcess,
+    reactor: IDaemonReactor,
     command: Sequence[str],
     environment: Mapping[str, str],
     standard_input: bytes = b"",
@@ -115,11 +183,11 @@ async def run_program(
     keep_output: bool = True,
 ) -> Outcome:
     """
-    Run it to its end. To cancel this kills it, and all that it has started.
+    Run it until it exits. To cancel this kills it, and all that it has started.
 
     :param keep_output: if not, the output is dropped, and may have any length.
     """
-    run = _Run(standard_input, keep_output)
+    run = ProgramRun(reactor, standard_input, keep_output)
     variables = {k: v for k, v in environment.items() if k != "NOTIFY_SOCKET"}
     try:
         reactor.spawnProcess(run, command[0], command, env=variables)

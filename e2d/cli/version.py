@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import platform
 import shutil
-import subprocess
 from importlib.metadata import PackageNotFoundError
 from importlib.metadata import version as version_of
+from subprocess import DEVNULL, PIPE, TimeoutExpired
 
 import click
 
 from e2d import __version__
 from e2d.cli.terminal import print_json
+from e2d.programs import BlockingProcess
 from e2d.status.text import printable
 
 ETCD_TIMEOUT_SECONDS = 5.0
@@ -55,16 +56,12 @@ def _installed(distribution: str) -> str | None:
 
 def _etcd_version(binary: str) -> str | None:
     try:
-        ended = subprocess.run(  # noqa: S603 - the etcd on PATH, as the daemon runs it
-            [binary, "--version"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            timeout=ETCD_TIMEOUT_SECONDS,
-            check=False,
-        )
-    except (OSError, subprocess.TimeoutExpired):
+        output, _ = BlockingProcess(
+            [binary, "--version"], stdin=DEVNULL, stdout=PIPE, stderr=DEVNULL
+        ).communicate(timeout=ETCD_TIMEOUT_SECONDS)
+    except (OSError, TimeoutExpired):
         return None
-    for line in ended.stdout[:4096].decode("utf-8", "replace").splitlines():
+    for line in output[:4096].decode("utf-8", "replace").splitlines():
         name, _, value = line.partition(": ")
         if name == "etcd Version":
             return printable(value.strip())

@@ -19,6 +19,7 @@ from botocore.loaders import Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider
 
 from e2d.config.sections.snapshot import Snapshots
+from e2d.programs import BlockingProcess
 
 Session: TypeAlias = Any
 
@@ -41,6 +42,8 @@ def open_session(
     core = botocore.session.Session()
     session = boto3.session.Session(botocore_session=core, **_spaces_keys(url))
     core.register_component("data_loader", models)
+    chain = core.get_component("credential_provider")
+    chain.get_provider("custom-process")._popen = BlockingProcess  # noqa: SLF001 - it has no setter
     credentials = session.get_credentials()
     if credentials is None:
         raise NoCredentialsError

@@ -7,7 +7,6 @@ joins, so a source that hangs neither fills the pool nor delays the end of e2d.
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from threading import Thread
@@ -27,6 +26,7 @@ from twisted.internet.defer import TimeoutError as TimedOut
 from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+from e2d.programs import BlockingProcess
 
 WAIT_SECONDS = 15.0
 """Half of what a lookup may take. What comes later serves the next lookup."""
@@ -113,14 +113,10 @@ class CredentialChain:
             each.callback(found)
 
 
-class _LimitedProcess(subprocess.Popen[bytes]):
+class _LimitedProcess(BlockingProcess):
     def communicate(self, *_args: object, **_kwargs: object) -> tuple[bytes, bytes]:
         """Read all that it prints, or kill it."""
-        with self:
-            try:
-                return super().communicate(timeout=PROCESS_SECONDS)
-            finally:
-                self.kill()
+        return super().communicate(timeout=PROCESS_SECONDS)
 
 
 def _search(region: str) -> Any:  # noqa: ANN401 - botocore has no types

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import shutil
 from collections.abc import Mapping, Sequence
@@ -10,19 +9,15 @@ from collections.abc import Mapping, Sequence
 from attrs import define, evolve, field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.error import ProcessExitedAlready
 from twisted.internet.interfaces import IDelayedCall
-from twisted.internet.protocol import ProcessProtocol
-from twisted.python.failure import Failure
 
 from e2d.etcd.process.command_line import inherited_environment
 from e2d.etcd.process.versions import NotEtcd, parse_version
 from e2d.interfaces import IDaemonReactor
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
+from e2d.programs import ProgramRun
 
 _TIMEOUT_SECONDS = 10.0
-_OUTPUT_LIMIT_BYTES = 64 * 1024
-_ERROR_LIMIT_BYTES = 300
 
 
 class BinaryUnusable(Exception):
@@ -43,43 +38,6 @@ class Binary:
 
     path: str
     version: EtcdVersion
-
-
-@define(eq=False)
-class _OutputCollector(ProcessProtocol):
-    """
-    Collects the output of a short-lived process, up to a limit.
-
-    :param ended: fires with the output when the process has ended.
-    """
-
-    ended: Deferred[bytes] = field(factory=Deferred)
-    errors: bytes = b""
-    _received: bytearray = field(factory=bytearray)
-
-    def outReceived(self, data: bytes) -> None:
-        """Keep the output; kill a process that prints more than any etcd does."""
-        if len(self._received) < _OUTPUT_LIMIT_BYTES:
-            self._received += data
-        else:
-            self.kill()
-
-    def errReceived(self, data: bytes) -> None:
-        """Keep the beginning of the errors."""
-        self.errors = (self.errors + data)[:_ERROR_LIMIT_BYTES]
-
-    def kill(self) -> None:
-        """Kill the process."""
-        with contextlib.suppress(ProcessExitedAlready, OSError):
-            assert self.transport is not None
-            self.transport.signalProcess("KILL")
-        # Processes that it started may still have the pipe open.
-        if self.transport is not None:
-            self.transport.loseConnection()
-
-    def processEnded(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's
-        """Return the output."""
-        self.ended.callback(bytes(self._received))
 
 
 @define(eq=False)
@@ -133,7 +91,7 @@ class BinaryFinder:
         await self._ask_version(binary.path, flags)
 
     async def _ask_version(self, path: str, flags: Sequence[str] = ()) -> EtcdVersion:
-        protocol = _OutputCollector()
+        protocol = ProgramRun(self._reactor, b"", keep_output=True)
         environment = inherited_environment(self._environment)
         timer: IDelayedCall | None = None
         try:
@@ -145,7 +103,7 @@ class BinaryFinder:
                 childFDs={0: "w", 1: "r", 2: "r"},
             )
             timer = self._reactor.callLater(_TIMEOUT_SECONDS, protocol.kill)
-            output = await protocol.ended
+            await protocol.ended
         except OSError as error:
             raise BinaryUnusable(self._unusable_problem(path, str(error))) from error
         except CancelledError:
@@ -157,12 +115,12 @@ class BinaryFinder:
             if timer is not None and timer.active():
                 timer.cancel()
         try:
-            return parse_version(output)
+            return parse_version(bytes(protocol.output))
         except NotEtcd as error:
             reason = f"'{path} --version' does not print an etcd version"
             problem = self._unusable_problem(path, reason)
-            if flags and protocol.errors:
-                reason = protocol.errors.decode(errors="replace").partition("\n")[0]
+            if flags and (errors := protocol.first_errors):
+                reason = errors.decode(errors="replace").partition("\n")[0]
                 message = f"{path} refuses its flags: {reason}"
                 remedy = "correct etcd.extraArgs"
                 problem = evolve(problem, message=message, remedy=remedy)

@@ -18,11 +18,11 @@ from attrs import define, field, frozen
 from twisted.internet import defer
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import ProcessDone, ProcessExitedAlready, ProcessTerminated
-from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, parse_line
 from e2d.interfaces import IDaemonReactor, JobFailed
+from e2d.programs import ClosesPipes
 
 LOW_PRIORITY_ENVIRONMENT = {"GOMAXPROCS": "1", "GOMEMLIMIT": "256MiB"}
 """One core, and a soft limit above which Go collects garbage eagerly."""
@@ -36,7 +36,7 @@ _KILLED = 128 + signal.SIGKILL
 
 
 @define(eq=False)
-class Program(ProcessProtocol):
+class Program(ClosesPipes):
     """
     One process.
 
@@ -66,6 +66,7 @@ class Program(ProcessProtocol):
 
     def processEnded(self, reason: Failure) -> None:
         """Wake those who wait."""
+        super().processEnded(reason)
         end = reason.value
         assert isinstance(end, ProcessDone | ProcessTerminated)
         self.errReceived(b"\n")
@@ -124,7 +125,7 @@ class ProgramRunner:
         :param directory: its working directory.
         :raises JobFailed: no process could be made.
         """
-        program, low = Program(), self._low_priority
+        program, low = Program(self._reactor), self._low_priority
         script = (_SCRIPT, str(os.getpid()), directory, "low" if low else "normal")
         try:
             self._reactor.spawnProcess(
