@@ -24,6 +24,7 @@ from e2d.cluster.membership.changes import (
     change_membership,
     needs_closer_look,
     new_peer_url,
+    removal_when_full,
 )
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
@@ -60,7 +61,6 @@ _FOR_PEOPLE = frozenset(
         Code.VANISHED,
         Code.NOT_ANSWERING,
         Code.CORRUPT,
-        Code.NO_SPACE,
         Code.DENIED,
         Code.ROLLED_BACK,
     }
@@ -83,10 +83,7 @@ def look_again_after(step: Step | None, situation: Situation) -> float:
     since = situation.observation.now - child.since
     is_new = _is_learner(situation.observation) and since < PROMOTED_SECONDS
     for_people = isinstance(step, Wait | Halt) and step.code in _FOR_PEOPLE
-    restarts = restart_under_way(situation.observation)
-    if restarts and isinstance(step, Wait) and step.code is Code.NO_SPACE:
-        for_people = False
-    busy = needs_closer_look(situation) or restarts
+    busy = needs_closer_look(situation) or restart_under_way(situation.observation)
     if is_new or (busy and not for_people):
         return min(interval, CLOSE_LOOK_SECONDS)
     return interval
@@ -217,7 +214,7 @@ def alarm_raised(situation: Situation) -> Step | None:
         )
     full = _raised(situation.observation, Alarm.NO_SPACE)
     if full:
-        return _restart_when_full(situation) or Wait(
+        return _step_when_full(situation) or Wait(
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
@@ -229,11 +226,12 @@ def alarm_raised(situation: Situation) -> Step | None:
     return None
 
 
-def _restart_when_full(situation: Situation) -> Step | None:
-    """A rolling restart goes on, since that is how the quota is raised."""
+def _step_when_full(situation: Situation) -> Step | None:
+    """A lost member blocks the repair, and a rolling restart raises the quota."""
     if situation.observation.denied is not None:
         return None
-    step = _first(situation, clear_leaving(situation), rolling_restart(situation))
+    rules = (clear_leaving, removal_when_full, rolling_restart)
+    step = _first(situation, *(rule(situation) for rule in rules))
     return None if isinstance(step, Wait | Halt) else step
 
 

@@ -229,9 +229,15 @@ class Membership:
             self.cluster_id, view.member_id, added_for(view.member, self.observation)
         )
 
+    def stopped_cleanly(self, member_id: MemberID) -> bool:
+        """Whether its e2d was stopped. The ring tells if etcd could not note that."""
+        unnoted = self.observation.only_full or self.keys.restart.holder == member_id
+        left = unnoted and member_id in self.observation.left_ring
+        return left or member_id in self.keys.leaving
+
     def eviction_delay(self, member_id: MemberID) -> float:
         """For how many seconds a member must be gone before it counts as dead."""
-        leaving = member_id in self.keys.leaving
+        leaving = self.stopped_cleanly(member_id)
         return self.policy.keep_seat if leaving else self.policy.evict_after
 
     def report(self, view: MemberView) -> MemberReport:

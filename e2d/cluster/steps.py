@@ -86,6 +86,7 @@ class RemoveMember:
         none.
     :param vacated: its peer URLs if no live node has them that could be added at once;
         else none.
+    :param without_lock: etcd is full; see "One change at a time" in docs/safety.rst.
     """
 
     member_id: MemberID
@@ -96,6 +97,7 @@ class RemoveMember:
     departed: NodeID | None = None
     joining: JoiningRecord | None = None
     vacated: tuple[str, ...] = ()
+    without_lock: bool = False
 
 
 @frozen(kw_only=True)

@@ -64,11 +64,13 @@ class Handover:
         if member is None or not member.voter:
             return
         leads = membership.leader == membership.local_id
-        await self.hand_over(member.member_id, successor(membership) if leads else None)
+        await self.hand_over(successor(membership) if leads else None, member.member_id)
 
-    async def hand_over(self, local_id: MemberID, target: EtcdMember | None) -> None:
-        """The same for a voter whose successor is chosen; None: it needs none."""
-        leaving = Deferred.fromCoroutine(self._hand_over(local_id, target))
+    async def hand_over(
+        self, target: EtcdMember | None, kept: MemberID | None = None
+    ) -> None:
+        """Let ``target`` lead and note the clean stop of ``kept``, each if given."""
+        leaving = Deferred.fromCoroutine(self._announce(target, kept))
         leaving.addTimeout(_SECONDS, self._clock)  # type: ignore[unused-awaitable]
         try:
             await leaving
@@ -84,9 +86,10 @@ class Handover:
             reason=reason,
         )
 
-    async def _hand_over(self, local_id: MemberID, target: EtcdMember | None) -> None:
-        with suppress(EtcdRefused):  # under NOSPACE, which must not keep it the leader
-            await self._client.put(leaving_key(local_id), b"{}", None)
+    async def _announce(self, target: EtcdMember | None, kept: MemberID | None) -> None:
+        if kept is not None:
+            with suppress(EtcdRefused):  # NOSPACE must not keep it the leader
+                await self._client.put(leaving_key(kept), b"{}", None)
         if target is not None:
             await self._client.move_leader(target.member_id)
             self._log.info(

@@ -37,6 +37,7 @@ from twisted.logger import Logger
 
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import (
+    CHANGE,
     JOINING,
     LINEAGE,
     PUT_BACK,
@@ -53,6 +54,7 @@ from e2d.cluster.etcd_keys import (
     read_size,
     removal_request_key,
 )
+from e2d.cluster.membership.changes import LEASE_SECONDS
 from e2d.cluster.steps import (
     AddMember,
     ForgetMembers,
@@ -76,6 +78,7 @@ from e2d.interfaces import (
     Put,
 )
 from e2d.model import (
+    Alarm,
     EtcdMember,
     EtcdRole,
     MemberID,
@@ -87,12 +90,6 @@ from e2d.model import (
 class StepRefused(Exception):
     """A step was not carried out: what it expects no longer holds. Decide again."""
 
-
-LEASE_SECONDS = 30
-"""
-A change with all its answers takes less, though each has five seconds. It must also be
-short enough to wait for.
-"""
 
 MAX_COMPARISON_AGE = 1.0
 """Seconds for which a comparison of the members is relied on."""
@@ -224,7 +221,8 @@ class MembershipChanger:
 
         :return: a client of the leader, which the change is to be sent to.
         """
-        if not await lock.take(LEASE_SECONDS):
+        unlocked = isinstance(step, RemoveMember) and step.without_lock
+        if not unlocked and not await lock.take(LEASE_SECONDS):
             raise StepRefused("another change holds the membership lock")
         expected = []
         if not isinstance(step, UpdatePeerURL):
@@ -233,7 +231,9 @@ class MembershipChanger:
         # The age counts from the request: when the leader looked is not known.
         asked_at = self._now()
         _check_members(step, await leader.members())
-        if not await lock.confirm(expected, _records_before(step)):
+        if unlocked:
+            await self._check_nobody_can_lock()
+        elif not await lock.confirm(expected, _records_before(step)):
             raise StepRefused(
                 "the membership lock expired, or the cluster's target size was changed"
             )
@@ -243,6 +243,14 @@ class MembershipChanger:
             )
         self.check_fresh()
         return leader
+
+    async def _check_nobody_can_lock(self) -> None:
+        alarms = await self._client.alarms()
+        full = any(Alarm.NO_SPACE in each for each in alarms.values())
+        if not full or await self._client.get(CHANGE) is not None:
+            raise StepRefused("the alarm NOSPACE has ended, or a change is in progress")
+        if await self._leader() is not self._client:
+            raise StepRefused("this member is no longer the leader")
 
     async def _finish(self, step: MembershipChange) -> None:
         """Do what must be done before another node may change something."""
@@ -256,7 +264,8 @@ class MembershipChanger:
                 if now - since < SAME_ID_SECONDS
             }
             self._vacated = recent | dict.fromkeys(step.vacated, now)
-            await self._client.transact([], _record_deletions(step.member_id), [])
+            if not step.without_lock:  # else `forget` follows after the alarm
+                await self._client.transact([], _record_deletions(step.member_id), [])
 
     async def _wait_for_new_id(self, step: MembershipChange) -> None:
         """Wait if a member was just removed at the same URL; see `SAME_ID_SECONDS`."""

@@ -131,7 +131,7 @@ class RestartRunner:
     async def _stop(self, step: StopForRestart) -> None:
         await self._reload(step)
         if await self._take_turn(step, CHANGE_LEASE_SECONDS):
-            await self._hand_over(step)
+            await self._handover.hand_over(step.successor)
             self._check_fresh()
             self._server.reset_failures()
             await self._server.stop()
@@ -144,7 +144,7 @@ class RestartRunner:
         if not await self._take_turn(step, seconds):
             return
         if request.offline:
-            await self._hand_over(step)
+            await self._handover.hand_over(step.successor)
         elif step.successor is not None:
             await self._client.move_leader(step.successor.member_id)
         await self._require_follower()
@@ -179,10 +179,6 @@ class RestartRunner:
         if {each.member_id for each in members} != step.expected_members:
             raise StepRefused("the membership changed after this step was planned")
         return True
-
-    async def _hand_over(self, step: Turn) -> None:
-        if len(step.expected_members) > 1:
-            await self._handover.hand_over(step.member.member_id, step.successor)
 
     async def _reload(self, step: StopForRestart) -> None:
         """Errors end the order, so that the operator reads of them on any node."""

@@ -159,23 +159,6 @@ class FullCluster:
         injector = FaultInjector(self.simulation, self._safety, 0.12, faults=faults)
         self._told = injector.told
         injector.run(seconds)
-        self.simulation.after(self.simulation.policy.keep_seat, self.remove_lost)
-
-    def remove_lost(self) -> None:
-        """
-        ``etcdctl member remove``: under the alarm, e2d replaces no member.
-
-        Nor does it stop a full learner where ``maintenance.defrag`` is ``online``.
-        """
-        self.simulation.after(30.0, self.remove_lost)
-        stops = self.simulation.policy.defrag is DefragMode.AUTO
-        nodes = filter(None, map(node_of, self.hosts))
-        held = {node.member_id for node in nodes if node.votes or stops}
-        for leader in self.consensus.leaders():
-            replica = leader.replica
-            lost = {each.member_id for each in replica.member_list.members()} - held
-            if lost and replica.alarms:
-                self.consensus.append(leader, lambda r: r.member_list.remove(min(lost)))  # noqa: B023 - it has one leader
 
     def until(
         self,

@@ -72,6 +72,7 @@ class ClusterInvariants:
         A member that was stopped cleanly is kept for the promised time.
     ``one``
         Only one node at a time changes the membership, and it holds the key for that.
+        While etcd refuses the key, the leader's node may remove members.
     ``pause``
         Nobody changes the membership while a node is paused. The pause is on its disk,
         and its daemon has run long enough to have announced it.
@@ -261,7 +262,12 @@ class ClusterInvariants:
         for consensus in self._simulation.world.clusters.values():
             if consensus.leader is None:
                 continue
-            item = consensus.nodes[consensus.leader].replica.store.get(CHANGE)
+            leader = consensus.nodes[consensus.leader]
+            item = leader.replica.store.get(CHANGE)
+            own = daemon.host.machine.mount.disk.etcd
+            leads = own is not None and own.node is leader
+            if call == "remove" and leads and leader.replica.alarms and item is None:
+                continue
             holder = "" if item is None else item.value.decode()
             node_id = daemon.host.machine.mount.disk.node_id
             if f'"{node_id}"' not in holder and self._is_member(daemon, consensus):

@@ -358,8 +358,8 @@ MUTANTS = (
     ClusterMutant(
         name="two change the membership at once",
         module="convergence.membership_changes",
-        old="if not await lock.take(LEASE_SECONDS):",
-        new="if not await lock.take(LEASE_SECONDS) and False:",
+        old="not await lock.take(LEASE_SECONDS):",
+        new="not await lock.take(LEASE_SECONDS) and False:",
         properties={"one"},
         scenario=BUSY,
         took=3,

@@ -239,17 +239,112 @@ def voter_down(fill: Story, cluster: FullCluster) -> None:
     cluster.until("fragmented", cluster.is_defragmented)
 
 
-def voter_lost(cluster: FullCluster) -> None:
-    """Under the alarm a voter is lost and removed, and ``e2d defrag`` is run."""
+def _followers(cluster: FullCluster) -> list[Host]:
     leader = cluster.leader()
-    host = next(e for e in voters(cluster) if node_of(e) is not leader)
+    return [each for each in voters(cluster) if node_of(each) is not leader]
+
+
+def _lose(cluster: FullCluster, host: Host) -> Callable[[], bool]:
+    """Destroy a machine. The result tells whether its member has been removed."""
+    member_id = _member_id(host)
     cluster.simulation.kill(host)
     cluster.world.replace_machine(host.name)
     host.gone = True
+    return lambda: cluster.leader().replica.member_list.find(member_id) is None
+
+
+def _add_machine(cluster: FullCluster) -> None:
+    host = cluster.simulation.add_host(named=cluster.hosts[0].named)
+    cluster.set_quota(QUOTA)
+    cluster.simulation.start(host)
+
+
+def voter_lost(cluster: FullCluster) -> None:
+    """Under the alarm a voter is lost and removed, and ``e2d defrag`` is run."""
+    removed = _lose(cluster, _followers(cluster)[0])
     cluster.overflow()
-    cluster.run(cluster.simulation.policy.evict_after)
-    cluster.remove_lost()
+    cluster.until("not removed", removed)
     order(cluster, "defrags")
+
+
+def minority_lost(cluster: FullCluster) -> None:
+    """As many voters as can be spared are lost under the alarm, and new nodes come."""
+    cluster.overflow()
+    for host in voters(cluster)[: cluster.simulation.size // 2]:
+        _lose(cluster, host)
+        _add_machine(cluster)
+
+
+def lost_with_faults(cluster: FullCluster) -> None:
+    """The same, with faults at the time of the removal."""
+    minority_lost(cluster)
+    cluster.run(cluster.simulation.policy.evict_after - 10.0)
+    cluster.faults(FAULT_SECONDS, cluster.random.choice((FAULTS, ("lose_answers",))))
+
+
+def lost_while_leader_has_no_e2d(cluster: FullCluster) -> None:
+    """The leader's e2d is frozen. It might act at any moment, so no other does."""
+    (leader,) = set(voters(cluster)) - set(_followers(cluster))
+    _lose(cluster, _followers(cluster)[0])
+    cluster.simulation.pause(leader)
+    cluster.overflow()
+    cluster.run(2 * cluster.simulation.policy.evict_after)
+    cluster.simulation.resume(leader)
+    _add_machine(cluster)
+
+
+def lost_beside_returned_voter(cluster: FullCluster) -> None:
+    """A voter that was just away does not count: its removal may be on its way."""
+    lost, *away, _ = _followers(cluster)
+    removed = _lose(cluster, lost)
+    cluster.overflow()
+    cluster.run(cluster.simulation.policy.evict_after - 8.0)
+    for host in away:
+        cluster.world.pause(host.name)
+        cluster.run(8.0)
+        cluster.world.resume(host.name)
+    first_back = cluster.simulation.now - 8.0
+    cluster.until("not removed", removed)
+    if cluster.simulation.now - first_back < 25.0:
+        raise PropertyViolated("haste", f"seed {cluster.simulation.seed}")
+    _add_machine(cluster)
+
+
+def _stopped_for(what: str, cluster: FullCluster) -> Host:
+    cluster.world.defrag_bytes_per_second = 10 * MB
+    order(cluster, what)
+    cluster.until("not stopped", lambda: cluster.checks.away)
+    (host,) = cluster.checks.away
+    return host
+
+
+def dies_in_its_turn(what: str, cluster: FullCluster) -> None:
+    """A machine is lost after e2d has stopped its etcd: ``evictAfter`` applies."""
+    removed = _lose(cluster, _stopped_for(what, cluster))
+    cluster.until("not removed", removed, cluster.simulation.policy.evict_after + 30.0)
+    _add_machine(cluster)
+
+
+def _reboot(cluster: FullCluster, host: Host) -> None:
+    member_id, simulation = _member_id(host), cluster.simulation
+    simulation.stop(host, lambda: None)
+    cluster.run(simulation.policy.keep_seat - 20.0)
+    if cluster.leader().replica.member_list.find(member_id) is None:
+        raise PropertyViolated("seat", f"seed {simulation.seed}")
+    simulation.start(host)
+
+
+def reboot_when_full(cluster: FullCluster) -> None:
+    """A clean stop keeps the member, though etcd refuses the note of it."""
+    cluster.overflow()
+    _reboot(cluster, voters(cluster)[0])
+
+
+def reboot_in_defrag(cluster: FullCluster) -> None:
+    """So it does if etcd is already stopped."""
+    host = _stopped_for("defrags", cluster)
+    cluster.run(5.0)
+    _reboot(cluster, host)
 
 
 def slow_snapshots(cluster: FullCluster) -> None:
@@ -305,7 +400,7 @@ Story = Callable[[FullCluster], None]
 
 STORIES: tuple[Story, ...] = (
     *(automatic, ordered, repaired, room_is_made, full_in_defrag, full_in_restart),
-    *(ordered_when_full, quota_raised, disarmed, cancelled),
+    *(ordered_when_full, quota_raised, disarmed, cancelled, lost_with_faults),
 )
 
 

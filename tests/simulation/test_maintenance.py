@@ -19,6 +19,7 @@ from tests.simulation.maintenance_stories import STORIES, Story, tell
 from tests.simulation.test_restarts import ALL_WANT, NO_LOCK
 from tests.simulation.trying import LONG
 
+CHANGES = "cluster.membership.changes"
 DEFRAG = "cluster.maintenance.defrag"
 NO_SPACE = "cluster.maintenance.no_space"
 REPORTED = "cluster.restarts.reported"
@@ -123,6 +124,26 @@ MUTANTS = {
         "deleted",
         stories.stays_full,
     ),
+    "any_coordinator_removes": Mutant(
+        [
+            (CHANGES, "membership.leader == membership.local_id and ", ""),
+            ("convergence.membership_changes", "is not self._client:", "is None:"),
+        ],
+        "sends remove",
+        stories.lost_while_leader_has_no_e2d,
+    ),
+    "unsteady_majority": Mutant(
+        [(CHANGES, ">= LEASE_SECONDS", ">= 0")],
+        "haste",
+        stories.lost_beside_returned_voter,
+        seed=5,
+    ),
+    "clean_stop_forgotten": Mutant(
+        [("cluster.memory.last_heard", "member_id in self.left", "False")],
+        "seat",
+        stories.reboot_when_full,
+        seed=3,
+    ),
     "starts_beside_tool": Mutant(
         [("cluster.planning", "(\n    await_defrag,\n    advance", "(\n    advance")],
         "tool",
@@ -149,6 +170,23 @@ class StoryTests(SynchronousTestCase):
     def test_learner_is_needed(self) -> None:
         """A full learner that waits for its vote holds up neither order nor repair."""
         tell(stories.voter_lost, 4)
+
+    def test_lost_when_full(self) -> None:
+        """One of three voters, or two of five, are replaced without an operator."""
+        for seed in (1, 5):
+            tell(stories.minority_lost, seed)
+
+    def test_dies_in_defragmentation(self) -> None:
+        """That is no clean stop."""
+        tell(partial(stories.dies_in_its_turn, "defrags"), 1)
+
+    def test_dies_in_restart(self) -> None:
+        """Nor is this."""
+        tell(partial(stories.dies_in_its_turn, "restarts"), 1)
+
+    def test_reboot_in_defragmentation(self) -> None:
+        """This is one."""
+        tell(stories.reboot_in_defrag, 1)
 
     def test_the_confirmation_is_enough(self) -> None:
         """Under the alarm, nodes that all want to go first restart one at a time."""

@@ -69,10 +69,8 @@ class LostMemberTests(MaintainedTestCase):
         self.assert_intact(cluster, *nodes)
 
     def test_the_stopped_one(self) -> None:
-        """It counts as stopped cleanly. Its lock does not hold back its replacement."""
-        cluster, nodes = self.loaded(
-            newest(), hold_defrag, evictAfter="5s", membership={"keepSeat": "5s"}
-        )
+        """That is no clean stop. Its lock does not hold back its replacement."""
+        cluster, nodes = self.loaded(newest(), hold_defrag, evictAfter="5s")
         running = self.begin(cluster.leader(), "defrag")
         lost = await_held(*nodes)
         lost.crash()

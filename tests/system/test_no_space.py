@@ -5,7 +5,7 @@ import json
 import shutil
 import signal
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING, RESEATING, long
 from tests.harness.full import VALUE, FullTestCase
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.restores import command
@@ -63,6 +63,28 @@ class NoSpaceCase(FullTestCase):
         self.assertIn("Compacted the history early", "".join(logs))
         self.assertNotIn("NOSPACE", "".join(logs))
         cluster.check(*nodes)
+
+
+@on_each_line
+class LostVoterTests(NoSpaceCase):
+    """A machine is lost for good while etcd refuses the membership lock."""
+
+    @long
+    def test_replaced(self, etcd) -> None:
+        """It is removed, the repair ends, and a new node takes its place."""
+        cluster, nodes = self.small(etcd, 3, evictAfter="5s", maintenance=ONLINE)
+        cluster.write(nodes[0])
+        lost = next(each for each in nodes[1:] if each is not cluster.leader())
+        command(lost, "pause")  # which holds the repair back for as long as it lives
+        self.fill()
+        lost.crash()
+        nodes = [*cluster.running(), cluster.add("n4")]
+        nodes[-1].start()
+        cluster.await_voters(*(each.name for each in nodes), seconds=2 * RESEATING)
+        self.await_writes()
+        cluster.check(*nodes)
+        [log] = [each.log() for each in nodes if "remove member" in each.log()]
+        self.assertIn("Repair of the full", log.partition("remove member")[2])
 
 
 @on_newest_line

@@ -236,19 +236,10 @@ def _obstacle(membership: Membership) -> str | None:
         names = list_names(unfit) if unfit else "a leader"
         return (
             f"waiting for {names}: e2d must be running on all voters, and their etcd"
-            " must answer this node at its client URL" + _if_lost(membership)
+            " must answer this node at its client URL. For a lost voter, see"
+            " e2d explain E2D-W12"
         )
     return None
-
-
-def _if_lost(membership: Membership) -> str:
-    """Not for a voter whose e2d runs: it may only be defragmenting."""
-    if all(view.local or view.peer or view.answer for view in membership.voters):
-        return ""
-    return (
-        ". If a voter is lost for good, run etcdctl member remove for it: e2d replaces"
-        " it only after the repair"
-    )
 
 
 def _for_learners(

@@ -12,6 +12,8 @@ has not started, a learner that is catching up, or a voter that has only just co
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from e2d.cluster.bootstrap.preconditions import END_THE_COPY
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp
@@ -39,6 +41,7 @@ from e2d.cluster.steps import (
     ForgetMembers,
     Halt,
     PromoteLearner,
+    RemoveMember,
     Step,
     UpdatePeerURL,
     Wait,
@@ -49,6 +52,11 @@ from e2d.model import NodeStatus, format_id
 CLASH_SECONDS = 45.0
 """Nodes exchange all they know every 30 s, so each hears of a name clash that often."""
 
+LEASE_SECONDS = 30
+"""
+Of the membership lock. A change with all its answers takes less, though each has five
+seconds. It must also be short enough to wait for.
+"""
 
 MAX_FORGOTTEN = 32
 """Members in one transaction, with two keys each: etcd allows 128 operations."""
@@ -89,6 +97,9 @@ def change_membership(situation: Situation) -> Step | None:
     undecodable = undecodable_keys(situation.observation)
     if undecodable is not None or not membership.is_coordinator:
         return undecodable
+    if situation.observation.only_full:  # all other changes write a key
+        obstacle = _duplicate_members(membership) or _change_in_progress(membership)
+        return obstacle or next_removal(membership)
     step = (
         size_to_record(membership)
         or _duplicate_members(membership)
@@ -99,6 +110,20 @@ def change_membership(situation: Situation) -> Step | None:
     if isinstance(step, Wait | Halt):
         return paused_anywhere(situation) or step
     return step
+
+
+def removal_when_full(situation: Situation) -> RemoveMember | None:
+    """A removal without the lock: see "One change at a time" in docs/safety.rst."""
+    membership, step = situation.membership, change_membership(situation)
+    if membership is None or not isinstance(step, RemoveMember):
+        return None
+    steady = sum(
+        (membership.linked_for(view.member_id) or 0.0) >= LEASE_SECONDS
+        for view in membership.voters
+        if view.member_id != step.member_id
+    )
+    safe = membership.leader == membership.local_id and steady > membership.size // 2
+    return evolve(step, without_lock=True) if safe else None
 
 
 def _next_change(membership: Membership) -> Step | None:

@@ -103,17 +103,9 @@ def _strongest_reason(view: MemberView, membership: Membership) -> _Removal | No
     """
     The first reason to remove a member that is due; else the first that is not yet.
     """
-    reasons = (
-        _asked,
-        _gone,
-        _replaced,
-        _dead,
-        _unfit,
-        _idle,
-        _stuck,
-        _orphan,
-        _surplus,
-    )
+    reasons = [_gone, _replaced, _dead, _unfit, _idle, _stuck, _orphan]
+    if not membership.observation.only_full:  # these two need the lock
+        reasons = [_asked, *reasons, _surplus]
     cases = [case for why in reasons if (case := why(view, membership)) is not None]
     due = [case for case in cases if case.due]
     return next(iter(due or cases), None)
@@ -361,7 +353,7 @@ def _dead(view: MemberView, membership: Membership) -> _Removal | None:
     lasted = _dead_for(view, membership)
     if lasted is None:
         return None
-    leaving = view.member_id in membership.keys.leaving
+    leaving = membership.stopped_cleanly(view.member_id)
     patience = membership.eviction_delay(view.member_id)
     how = (
         "stopped cleanly and not back"

@@ -364,6 +364,7 @@ class ForgottenHolders:
     Keeps the nodes of members that etcd still lists, after the ring has forgotten them.
     """
 
+    left: frozenset[MemberID] = field(default=frozenset(), init=False)
     _last: dict[MemberID, GossipMember] = field(factory=dict, init=False)
 
     def update(
@@ -394,6 +395,12 @@ class ForgottenHolders:
                 self._last[member_id] = evolve(
                     node, gossip_state=GossipState.FORGOTTEN, since=now
                 )
+        self.left = frozenset(
+            member_id
+            for member_id, node in self._last.items()
+            if node.gossip_state is GossipState.LEFT
+            or (member_id in self.left and not node.gossip_state.live)
+        )
         departed = (
             node
             for node in self._last.values()

@@ -180,8 +180,8 @@ class StepTests(SynchronousTestCase):
         )
 
     def test_voter_lost(self) -> None:
-        """Nothing replaces it under the alarm, so the operator is told what to do."""
-        self.assert_holds("etcdctl member remove", dead(seen_by(), 2))
+        """The repair waits until the loop has removed it."""
+        self.assert_holds("For a lost voter", dead(seen_by(), 2))
 
     def test_paused(self) -> None:
         """On any node."""
