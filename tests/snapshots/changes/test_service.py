@@ -167,7 +167,9 @@ class RecordingTests(LogCase):
         good = self.revision
         self.log.history.row = self.log.history.row.replace(b"v", b"w")
         self.log.write(3)
-        with self.assertRaisesRegex(ArchiveError, f"another history.* {good}$"):
+        with self.assertRaisesRegex(
+            ArchiveError, f"another history.* {good} -c CONFIG$"
+        ):
             self.log.restorable()
 
     def test_log_ahead_of_cluster(self) -> None:
@@ -302,7 +304,9 @@ class DamageTests(LogCase):
     def assert_noticed(self, content) -> None:
         """With this in place of the third object."""
         self.store.content[self.objects[2]] = content
-        with self.assertRaisesRegex(ArchiveError, f"restore --revision {self.good}$"):
+        with self.assertRaisesRegex(
+            ArchiveError, f"restore --revision {self.good} -c CONFIG$"
+        ):
             self.log.restorable()
         self.assertEqual(self.log.restorable(self.good), self.good)
 
@@ -336,13 +340,17 @@ class DamageTests(LogCase):
         result(writer.write(self.saving.taker.stalls))
         for each in self.objects[2:]:
             del self.store.content[each]
-        self.assertRaisesRegex(ArchiveError, f"{self.good}$", self.log.restorable)
+        self.assertRaisesRegex(
+            ArchiveError, f"{self.good} -c CONFIG$", self.log.restorable
+        )
         self.assertIn("the rest is gone", self.log.survey().doubt)
 
     def test_missing(self) -> None:
         """No restore begins by itself either."""
         del self.store.content[self.objects[2]]
-        self.assertRaisesRegex(ArchiveError, f"{self.good}$", self.log.restorable)
+        self.assertRaisesRegex(
+            ArchiveError, f"{self.good} -c CONFIG$", self.log.restorable
+        )
         answer = self.log.survey()
         self.assertIsNone(answer.newest)
         [(_, command)] = answer.choices
