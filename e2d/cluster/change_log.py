@@ -47,9 +47,6 @@ _RESTORE_BYTES_PER_SECOND = 60e6
 _RESTORE_REVISIONS_PER_SECOND = 50_000
 """A restore from a directory on two cores: see docs/benchmarks.rst."""
 
-LOGIN_SECONDS = 10.0
-"""A learner may refuse e2d for so long: Note [Login to a learner] in the client."""
-
 _NOT_RESTORED = "a total loss would not be restored automatically: "
 _NONE_YET = "this cluster has no snapshot yet"
 
@@ -219,7 +216,5 @@ def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
     here = listening if seen.unreached_seeds else 0.0
     if situation.membership is None or len(situation.membership.voters) == 1:
         here = max(here, watch) + CLAIM_SECONDS
-    elif policy.logs_in and not policy.serves_at_once:
-        work += LOGIN_SECONDS
     moved = work + max(watch, listening, silence) + CLAIM_SECONDS
     return evolve(cost, restore_seconds=work + here, restore_elsewhere_seconds=moved)

@@ -68,7 +68,6 @@ class Policy:
     :param recovery_after: ``recovery.after``, in seconds; None for never.
     :param max_backup_age: ``recovery.maxAge``, in seconds; None for any age.
     :param serves_at_once: ``recovery.serve: immediately``.
-    :param logs_in: whether ``etcd.auth`` is set.
     :param starts_paused: ``recovery.observe``: paused until a person resumes.
     :param switches_to_tls: whether ``certs.migration`` is set.
     :param defrag: ``maintenance.defrag``.
@@ -116,7 +115,6 @@ class Policy:
     recovery_after: float | None = None
     max_backup_age: float | None = None
     serves_at_once: bool = False
-    logs_in: bool = False
     starts_paused: bool = False
     defrag: DefragMode = DefragMode.AUTO
     repairs_no_space: bool = True

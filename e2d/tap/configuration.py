@@ -120,7 +120,6 @@ def policy_of(configuration: Configuration) -> Policy:
         recovery_after=recovery.after,
         max_backup_age=recovery.max_age,
         serves_at_once=recovery.serve is ServeWhen.IMMEDIATELY,
-        logs_in=configuration.etcd.auth is not None,
         starts_paused=recovery.observe,
         defrag=configuration.maintenance.defrag,
         repairs_no_space=configuration.maintenance.on_no_space is OnNoSpace.REPAIR,

@@ -7,7 +7,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.change_log import (
-    LOGIN_SECONDS,
     should_write_log,
     snapshot_interval,
     total_loss,
@@ -15,7 +14,6 @@ from e2d.cluster.change_log import (
 from e2d.cluster.conditions import BackupInDoubt, NoQuorum
 from e2d.cluster.etcd_keys import DrillRecord
 from e2d.cluster.situation import Situation
-from e2d.etcd.client.session import SHARED_TOKEN_SECONDS
 from e2d.model import (
     Absent,
     ChangeLogState,
@@ -289,12 +287,6 @@ class WaitTests(SynchronousTestCase):
         """Three heartbeats and the claim are awaited only at other addresses."""
         self.assertEqual(self.waits(), (3, 191))
         self.assertEqual(self.waits(snapshot_interval=3600), (3, 191))
-
-    def test_login(self) -> None:
-        """Clients wait until the second voter accepts e2d's login."""
-        self.assertEqual(self.waits(logs_in=True), (13, 201))
-        self.assertEqual(self.waits(logs_in=True, serves_at_once=True), (3, 191))
-        self.assertEqual(LOGIN_SECONDS, SHARED_TOKEN_SECONDS)
 
     def test_single_voter(self) -> None:
         """Its address proves nothing."""

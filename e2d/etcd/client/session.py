@@ -10,8 +10,8 @@ session with another member. If there is none, it makes its calls without a toke
 
 Members keep tokens only in memory. A member that was started after a token was issued
 does not know it, which is usual for a learner. So a shared token must be at most
-`SHARED_TOKEN_SECONDS` old, and a session whose token is older logs in again first. A
-token that was refused is not used again if there is another.
+`SHARED_TOKEN_SECONDS` old, and a session whose token is older logs in again first. After
+a refused token all sessions log in again, but only once in that time: logins are slow.
 
 The sessions log in all at once, and the wait for them is short, so that a member that
 does not answer delays nobody. A login that takes longer goes on, and its token can be
@@ -117,6 +117,7 @@ class Session:
     token: str | None = field(default=None, init=False)
     _auth_disabled: bool = field(default=False, init=False)
     _token_time: float | None = field(default=None, init=False)
+    _next_logins: float = field(default=float("-inf"), init=False)
     _in_doubt: bool = field(default=False, init=False)
     _authentication: SingleFlight[None] = field(init=False)
     _renewal: SingleFlight[None] = field(init=False)
@@ -195,6 +196,10 @@ class Session:
     async def _get_shared_token(self) -> str | None:
         """A token that another member issued; see Note [Login to a learner]."""
         others = [each for each in self._sessions if each is not self]
+        if self.token is not None and self._clock.seconds() >= self._next_logins:
+            self._next_logins = self._clock.seconds() + SHARED_TOKEN_SECONDS
+            for each in others:
+                each._token_time = None  # noqa: SLF001 - of the same class
         useless = {None, self.token}
         fresh = [
             each

@@ -159,24 +159,27 @@ class SessionTests(SynchronousTestCase):
         self.assertEqual(self.renew(self.learner), "t3")
 
     def test_refused(self) -> None:
-        """After a refused token, that of another session is used."""
-        self.renew(self.session)
-        self.renew(self.learner)
+        """The other tokens may be from before the learner's start too."""
         other, second = self.member("t2")
-        self.assertEqual(self.renew(self.learner, "t1"), "t2")
-        self.assertEqual((self.fake_voter.logins, other.logins), (1, 1))
-        self.assertEqual(self.renew(self.learner, "t2"), "t1")
-        self.assertEqual(second.token, "t2")
+        self.renew(self.session)
+        self.renew(second)
+        refused = self.renew(self.learner)
+        self.fake_voter.answer, other.answer = "t3", "t4"
+        new = self.renew(self.learner, refused)
+        self.assertEqual({new, self.renew(self.learner, new)}, {"t3", "t4"})
+        self.assertEqual((self.fake_voter.logins, other.logins), (2, 2))
 
     def test_refused_and_the_only_one(self) -> None:
-        """If there is no other, it is used again until it is too old to be shared."""
+        """It is renewed at once, but a learner that refuses all causes few logins."""
         self.renew(self.session)
         self.renew(self.learner)
         self.fake_voter.answer = "t2"
-        self.assertEqual(self.renew(self.learner, "t1"), "t1")
-        self.assertEqual(self.fake_voter.logins, 1)
-        self.clock.advance(SHARED_TOKEN_SECONDS)
         self.assertEqual(self.renew(self.learner, "t1"), "t2")
+        self.fake_voter.answer = "t3"
+        self.assertEqual(self.renew(self.learner, "t2"), "t2")
+        self.assertEqual(self.fake_voter.logins, 2)
+        self.clock.advance(SHARED_TOKEN_SECONDS)
+        self.assertEqual(self.renew(self.learner, "t2"), "t3")
 
     def test_refused_where_it_was_given(self) -> None:
         """A token that its own member refused is not shared."""
