@@ -28,7 +28,13 @@ from e2d.interfaces import (
     IEtcdClient,
     Put,
 )
-from e2d.model import RestoreProposal
+from e2d.model import ClusterID, RestoreProposal
+
+
+def lineage_puts(cluster_id: ClusterID, lineage: str, generation: int) -> list[Put]:
+    """The lineage, and the mark that a node of this cluster has written it."""
+    mark = encode_put_back(cluster_id, lineage)
+    return [Put(LINEAGE, encode_lineage(lineage, generation)), Put(PUT_BACK, mark)]
 
 
 async def mark_restored(
@@ -50,8 +56,7 @@ async def mark_restored(
             Delete(VOLATILE, VOLATILE_MARKER),
             Delete(VOLATILE_MARKER + b"\0", VOLATILE_END),
             Put(VOLATILE_MARKER, f"{now_at:%Y-%m-%dT%H:%M:%SZ}".encode()),
-            Put(LINEAGE, encode_lineage(proposal.lineage, proposal.generation)),
-            Put(PUT_BACK, encode_put_back(proposal.cluster_id, proposal.lineage)),
+            *lineage_puts(proposal.cluster_id, proposal.lineage, proposal.generation),
             Put(SIZE, encode_size(size)),
             Put(RESTORED, restored),
             Delete(CHANGE),

@@ -40,14 +40,11 @@ from e2d.cluster.etcd_keys import (
     CHANGE,
     JOINING,
     LINEAGE,
-    PUT_BACK,
     SIZE,
     JoiningRecord,
     SizeInForce,
     departed_key,
     encode_joining,
-    encode_lineage,
-    encode_put_back,
     encode_size,
     leaving_key,
     read_keys,
@@ -66,6 +63,7 @@ from e2d.cluster.steps import (
     UpdatePeerURL,
 )
 from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
+from e2d.first_write import lineage_puts
 from e2d.interfaces import (
     Compare,
     Delete,
@@ -197,8 +195,8 @@ class MembershipChanger:
         await self._client.transact([as_read], then, [])
 
     async def _lineage_puts(self, lineage: str, generation: int) -> list[Put]:
-        mark = encode_put_back((await self._client.status()).cluster_id, lineage)
-        return [Put(LINEAGE, encode_lineage(lineage, generation)), Put(PUT_BACK, mark)]
+        status = await self._client.status()
+        return lineage_puts(status.cluster_id, lineage, generation)
 
     async def forget(self, step: ForgetMembers) -> None:
         """
