@@ -10,8 +10,8 @@ session with another member. If there is none, it makes its calls without a toke
 
 Members keep tokens only in memory. A member that was started after a token was issued
 does not know it, which is usual for a learner. So a shared token must be at most
-`SHARED_TOKEN_SECONDS` old, and a session whose token is older logs in again first. After
-a refused token all sessions log in again, but only once in that time: logins are slow.
+`SHARED_TOKEN_SECONDS` old, and a session whose token is older logs in again first.
+After a refused token all sessions log in again, but only once in that time.
 
 The sessions log in all at once, and the wait for them is short, so that a member that
 does not answer delays nobody. A login that takes longer goes on, and its token can be
