@@ -28,6 +28,7 @@ class DrillView:
     leads_others: bool
     member: str
     database_bytes: int
+    all_answer: bool = True
 
 
 def drill_view(observation: Observation) -> DrillView | None:
@@ -41,6 +42,7 @@ def drill_view(observation: Observation) -> DrillView | None:
         leads_others=status.leader == status.member_id and len(voters) > 1,
         member=str(observation.local_name),
         database_bytes=status.db_size_bytes,
+        all_answer=None not in observation.answers.values(),
     )
 
 

@@ -230,13 +230,15 @@ class SnapshotService(Service):
 
         return await self._run_exclusively(save)
 
-    async def hashed_state(self) -> ClusterState:
+    async def hashed_state(self, log: Callable[[int], Awaitable[bool]]) -> ClusterState:
         """
-        The state of the cluster with the hash of its keys, without a snapshot.
+        The cluster's state, with the hash of its keys if the log gets to its revision.
 
         :raises SnapshotFailed: etcd failed.
         """
-        return await self._taker.with_hash(await self._taker.observe())
+        state = await self._taker.observe()  # the hash is last: it stalls the log
+        in_log = await log(state.revision)
+        return await self._taker.with_hash(state) if in_log else state
 
     async def is_still_last(self, state: ClusterState) -> bool:
         """Whether no snapshot was taken since a state was read."""

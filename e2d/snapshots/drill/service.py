@@ -27,6 +27,7 @@ from e2d.archive.names import SnapshotName
 from e2d.cluster.change_log import RESTORE_START_SECONDS, expected_restore_seconds
 from e2d.cluster.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
+from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (
     EtcdError,
     IEtcdClient,
@@ -89,6 +90,7 @@ class DrillService(Service):
     _drilling: DeferredLock = field(factory=DeferredLock, init=False)
     _cleaned: bool = field(default=False, init=False)
     _cluster: tuple[str | None, int] | None = field(default=None, init=False)
+    _waits_until: float = field(default=0.0, init=False)
     _not_before: float = field(default=0.0, init=False)
     _newest: LastSnapshot | None = field(default=None, init=False)
     _in_etcd: DrillRecord | None = field(default=None, init=False)
@@ -161,11 +163,14 @@ class DrillService(Service):
                 self._attempts = 0
 
     def _is_due(self, view: DrillView, schedule: DrillSchedule) -> bool:
-        last = view.keys.snapshot
+        last, now = view.keys.snapshot, self._clock.seconds()
+        if view.all_answer:  # else one may be stalled by the hash for its own drill
+            self._waits_until = now + disk_seconds(view.database_bytes)
         return (
             last is not None
             and not view.leads_others
-            and self._clock.seconds() >= self._not_before
+            and now >= self._not_before
+            and (view.all_answer or now >= self._waits_until)
             and schedule.is_due(self._record, last, self._wall_clock())
             and self._is_responsible()
             and self._snapshots.report().problem is None  # or it would get none
@@ -245,16 +250,13 @@ class DrillService(Service):
         if self._await_log is None:
             return None
         report(JobProgress("hashing the keys"))
-        state = await self._snapshots.hashed_state()
+        state = await self._snapshots.hashed_state(self._await_log)
         last, expected = state.last_snapshot, state.key_hash
         # With other users than the cluster, it might refuse this node's login.
         fits = last is not None and state.fits(last)
         name = SnapshotName.parse(last.name) if last and fits else None
-        if name is None or expected is None:
-            return None
         # After a gap, the log goes on only behind a new snapshot.
-        is_stored = await self._await_log(expected.revision)
-        if not is_stored or not await self._snapshots.is_still_last(state):
+        if not (name and expected) or not await self._snapshots.is_still_last(state):
             return None
         self._newest = last
         try:
