@@ -18,6 +18,7 @@ from e2d.cli.daemon_client import DaemonClient
 from e2d.cli.defrag import _defragment
 from e2d.cli.following import NoProgress
 from e2d.cli.rolling_restart import restart_all
+from e2d.cluster.drills import drill_view
 from e2d.cluster.recovery.steps import CompareKeys, StartJob
 from e2d.cluster.steps import RemovalReason
 from e2d.convergence.recovery_steps import RecoveryRunner
@@ -34,6 +35,7 @@ from tests.cluster import builders, removals
 from tests.convergence import members
 from tests.etcd.client.test_connection import AtOnce, Header, SilentChannel
 from tests.snapshots import test_service
+from tests.snapshots.drill import test_service as drills
 
 LARGE = 8_000_000_000
 
@@ -154,15 +156,51 @@ class ComparisonTests(members.MembersCase):
     """The comparison that ends a restore."""
 
     def test_compaction(self) -> None:
-        """It succeeds even if no hash fits between two compactions."""
+        """Members take turns, until compactions have come between them twice."""
         slow_down_hashes(self, self.clock, 400)
         jobs, peers = JobRunner(self.clock), self.world.peers(self.leader)
         unused = dict.fromkeys(["server", "directory", "restorer", "claims"])
         runner = RecoveryRunner(client=self.client, peers=peers, jobs=jobs, **unused)
-        self.done(runner.perform(StartJob(CompareKeys(self.ids()))))
-        self.clock.pump([1] * 300)
-        self.put(b"later")
-        self.done(self.client.compact(self.done(self.client.status()).revision))
-        self.clock.pump([1] * 200)
-        [job] = jobs.jobs().values()
-        self.assertEqual((job.problem, job.result), (None, ()))
+        results = []
+        for _ in range(3):
+            self.done(runner.perform(StartJob(CompareKeys(self.ids()))))
+            self.clock.pump([1] * 300)
+            self.put(b"later")
+            self.done(self.client.compact(self.done(self.client.status()).revision))
+            self.clock.pump([1] * 200)
+            results += [job.result for job in jobs.jobs().values()]
+        self.assertEqual(results, [None, None, ()])
+
+
+class DrillTests(drills.DrillCase):
+    """A member does not answer while it hashes, so the next node gets its duties."""
+
+    seen = builders.cluster(3)
+
+    def view(self):
+        """Of a large cluster whose members answer as in ``seen``."""
+        return evolve(
+            drill_view(self.seen),
+            keys=super().view().keys,
+            leads_others=False,
+            database_bytes=LARGE,
+        )
+
+    def test_one_at_a_time(self) -> None:
+        """That node begins no drill, until the silence is too long for a hash."""
+        self.room = evolve(self.room, disk_bytes=10 * LARGE)
+        self.run_for(3)
+        self.seen = builders.mute(self.seen, 3)
+        self.saving.pass_seconds(1590)
+        self.assertEqual(self.drills.report().passed, 0)
+        self.saving.pass_seconds(20)
+        self.assertEqual(self.drills.report().passed, 1)
+
+    def test_log_before_hash(self) -> None:
+        """The drill waits for the change log before the hash stalls its writer."""
+        slow_down_hashes(self, self.saving.clock, 700)
+        self.room, asked = evolve(self.room, disk_bytes=10 * LARGE), []
+        self.run_for(0)
+        self.drills._await_log = lambda revision: asked.append(revision) or Deferred()
+        self.saving.pass_seconds(20)
+        self.assertEqual(len(asked), 1)

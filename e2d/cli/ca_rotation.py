@@ -15,6 +15,7 @@ from e2d.cli.daemon_access import (
     save_snapshot_first,
 )
 from e2d.cli.following import Pending, follow_order, poll_status
+from e2d.cli.rolling_restart import RESTART
 from e2d.cli.terminal import (
     Failed,
     NotUnderstood,
@@ -34,9 +35,6 @@ if TYPE_CHECKING:
 
 
 POLL_SECONDS = 0.5
-
-IDLE_TIMEOUT_SECONDS = 120.0
-"""For one member to stop, start and catch up, apart from reading its database."""
 
 _NO_ROTATION = (
     "No rotation is under way. Put a new CA into next/ beside caCert on each node;"
@@ -182,7 +180,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         judge,
         news=news,
         every=POLL_SECONDS,
-        limit=IDLE_TIMEOUT_SECONDS + daemon.disk_seconds,
+        limit=RESTART.limit + daemon.disk_seconds,
         too_long="no progress: {}; see e2d status there. The step stays active, and"
         " continues once that is fixed",
         daemon_may_restart=True,

@@ -21,9 +21,6 @@ if TYPE_CHECKING:
     from e2d.status.json_form import Document
 
 
-MEMBER_TIMEOUT_SECONDS = 120.0
-"""For one member to stop, start and catch up, apart from reading its database."""
-
 POLL_SECONDS = 0.5
 
 
@@ -58,7 +55,7 @@ RESTART = Round(
     doing="restarting",
     done="restarted",
     skipped="it runs an older e2d, or is a learner",
-    limit=MEMBER_TIMEOUT_SECONDS,
+    limit=120.0,  # to stop, start and catch up
 )
 
 DEFRAG = Round(
@@ -85,10 +82,7 @@ async def restart_all(daemon: DaemonClient) -> Status:
         click.echo("waiting for etcd on this node to start", err=True)
         with suppress(NoProgress):
             await poll_status(
-                daemon,
-                _judge_local_etcd,
-                every=POLL_SECONDS,
-                limit=MEMBER_TIMEOUT_SECONDS,
+                daemon, _judge_local_etcd, every=POLL_SECONDS, limit=RESTART.limit
             )
     await save_snapshot_first(daemon)
     return await order_and_follow(RESTART, daemon)

@@ -175,8 +175,10 @@ class RecoveryRunner:
             status, members = await self._client.status(), await self._client.members()
             wanted = request.member_ids | {status.member_id}
             asked = [each for each in members if each.member_id in wanted]
-            # All at once: a large hash takes longer than from compaction to compaction.
-            await for_each(asked, ask, len(asked))
+            # A hash stalls its member, so they take turns. But if that fails twice,
+            # they may be too slow for it: a compaction always comes between them.
+            failures = self._jobs.jobs()[kind_of(request)].failures
+            await for_each(asked, ask, len(asked) if failures > 1 else 1)
         except EtcdError as error:
             raise JobFailed(str(error)) from None
         if len({compacted for _, compacted in hashes.values()}) > 1:
