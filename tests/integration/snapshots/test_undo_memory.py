@@ -2,12 +2,16 @@
 
 import os
 import sys
+from contextlib import suppress
 
 from tests.harness.clusters import long
 from tests.harness.daemon import E2D
+from tests.harness.histories import b64
 from tests.harness.lines import on_newest_line
+from tests.harness.load import GatewayError
 from tests.harness.restores import command
 from tests.harness.undoing import UndoCase, numbered
+from tests.harness.watching import until
 
 MEGABYTES = 200
 
@@ -34,18 +38,25 @@ class MemoryTests(UndoCase):
 
     def undo(self, count) -> None:
         """Delete so many keys, and put them back."""
-        at = f"--revision={self.gateway.put('before', 'x')}"
-        peaks = {"unchanged": self.peak("diff", at)}
-        deleted = self.delete(b"/k/")
-        peaks["diff"] = self.peak("diff", at, "--values")
+        before = self.gateway.put("before", "x")
+        at = f"--revision={before}"
+        with suppress(GatewayError):  # etcd answers after 7 s, and goes on deleting
+            self.delete(b"/k/")
+        until("the keys are deleted", self.is_deleted, 600)
+        peaks = {"diff": self.peak("diff", at, "--values")}
         command(self.node, "snapshot", "save")
-        self.node.ctl("compact", str(deleted))
+        self.node.ctl("compact", "--command-timeout=60s", str(before + 1))
         peaks["json"] = self.peak("diff", at, "--values", "--json")
         peaks["restore"] = self.peak("restore", at, "--yes")
         print(f"\n{self.id()}: {peaks}", flush=True)  # noqa: T201 - for the manual
         self.assertLess(max(peaks.values()), MEGABYTES, peaks)
-        found = self.node.ctl("get", "--prefix", "/k/", "--limit=1", "-w", "json")
-        self.assertIn(f'"count":{count}', found)
+        keys = {"key": b64(b"/k/"), "range_end": b64(b"/k0"), "count_only": True}
+        self.assertEqual(int(self.gateway.call("/v3/kv/range", **keys)["count"]), count)
+
+    def is_deleted(self):
+        """Whether etcd takes writes again."""
+        with suppress(GatewayError):
+            return self.gateway.put("after", "x")
 
     def large_values(self, etcd, count) -> None:
         """They follow small ones, and so come as a surprise."""
@@ -53,6 +64,8 @@ class MemoryTests(UndoCase):
         self.write(numbered(600))
         for number in range(count):
             self.write({b"/k/large/%03d" % number: os.urandom(1_000_000)})
+        at = f"--revision={self.gateway.put('kept', 'x')}"
+        self.assertLess(self.peak("diff", at), MEGABYTES)
         self.undo(600 + count)
 
     def test_large_values(self, etcd) -> None:
