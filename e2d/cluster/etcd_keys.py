@@ -139,6 +139,7 @@ class LastSnapshot:
     :param seconds: how long it took: the next one waits at least as long.
     :param number: counts the snapshots; 0 if an e2d took it that does not count.
     :param etcd_minor: the minor version of the member that sent it; 0 if not known.
+    :param in_use_bytes: of that member's database; 0 if not known.
     """
 
     name: str
@@ -149,6 +150,7 @@ class LastSnapshot:
     seconds: int = 0
     number: int = 0
     etcd_minor: int = 0
+    in_use_bytes: int = 0
 
     @property
     def version(self) -> str:
@@ -309,6 +311,7 @@ def encode_snapshot(snapshot: LastSnapshot) -> bytes:
             "seconds": snapshot.seconds,
             **({"number": snapshot.number} if snapshot.number else {}),
             **({"etcd_minor": snapshot.etcd_minor} if snapshot.etcd_minor else {}),
+            **({"in_use": snapshot.in_use_bytes} if snapshot.in_use_bytes else {}),
         }
     )
 
@@ -429,6 +432,7 @@ def _snapshot(value: bytes | None) -> LastSnapshot | None:
             seconds=max(0, record.if_valid("seconds", check.integer) or 0),
             number=max(0, record.if_valid("number", check.integer) or 0),
             etcd_minor=record.if_valid("etcd_minor", check.integer) or 0,
+            in_use_bytes=record.if_valid("in_use", check.integer) or 0,
         )
     except InvalidDocument:
         return None

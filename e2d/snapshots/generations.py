@@ -215,7 +215,7 @@ class GenerationCheck:
             self._compared = self._until
             return False
         last, differs = min(last, self._until), False
-        with suppress(EtcdRefused):  # it is compacting them
+        with suppress(EtcdRefused):  # it is compacting them, or they are too large
             while after < last and not await source.has_history(after):
                 after += 1
             stored = {each for each in stored if each[0] > after}

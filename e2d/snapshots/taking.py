@@ -430,6 +430,7 @@ class SnapshotTaker:
             stored_bytes=manifest.stored_bytes,
             state=state.members_digest,
             etcd_minor=state.etcd_minor,
+            in_use_bytes=state.status.db_size_in_use_bytes or 0,
             seconds=int((self._wall_clock() - name.taken_at).total_seconds()),
             number=1 if before is None else before.number + 1,
         )

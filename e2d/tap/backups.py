@@ -24,7 +24,7 @@ from e2d.interfaces import (
 )
 from e2d.jobs import JobRunner
 from e2d.services import ResourceService
-from e2d.snapshots.changes.backlog import BacklogMemory
+from e2d.snapshots.changes.backlog import BacklogLimit
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
@@ -192,7 +192,6 @@ def make_change_log(
         os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")
     )
     keys = partial(load_keys, configuration, secrets.token_bytes)
-    free_memory = partial(pool.run, lambda: free_room("/").memory_bytes)
     return ChangeLogService(
         clock=pool.reactor,
         wall_clock=wall_clock,
@@ -200,12 +199,11 @@ def make_change_log(
         recorder=Recorder(
             clock=pool.reactor,
             wall_clock=wall_clock,
-            source=client,
+            source=_changes_of(client, pool),
             spool=spool,
             keys=keys,
             run_in_pool=pool.run,
             nonce=secrets.token_bytes,
-            has_memory=BacklogMemory(client, free_memory).fits,
         ),
         spool=spool,
         upkeep=LogUpkeep(
@@ -222,6 +220,10 @@ def make_change_log(
         folder=duties.log_folder,
         interval=settings.interval,
     )
+
+
+def _changes_of(client: EtcdClient, pool: SnapshotThreads) -> BacklogLimit:
+    return BacklogLimit(client, partial(pool.run, lambda: free_room("/").memory_bytes))
 
 
 def make_pruner(configuration: Configuration, store: ISnapshotStore) -> Pruner:
@@ -258,7 +260,7 @@ def make_taker(
     return SnapshotTaker(
         clock=pool.reactor,
         client=client,
-        changes=client,
+        changes=_changes_of(client, pool),
         address=address,
         store=store,
         settings=settings,

@@ -73,7 +73,7 @@ async def read_changes(
             stack.close()
             watches = await _begin(connection, stack, starts, fragment=True)
         reached = first - 1
-        for start, watch in zip(starts, watches, strict=True):
+        for start, watch in zip(starts, watches, strict=False):
             if reached == start - 1:
                 end = min(last, start + REVISIONS_A_WATCH - 1)
                 reached = await watch.read(end, take)
@@ -93,6 +93,9 @@ async def _begin(
         fields = {"key": b"\0", "range_end": b"\0", "start_revision": start}
         stream.send(_request(create_request={**fields, "fragment": fragment}))
         watches.append(_Watch(connection.endpoint, stream))
+        await watches[-1].next_events()  # none: it says that the watch was created
+        if stream.channel.is_full():
+            break
     for watch in watches:
         await watch.wait_for_answer()
     return watches
@@ -113,8 +116,7 @@ class _Watch:
     _is_fragment: bool = field(default=False, init=False)
 
     async def wait_for_answer(self) -> None:
-        """Read that the watch was created, and the size of the message after that."""
-        await self._next_events()
+        """Wait until it begins, and cancel further ones."""
         self._bytes_left = await self.stream.next_message()
         self.stream.send(_request(cancel_request={"watch_id": 0}))
 
@@ -122,7 +124,7 @@ class _Watch:
         """Pass on the changes up to a revision, and return the last one among them."""
         reached = 0
         while reached <= last and (self._bytes_left or self._is_fragment):
-            if not (events := await self._next_events()):
+            if not (events := await self.next_events()):
                 continue
             reached = _revision(events[-1])
             end = bisect_left(events, last + 1, key=_revision)
@@ -134,7 +136,8 @@ class _Watch:
             raise EtcdUnavailable(self._endpoint, "the watch has sent no changes")
         return min(reached, last)
 
-    async def _next_events(self) -> Sequence[Reply]:
+    async def next_events(self) -> Sequence[Reply]:
+        """Read a piece, and decode the events that are whole with it."""
         if not self._bytes_left:
             self._bytes_left = await self.stream.next_message()
             self._is_fragment = False

@@ -106,6 +106,10 @@ class Http2Channel(Protocol):
         stream = self._streams[number] = Http2Stream(self, number)
         return stream
 
+    def is_full(self) -> bool:
+        """Whether it has reached etcd's ``--max-concurrent-streams``."""
+        return len(self._streams) >= self._state.remote_settings.max_concurrent_streams
+
     def abort(self, reason: str) -> None:
         """End the connection and its streams. Idempotent."""
         if self.error is None:
@@ -180,7 +184,7 @@ class Http2Channel(Protocol):
 class Http2Stream:
     """One call. A read raises `EtcdError` if the call has ended."""
 
-    _channel: Http2Channel
+    channel: Http2Channel
     _number: int
     _received: bytearray = field(factory=bytearray, init=False)
     _error: EtcdError | None = field(default=None, init=False)
@@ -188,7 +192,7 @@ class Http2Stream:
 
     def send(self, message: bytes) -> None:
         """Send a small message."""
-        self._channel.send(self._number, _PREFIX.pack(False, len(message)) + message)
+        self.channel.send(self._number, _PREFIX.pack(False, len(message)) + message)
 
     async def next_message(self) -> int:
         """Wait until a message begins, and return its size in bytes."""
@@ -197,22 +201,22 @@ class Http2Stream:
     async def read(self, size_bytes: int) -> bytes:
         """Wait for so many bytes of the message: 1 to `WINDOW_BYTES`."""
         while len(self._received) < size_bytes:
-            if error := self._error or self._channel.error:
+            if error := self._error or self.channel.error:
                 raise error
             self._waiter = Deferred()
-            await self._channel.wait(self._waiter)
+            await self.channel.wait(self._waiter)
         piece = bytes(self._received[:size_bytes])
         del self._received[:size_bytes]
-        self._channel.allow(self._number, size_bytes)
+        self.channel.allow(self._number, size_bytes)
         return piece
 
     def close(self) -> None:
         """End the call. Idempotent."""
-        self._channel.reset(self._number)
+        self.channel.reset(self._number)
 
     def take(self, event: events.Event) -> None:
         """Note what the channel has received."""
-        endpoint = str(self._channel.address)
+        endpoint = str(self.channel.address)
         match event:
             case events.DataReceived():
                 self._received += event.data

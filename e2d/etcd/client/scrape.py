@@ -23,10 +23,18 @@ from http import HTTPStatus
 from attrs import define, field, frozen
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.oid import NameOID
-from OpenSSL.crypto import X509, PKey, X509StoreFlags
-from OpenSSL.SSL import VERIFY_FAIL_IF_NO_PEER_CERT, VERIFY_PEER, Connection
+from OpenSSL.crypto import X509, X509StoreFlags
+from OpenSSL.SSL import (
+    TLS1_2_VERSION,
+    TLS_CLIENT_METHOD,
+    VERIFY_FAIL_IF_NO_PEER_CERT,
+    VERIFY_PEER,
+    Connection,
+    Context,
+)
 from OpenSSL.SSL import Error as SSLError
 
+from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
 from twisted.internet.interfaces import (
@@ -36,11 +44,6 @@ from twisted.internet.interfaces import (
     IStreamClientEndpoint,
 )
 from twisted.internet.protocol import Protocol, connectionDone
-from twisted.internet.ssl import (
-    Certificate,
-    optionsForClientTLS,
-    trustRootFromCertificates,
-)
 from twisted.protocols.tls import TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
 from twisted.web.client import (
@@ -68,6 +71,9 @@ from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, 
 LIMIT_BYTES = 4 * 1024 * 1024
 """The most bytes that are received. Etcd's metrics usually have 160 KiB."""
 
+_CIPHERS = b"HIGH:!aNULL:@SECLEVEL=1"
+"""Like Go and gRPC, that level accepts RSA keys of 1,024 bits."""
+
 _MAX_FILE_BYTES = 1024 * 1024
 
 
@@ -81,24 +87,30 @@ def tls_options(
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
-    authorities = [Certificate(each) for each in _certificates(tls.ca)]
-    ours: dict[str, object] = {}
+    context = Context(TLS_CLIENT_METHOD)
+    context.set_min_proto_version(TLS1_2_VERSION)
+    context.set_cipher_list(_CIPHERS)
+    if protocols:
+        context.set_alpn_protos(protocols)
+    authorities = context.get_cert_store()
+    assert authorities is not None
+    authorities.set_flags(X509StoreFlags.PARTIAL_CHAIN)
+    for each in certificates_in(_read(tls.ca)):
+        authorities.add_cert(X509.from_cryptography(each))
     cert, key = tls.client_certificate()
     if cert is not None and key is not None:
-        leaf, *chain = _certificates(cert)
-        ours = {"certificate": leaf, "privateKey": _key(key)}
-        ours |= {"extraCertChain": chain} if chain else {}
-    name = tls.expected_name(host)
-    try:
-        options = optionsForClientTLS(
-            name,
-            trustRoot=trustRootFromCertificates(authorities),
-            acceptableProtocols=protocols,
-            extraCertificateOptions=ours,
-        )
-    except SSLError as error:
-        raise ValueError(f"{cert} and {key}: {error_text(error)}") from error
-    return _GoVerification(options, name)
+        leaf, *chain = certificates_in(_read(cert))
+        try:
+            context.use_certificate(leaf)
+            for each in chain:
+                context.add_extra_chain_cert(each)
+            context.use_privatekey(load_pem_private_key(_read(key), None))  # type: ignore[arg-type]
+            context.check_privatekey()
+        except TypeError as error:  # encrypted, or of a type that TLS does not use
+            raise ValueError(f"{key}: {error}") from error
+        except SSLError as error:
+            raise ValueError(f"{cert} and {key}: {error_text(error)}") from error
+    return _GoVerification(context, tls.expected_name(host))
 
 
 def endpoint_of(
@@ -118,20 +130,20 @@ class _GoVerification:
     Verifies a server's certificate as Go does, and so as etcd's other clients do.
 
     Go also trusts an intermediate CA without its root. And Go accepts names like
-    ``*.internal``, for which Twisted compares no names at all, or accepts none.
+    ``*.internal`` and ``etcd_1``, which Twisted does not.
 
     :param name: the name that the certificate must have.
     """
 
-    _options: IOpenSSLClientConnectionCreator
+    _context: Context
     _name: str
 
     def clientConnectionForTLS(self, tlsProtocol: TLSMemoryBIOProtocol) -> Connection:
         """Make a connection whose handshake has not started."""
-        connection = self._options.clientConnectionForTLS(tlsProtocol)
-        authorities = connection.get_context().get_cert_store()
-        if authorities is not None:
-            authorities.set_flags(X509StoreFlags.PARTIAL_CHAIN)
+        connection = Connection(self._context)
+        connection.set_app_data(tlsProtocol)
+        if not (isIPAddress(self._name) or isIPv6Address(self._name)):
+            connection.set_tlsext_host_name(self._name.encode())
         mode = VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT
         connection.set_verify(mode, self._accepts)
         return connection
@@ -151,18 +163,6 @@ class _GoVerification:
             common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
             names = tuple(str(each.value) for each in common)
         return names_host(names, self._name)
-
-
-def _certificates(path: str) -> list[X509]:
-    return [X509.from_cryptography(each) for each in certificates_in(_read(path))]
-
-
-def _key(path: str) -> PKey:
-    try:
-        key = load_pem_private_key(_read(path), None)
-        return PKey.from_cryptography_key(key)  # type: ignore[arg-type]
-    except TypeError as error:  # encrypted, or of a type that TLS does not use
-        raise ValueError(f"{path}: {error}") from error
 
 
 def _read(path: str) -> bytes:

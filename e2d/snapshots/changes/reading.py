@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -11,6 +12,7 @@ from typing import BinaryIO
 
 from attrs import define, field
 
+from e2d.archive.bbolt import BboltError
 from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import check_signature
@@ -110,7 +112,12 @@ class LogReader:
         def consume(reader: BlockingReader) -> None:
             pieces = iter(partial(reader.read, _PIECE_BYTES), b"")
             for each in self.segments(name, pieces, wanted):
-                take(each)
+                try:
+                    take(each)
+                except BboltError:
+                    # A bad row may be damage that shows only at the end of the payload.
+                    deque(each.payload.pieces, maxlen=0)
+                    raise
 
         await self._store.read(str(name), consume)
 

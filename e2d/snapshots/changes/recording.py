@@ -22,7 +22,6 @@ from math import inf
 
 from attrs import define, evolve, field
 
-from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.names import ClusterFolder
@@ -113,7 +112,6 @@ class Recorder:
 
     :param keys: loads the keys that seal and sign; called in a thread.
     :param nonce: returns random bytes, given their number.
-    :param has_memory: whether etcd can hold the changes from a position up to a mark.
     """
 
     _clock: IReactorTime
@@ -123,7 +121,6 @@ class Recorder:
     _keys: Callable[[], SnapshotKeys]
     _run_in_pool: RunInPool
     _nonce: Callable[[int], bytes]
-    _has_memory: Callable[[Position, Mark], Awaitable[bool]] = lambda *_: succeed(True)
     _key: DataKey | None = field(default=None, init=False)
     _recorded_with: object = field(default=None, init=False, repr=False)
     _made_for: object = field(default=None, init=False, repr=False)
@@ -155,7 +152,10 @@ class Recorder:
         :raises StoreError: a key file cannot be read.
         :raises OSError: the spool cannot be written.
         """
-        await self._check_backlog(start, mark)
+        if mark.revision < start.revision:
+            raise Diverged
+        if mark.revision - start.revision > MAX_BACKLOG:
+            raise Gap(f"it was {mark.revision - start.revision} revisions behind")
         keys = await self._run_in_pool(self._keys)
         key = await self._data_key(keys)
         run = _Run(folder, start, mark, keys, key, keep, reached=start.revision)
@@ -165,19 +165,10 @@ class Recorder:
                 await self._source.changes(start.revision, mark.revision, take)
                 await self._end_segment(run)
         except EtcdRefused as error:
-            if error.code != "OUT_OF_RANGE":
+            if error.code not in {"OUT_OF_RANGE", "RESOURCE_EXHAUSTED"}:
                 raise
             raise Gap(error.message) from None
         return run.reached == mark.revision
-
-    async def _check_backlog(self, start: Position, mark: Mark) -> None:
-        behind = mark.revision - start.revision
-        if behind < 0:
-            raise Diverged
-        if behind > MAX_BACKLOG:
-            raise Gap(f"it was {behind} revisions behind")
-        if not await self._has_memory(start, mark):
-            raise Gap(f"etcd might run out of memory if it sent {behind} revisions")
 
     async def _take(self, run: _Run, found: Changes) -> None:
         """See Note [A watch for each tick]."""

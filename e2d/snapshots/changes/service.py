@@ -75,6 +75,9 @@ EARLY_REVISIONS = 5000
 
 _POLL_SECONDS = 0.05
 
+DISK_RETRY_SECONDS = 15.0
+"""After an error of the spool. For each attempt, etcd reads the whole backlog."""
+
 RETRY_SECONDS = 2.0
 SNAPSHOT_RETRY_SECONDS = 30.0
 """The least time between two snapshots that the log asks for."""
@@ -236,6 +239,8 @@ class ChangeLogService(Service):
                 self._problems[name] = self._explain(error)
                 waits = {"record": min(self._interval, 1.0), "upload": RETRY_SECONDS}
                 wait = waits.get(name, UPKEEP_SECONDS)
+                if isinstance(error, OSError):
+                    wait = max(wait, DISK_RETRY_SECONDS)
             else:
                 self._problems.pop(name, None)
             self._log_news()
@@ -524,19 +529,22 @@ class ChangeLogService(Service):
     # -- the rest ----------------------------------------------------------------------
 
     async def _stop(self) -> None:
-        idle = [each.stop() for each in self._repeaters.values()]
+        idle = [self._repeaters[each].stop() for each in ("record", "merge")]
+        uploads = self._repeaters["upload"]
+        uploads.wake()  # etcd may not answer any more, and a recording may wait for it
         try:
             if "merge" in self._work:
                 self._work["merge"].cancel()
             for each in idle:
                 await each
-            await self._upload_all()  # etcd may not answer any more
             with suppress(*_FAILURES):
                 while self._position and self._writing:
                     if await self._record(self._writing):
                         break
+            await uploads.stop()
             await self._upload_all()
         finally:
+            uploads.stop()  # type: ignore[unused-awaitable]
             for work in self._work.values():
                 work.cancel()
 

@@ -296,6 +296,18 @@ class Behaviour(ClientTestCase):
             self.assertEqual(reached, end)
             self.assertEqual(revisions, list(range(2, end + 1)))
 
+    @long
+    @driven
+    async def test_few_streams(self) -> None:
+        """It opens no more watches than etcd allows."""
+        self.etcds.settings = {"max-concurrent-streams": "2"}
+        self.etcds.found(1)
+        client = self.connect(self.etcds.nodes[0])
+        await self.serving(client)
+        for _ in range(2100):
+            await client.put(b"key", b"", None)
+        self.assertEqual(await client.changes(2, 2100, partial(execute, bool)), 2001)
+
     @driven
     async def test_changes_break_off(self) -> None:
         """Etcd's death within an answer is an error. The next call connects again."""

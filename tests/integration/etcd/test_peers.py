@@ -237,7 +237,16 @@ class TLS(PeersCase):
     @driven
     async def test_short_wildcard(self) -> None:
         """Twisted does not take it for a name, and etcd's other clients do."""
-        server = self.security.authority.issue("short", names=["*.internal"])
+        await self.accepts("short", "*.internal")
+
+    @driven
+    async def test_underscore(self) -> None:
+        """Likewise; Docker Compose makes such names."""
+        await self.accepts("underscore", "etcd_1")
+
+    async def accepts(self, file, name) -> None:
+        """A certificate for this name, but only where it is expected."""
+        server = self.security.authority.issue(file, names=[name])
         (port,) = free_ports(1)
         listening = self.serve(server, port, "127.0.0.4")
         urls, ca = [f"https://127.0.0.4:{port}"], str(self.security.authority.ca)

@@ -1,6 +1,5 @@
 """Bursts, huge revisions, and a disk without room."""
 
-from datetime import timedelta
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -9,10 +8,14 @@ from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import files
+from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import LogBroken
-from e2d.archive.segments import Mark, Position
+from e2d.archive.rows import split_row
+from e2d.cluster.etcd_keys import LastSnapshot, encode_snapshot
+from e2d.interfaces import EtcdRefused
 from e2d.snapshots.changes import service
-from e2d.snapshots.changes.backlog import BacklogMemory
+from e2d.snapshots.changes.backlog import BacklogLimit
+from e2d.snapshots.changes.reading import LogReader
 from tests.archive.test_replay import NOW
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
@@ -71,6 +74,27 @@ class LargeTests(LargeCase):
             for self.store.content[name] in (*flipped, whole[:-1], whole[: 5 * MB]):
                 self.assertRaises(LogBroken, self.log.restorable, self.revision - 1)
 
+    def test_damaged_row(self) -> None:
+        """It is reported as damage of the log, and not of the snapshot."""
+        self.burst(9)
+        self.saving.pass_seconds(2)
+        name, reader = self.log.names()[-1], LogReader(self.store, self.log.keys)
+        self.store.content[str(name)] = self.store.content[str(name)][:-9] + bytes(9)
+
+        def parse(segment):
+            return [
+                split_row(e.row) for part in reader.open(segment) for e in part.changes
+            ]
+
+        self.assertRaises(ArchiveError, result, reader.read(name, parse))
+
+    def test_spool_fails(self) -> None:
+        """Etcd is not made to read the backlog each second."""
+        self.spool.rmdir()
+        self.spool.touch()
+        self.log.write(30)
+        self.assertEqual(self.log.history.watches, 2)
+
     def test_restart(self) -> None:
         """A huge segment in the spool is stored by the next e2d."""
         self.store.refusal = AWAY
@@ -109,6 +133,14 @@ class NoRoomTests(LargeCase):
         self.assertEqual(self.log.history.watches, 1)
         self.assert_no_gap()
 
+    def test_stop(self) -> None:
+        """A clean stop stores the rest."""
+        self.fill_disk()
+        self.burst(*[1] * 6)
+        self.log.nodes[0].stopService()
+        self.saving.pass_seconds(4)
+        self.assert_no_gap()
+
     def test_pauses(self) -> None:
         """Without the store it says so, leaves etcd alone, and catches up later."""
         self.fill_disk()
@@ -144,29 +176,44 @@ class NoRoomTests(LargeCase):
         self.assertEqual(self.saving.etcd.sent, self.snapshots + 1)
 
 
-class BacklogMemoryTests(SynchronousTestCase):
-    """`BacklogMemory`, on a machine with a gigabyte free."""
+class BacklogLimitTests(SynchronousTestCase):
+    """A gigabyte of memory is free, and the last snapshot was of 4 GB."""
 
     def setUp(self) -> None:
-        """Of a new writer."""
-        self.status = SimpleNamespace()
-        client = SimpleNamespace(status=lambda: succeed(self.status))
-        self.memory = BacklogMemory(client, lambda: succeed(1000 * MB))
+        """A new writer."""
+        last = LastSnapshot(
+            name="a",
+            revision=1,
+            taken_at=NOW,
+            stored_bytes=1,
+            state="",
+            in_use_bytes=4000 * MB,
+        )
+        client = SimpleNamespace(
+            status=lambda: succeed(self.status),
+            get=lambda _key: succeed(SimpleNamespace(value=encode_snapshot(last))),
+            changes=lambda _first, last, _take: succeed(last),
+        )
+        self.source = BacklogLimit(client, lambda: succeed(1000 * MB))
 
-    def fits(self, after, last, megabytes, seconds=1):
-        """For a database that has this size now."""
-        self.status.db_size_in_use_bytes = megabytes * MB
-        start = Position(revision=after, hash=None, mark=Mark(NOW, NOW, after))
-        later = NOW + timedelta(seconds=seconds)
-        return result(self.memory.fits(start, Mark(later, later, last)))
+    def read(self, first, last, megabytes):
+        """From a database that has this size now."""
+        self.status = SimpleNamespace(
+            revision=last, db_size_in_use_bytes=megabytes * MB
+        )
+        self.assertEqual(result(self.source.changes(first, last, None)), last)
 
     def test_growth(self) -> None:
-        """Only what the database has grown by counts, however long the pause was."""
-        self.assertTrue(self.fits(1, 5000, 4000))
-        self.assertTrue(self.fits(5000, 9000, 4100, seconds=600))
-        self.assertFalse(self.fits(9000, 12_000, 4600))
+        """Only the growth since the last turn counts. After a gap it goes on."""
+        self.read(1, 5000, 4300)
+        self.read(5000, 9000, 4600)
+        self.assertRaises(EtcdRefused, self.read, 9000, 12_000, 5000)
+        self.read(12_000, 15_000, 5100)
 
-    def test_unknown_growth(self) -> None:
-        """After a long time, each revision may be as large as etcd allows."""
-        self.assertTrue(self.fits(1, 100, 4000, seconds=600))
-        self.assertFalse(self.fits(1, 5000, 4000, seconds=600))
+    def test_handover(self) -> None:
+        """A new writer goes by the snapshot."""
+        self.assertRaises(EtcdRefused, self.read, 1, 5000, 4400)
+
+    def test_few_revisions(self) -> None:
+        """They cannot be all that the database has grown by."""
+        self.read(5000, 5100, 8000)
