@@ -1,8 +1,8 @@
 """The memory of ``e2d keys diff`` and ``restore`` after a huge delete."""
 
+import contextlib
 import os
 import sys
-from contextlib import suppress
 
 from tests.harness.clusters import long
 from tests.harness.daemon import E2D
@@ -40,7 +40,7 @@ class MemoryTests(UndoCase):
         """Delete so many keys, and put them back."""
         before = self.gateway.put("before", "x")
         at = f"--revision={before}"
-        with suppress(GatewayError):  # etcd answers after 7 s, and goes on deleting
+        with contextlib.suppress(GatewayError):  # etcd times out, and goes on
             self.delete(b"/k/")
         until("the keys are deleted", self.is_deleted, 600)
         peaks = {"diff": self.peak("diff", at, "--values")}
@@ -55,7 +55,7 @@ class MemoryTests(UndoCase):
 
     def is_deleted(self):
         """Whether etcd takes writes again."""
-        with suppress(GatewayError):
+        with contextlib.suppress(GatewayError):
             return self.gateway.put("after", "x")
 
     def large_values(self, etcd, count) -> None:
