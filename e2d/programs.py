@@ -5,10 +5,8 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from math import inf
 
 from attrs import define, field, frozen
 
@@ -19,14 +17,12 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from e2d.interfaces import IDaemonReactor
+from e2d.processes import FLUSH_SECONDS
 
 MAX_OUTPUT_BYTES = 1024 * 1024
 """For discovery, a kilobyte for each of the most machines that are read."""
 
 _ERROR_BYTES = 400
-
-_FLUSH_SECONDS = 1.0
-"""After a program's exit, for a filter such as tee(1) to pass on its last output."""
 
 _BACKGROUND_SECONDS = 30.0
 """For how long the children of a hook can still print without getting SIGPIPE."""
@@ -55,7 +51,7 @@ class ClosesPipes(ProcessProtocol):
 
     def processExited(self, reason: Failure) -> None:
         """Close the pipes soon."""
-        self._closing = self._clock.callLater(_FLUSH_SECONDS, self._flushed, reason)
+        self._closing = self._clock.callLater(FLUSH_SECONDS, self._flushed, reason)
 
     def processEnded(self, reason: Failure) -> None:  # noqa: ARG002 - Twisted's
         """The pipes are closed."""
@@ -70,27 +66,6 @@ class ClosesPipes(ProcessProtocol):
             with suppress(OSError):  # a busy reactor may not have emptied it yet
                 self.childDataReceived(number, os.read(pipe.fd, MAX_OUTPUT_BYTES))
             pipe.loseConnection()
-
-
-class BlockingProcess(subprocess.Popen[bytes]):
-    """Does not wait for a child of the process that keeps its pipes open."""
-
-    def communicate(
-        self, _input: object = None, timeout: float | None = None
-    ) -> tuple[bytes, bytes]:
-        """Read what it prints until it has exited, or kill it after the timeout."""
-        left = timeout or inf
-        with self:
-            while left > 0:
-                exited = self.poll() is not None
-                try:
-                    return super().communicate(timeout=min(left, _FLUSH_SECONDS))
-                except subprocess.TimeoutExpired as so_far:
-                    if exited:
-                        return so_far.stdout or b"", so_far.stderr or b""
-                left -= _FLUSH_SECONDS
-            self.kill()
-        raise subprocess.TimeoutExpired(self.args, timeout or inf)
 
 
 @define(eq=False)

@@ -12,7 +12,7 @@ import click
 
 from e2d import __version__
 from e2d.cli.terminal import print_json
-from e2d.programs import BlockingProcess
+from e2d.processes import BlockingProcess
 from e2d.status.text import printable
 
 ETCD_TIMEOUT_SECONDS = 5.0
