@@ -70,10 +70,14 @@ class ClosesPipes(ProcessProtocol):
 
 @define(eq=False)
 class ProgramRun(ClosesPipes):
-    """:ivar ended: fires with how the program has ended; empty if it succeeded."""
+    """
+    :param whole_output: whether to wait for children that may still add to it.
+    :ivar ended: fires with how the program has ended; empty if it succeeded.
+    """
 
     _input: bytes
     _keep_output: bool
+    _whole_output: bool = False
     ended: Deferred[str] = field(factory=Deferred)
     output: bytearray = field(factory=bytearray)
     first_errors: bytes = b""
@@ -101,7 +105,9 @@ class ProgramRun(ClosesPipes):
             self.output += data
 
     def _flushed(self, reason: Failure) -> None:
-        if self._keep_output:
+        if self._whole_output and 1 in self.transport.pipes:  # type: ignore[union-attr]
+            self.processExited(reason)
+        elif self._keep_output:
             self._close()
         else:
             self.processEnded(reason)
@@ -160,9 +166,10 @@ async def run_program(
     """
     Run it until it exits. To cancel this kills it, and all that it has started.
 
-    :param keep_output: if not, the output is dropped, and may have any length.
+    :param keep_output: whether to wait for all of it, since half a list of machines
+        would be wrong. If not, the output is dropped, and may have any length.
     """
-    run = ProgramRun(reactor, standard_input, keep_output)
+    run = ProgramRun(reactor, standard_input, keep_output, whole_output=keep_output)
     variables = {k: v for k, v in environment.items() if k != "NOTIFY_SOCKET"}
     try:
         reactor.spawnProcess(run, command[0], command, env=variables)

@@ -75,8 +75,9 @@ class BackgroundChildTests(TestCase):
         self.assertEqual(ran, Outcome("exit code 3", b"", "no"))
 
     async def test_discovery(self) -> None:
-        """Its output is complete, and no pipe is left."""
-        command = [self.program("head -c 300000 /dev/zero")]
+        """Its output is complete, with that of a slow child, and no pipe is left."""
+        child = "sleep 1.5; echo; exec >/dev/null;"
+        command = [self.program("head -c 299999 /dev/zero", child)]
         ran = await run_program(reactor, command, os.environ)
         self.assertEqual((ran.failure, len(ran.output)), ("", 300000))
         self.assertFalse(has_pipes())
