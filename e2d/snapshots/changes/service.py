@@ -96,6 +96,10 @@ LATE_SECONDS = 30.0
 LIGHT_BYTES = 16 * 1024 * 1024
 """A smaller log takes seconds to replay, so it never outweighs its snapshot."""
 
+_MAYBE_SET_BACK = (
+    ". If this node's disk was rolled back, the backups before the gap may have writes"
+    " that the cluster no longer has"
+)
 _SILENT = "the snapshot store does not answer"
 
 _FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
@@ -298,6 +302,7 @@ class ChangeLogService(Service):
         """Record what is new. Returns whether that was all."""
         if self._why_paused():
             return True
+        doubt = _MAYBE_SET_BACK if self._position is None else ""
         start = self._position = self._position or await self._resume(folder)
         mark = await self._recorder.mark()
         if self._position is not start:  # the spool was dropped meanwhile
@@ -312,7 +317,8 @@ class ChangeLogService(Service):
             return await self._record_from(folder, start, mark)
         except Gap as gap:
             if (reached := self._position) is not None:
-                self._position = await self._after_gap(folder, reached, mark, str(gap))
+                why = f"{gap}{doubt}"
+                self._position = await self._after_gap(folder, reached, mark, why)
             return False
         except Diverged:
             await self._taker.generations.move(folder)

@@ -5,6 +5,7 @@ from random import Random
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.errors import ArchiveError
@@ -145,6 +146,17 @@ class RecordingTests(LogCase):
         self.assertEqual(self.log.restorable(), self.revision)
         with self.assertRaisesRegex(ArchiveError, f"{before} and {before + 5};"):
             self.log.restorable(before + 2)
+
+    def test_gap_at_start(self) -> None:
+        """Nothing shows that the cluster still has the log's history: that is said."""
+        self.log.write(2)
+        self.log.kill(0)
+        self.log.write(5)
+        self.saving.forget_history()
+        with capturedLogs() as events:
+            self.log.start(0)
+            self.log.write(65)
+        self.assertIn("disk was rolled back", " ".join(map(formatEvent, events)))
 
     def test_users(self) -> None:
         """No revision tells of their change, so a snapshot follows it."""
