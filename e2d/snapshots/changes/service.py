@@ -11,9 +11,6 @@ first segment then has no hash to follow. It stays in the spool, with all behind
 until the store has a snapshot that reaches it. So a hole behind the newest snapshot is
 never e2d's own doing, and a restore may refuse it.
 
-Another node may still have the missing changes in its spool. So the gap is reported
-only once the store shows it.
-
 Note [Other keys]
 -----------------
 The key files are read for each segment, after its mark. So a snapshot with new keys
@@ -57,6 +54,7 @@ from e2d.snapshots.changes.recording import (
     Recorder,
 )
 from e2d.snapshots.changes.spool import Spool, Spooled
+from e2d.snapshots.changes.tidying import UPKEEP_SECONDS, LogTidier
 from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.changes.uploading import Uploader, next_object
 from e2d.snapshots.cluster_state import ClusterState
@@ -81,11 +79,6 @@ DISK_RETRY_SECONDS = 15.0
 RETRY_SECONDS = 2.0
 SNAPSHOT_RETRY_SECONDS = 30.0
 """The least time between two snapshots that the log asks for."""
-
-UPKEEP_SECONDS = 60.0
-
-_TIDYINGS = 2
-"""After an upload, of which the second finds its minute ended. Then the store rests."""
 
 STOP_SECONDS = 4.0
 """For storing the rest. The whole daemon has fifteen seconds to stop."""
@@ -134,10 +127,9 @@ class ChangeLogService(Service):
     _stored_at: float = field(default=0.0, init=False)
     _idle: Mark | None = field(default=None, init=False)
     _gap: Position | None = field(default=None, init=False)
-    _unreported: tuple[int, str] | None = field(default=None, init=False)
-    _tidyings_left: int = field(default=_TIDYINGS, init=False)
     _due: float = field(default=-inf, init=False)
     _lacks_room: bool = field(default=False, init=False)
+    _tidier: LogTidier = field(init=False)
     _uploader: Uploader = field(init=False)
     _snapshot_due: float = field(default=0.0, init=False)
     _problems: dict[str, str] = field(factory=dict, init=False)
@@ -149,7 +141,14 @@ class ChangeLogService(Service):
         self._uploader = Uploader(
             self._clock, self._store, self._spool, self._run_in_pool
         )
-        turns = {"record": self._tick, "upload": self._upload, "merge": self._tidy}
+        self._tidier = LogTidier(
+            self._upkeep, self._taker, self._snapshots, self._folder, self._log
+        )
+        turns = {
+            "record": self._tick,
+            "upload": self._upload,
+            "merge": self._tidier.turn,
+        }
         self._repeaters = {name: self._repeat(name, turns[name]) for name in turns}
 
     def startService(self) -> None:
@@ -369,7 +368,7 @@ class ChangeLogService(Service):
             await self._discard()
             return 0.0
         del waiting[: len(segments)]
-        self._tidyings_left = _TIDYINGS
+        self._tidier.note_upload()
         if self._writing == last.folder:
             self._note_stored(last.folder, last.end.mark)
         await self._run_in_pool(lambda: self._spool.remove(segments))
@@ -398,51 +397,6 @@ class ChangeLogService(Service):
             await self._discard()  # the next writer records it with its own keys
         return False
 
-    async def _tidy(self) -> float:
-        folder = self._folder()
-        state = None if folder is None else await self._taker.observe()
-        if state is None or (last := state.last_snapshot) is None:
-            return UPKEEP_SECONDS
-        # Members change without a revision, so only a snapshot has them.
-        if last.state != state.members_digest:
-            await self._snapshots.save()
-        elif self._tidyings_left:
-            failure = None
-            try:
-                await self._upkeep.tidy(state.folder, last.revision)
-            except StoreError as error:  # the log must be examined all the same
-                failure = error
-            self._log_gaps()
-            if why := await self._why_not_restorable(state, last):
-                self._log.warn("Taking a new snapshot, because {why}", why=why)
-                await self._snapshots.save()
-            if failure is not None:
-                raise failure
-            self._tidyings_left -= 1
-        return UPKEEP_SECONDS
-
-    def _log_gaps(self) -> None:
-        """See Note [After a gap]."""
-        if self._unreported is None:
-            return
-        since, why = self._unreported
-        for revision in (each for each in self._upkeep.gaps if each >= since):
-            self._unreported = None
-            self._log.warn(
-                "The change log has a gap after revision {revision}, and continues with"
-                " a new snapshot: {reason}",
-                revision=revision,
-                reason=why,
-            )
-
-    async def _why_not_restorable(
-        self, state: ClusterState, last: LastSnapshot
-    ) -> str | None:
-        if state.unfound is None and not await self._taker.is_stored(last, state):
-            return "the last snapshot is missing from the store"
-        broken = await self._upkeep.examine(state.folder, last.revision)
-        return broken and f"the change log in the store is broken: {broken}"
-
     # -- where the log goes on ---------------------------------------------------------
 
     async def _resume(self, folder: ClusterFolder) -> Position:
@@ -468,7 +422,7 @@ class ChangeLogService(Service):
         self, folder: ClusterFolder, start: Position, mark: Mark, why: str
     ) -> Position:
         """See Note [After a gap]."""
-        self._unreported = (self._unreported or (start.revision,))[0], why
+        self._tidier.note_gap(start.revision, why)
         with suppress(SnapshotFailed, StoreError):
             await self._taker.generations.confirm(folder)  # a bump looks like a gap
             snapshot = _position_of(await self._last_snapshot(folder))
