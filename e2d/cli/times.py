@@ -66,9 +66,11 @@ def _read(text: str, now_at: datetime) -> datetime:
     parts = _TIME.fullmatch(text)
     assert parts is not None
     readings: set[datetime] = set()
-    for day in _days(parts["date"] + (parts["year"] or ""), now_at.date()):
-        if parts["weekday"] and parts["weekday"].title() != f"{day:%a}":
-            raise _Unclear(f"has the wrong weekday: {day} is a {day:%A}")
+    days = _days(parts["date"] + (parts["year"] or ""), now_at.date())
+    weekday = parts["weekday"] and parts["weekday"].title()
+    if not (meant := [day for day in days if weekday in (None, f"{day:%a}")]):
+        raise _Unclear(f"has the wrong weekday: {days[0]} is a {days[0]:%A}")
+    for day in meant:
         for clock in [parts["clock"]] if parts["clock"] else ["00:00", "23:59:59"]:
             written = datetime.fromisoformat(f"{day}T{clock}{parts['offset'] or ''}")
             readings.update(_in_zone(written, parts["zone"]))

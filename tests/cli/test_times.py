@@ -140,6 +140,12 @@ class TimeTests(SynchronousTestCase):
         self.assertIn("Sunday", self.refusal("Mon 2026-12-27 09:47:44 UTC"))
         self.assertIn("Sunday", self.refusal("Sat Dec 27 09:47:44"))
 
+    def test_weekday_decides(self) -> None:
+        """Only one of the two dates is a Friday, so only the hour is missing."""
+        refusal = self.refusal("Fri 03/04/2026")
+        self.assertIn("2026-04-03T00", refusal)
+        self.assertNotIn("2026-03-04", refusal)
+
     def test_missing_year(self) -> None:
         """Only a date near today needs none; tomorrow never means a year ago."""
         later = datetime(2028, 3, 2, tzinfo=UTC)
