@@ -215,17 +215,17 @@ class GenerationCheck:
             self._compared = self._until
             return False
         last, differs = min(last, self._until), False
-        with suppress(EtcdRefused):  # it is compacting them, or they are too large
+        try:
             while after < last and not await source.has_history(after):
                 after += 1
             stored = {each for each in stored if each[0] > after}
-            if stored:
-                found = Counter[int]()
-                reached = await source.changes(
-                    after + 1, last, lambda some: execute(_sum_up, found, some.changes)
-                )
-                differs = any(
-                    at <= reached and found[at] != each for at, each in stored
+            differs = bool(stored) and await _lacks_any(source, after, last, stored)
+        except EtcdRefused as error:
+            if error.code != "OUT_OF_RANGE":  # else it is compacting them
+                self._log.warn(
+                    "Cannot check whether the change log has this cluster's history:"
+                    " {why}",
+                    why=error.message,
                 )
         # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
         differs = differs and await source.has_history(after)
@@ -251,6 +251,16 @@ class GenerationCheck:
                 with suppress(ArchiveError):
                     await reader.read(name, take, is_near)
         return found
+
+
+async def _lacks_any(
+    source: IChangeSource, after: int, last: int, sums: set[tuple[int, int]]
+) -> bool:
+    found = Counter[int]()
+    reached = await source.changes(
+        after + 1, last, lambda some: execute(_sum_up, found, some.changes)
+    )
+    return any(at <= reached and found[at] != each for at, each in sums)
 
 
 def _sum_up(sums: Counter[int], changes: Iterable[Change]) -> None:
