@@ -49,6 +49,9 @@ database grows by 16 MiB at a time (bbolt's ``DefaultAllocSize``). The rest is f
 writes that arrive before e2d measures again.
 """
 
+_LEAST_RESERVE_BYTES = 96 * _MIB
+"""For the next WAL file, and two steps of the database."""
+
 
 class NoRoom(OSError):
     """A write was not made, because it would take the room that is left to etcd."""
@@ -76,19 +79,25 @@ def explain_error(error: OSError, path: str, action: str) -> str:
     return f"{line}; {remedy}" if remedy else line
 
 
+def reserve_bytes(directory: str | int) -> int:
+    """The room that is left to etcd: on a small disk, a quarter of it. Blocks."""
+    quarter = shutil.disk_usage(directory).total // 4
+    return max(_LEAST_RESERVE_BYTES, min(ETCD_RESERVE_BYTES, quarter))
+
+
 def spare_bytes(directory: str | int) -> int:
     """The free bytes beyond the reserve, or a negative number within it. Blocks."""
-    return shutil.disk_usage(directory).free - ETCD_RESERVE_BYTES
+    return shutil.disk_usage(directory).free - reserve_bytes(directory)
 
 
 def require_room(directory: str, size_bytes: int) -> None:
     """:raises NoRoom: so many bytes are more than `spare_bytes`."""
     if (spare := spare_bytes(directory)) < size_bytes:
+        reserve = reserve_bytes(directory)
         raise NoRoom(
             errno.ENOSPC,
-            f"only {(spare + ETCD_RESERVE_BYTES) // _MIB} MiB are free, but e2d needs"
-            f" {size_bytes // _MIB + 1} MiB and leaves {ETCD_RESERVE_BYTES // _MIB} MiB"
-            " to etcd",
+            f"only {(spare + reserve) // _MIB} MiB are free, but e2d needs"
+            f" {size_bytes // _MIB + 1} MiB and leaves {reserve // _MIB} MiB to etcd",
             directory,
         )
 

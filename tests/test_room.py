@@ -30,7 +30,7 @@ class RoomTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         """Mount the disk."""
-        self.disk = mount_disk(self, Path(self.mktemp()).absolute(), 258)
+        self.disk = mount_disk(self, Path(self.mktemp()).absolute(), 98)
 
     def store(self, data_directory):
         """A store on the disk."""
@@ -42,6 +42,12 @@ class RoomTests(SynchronousTestCase):
         self.assertRaises(NoRoom, require_room, str(self.disk), 2 * MIB + 1)
         (self.disk / "etcd").write_bytes(bytes(3 * MIB))
         self.assertEqual(spare_bytes(str(self.disk)), -MIB)
+
+    def test_sizes(self) -> None:
+        """A small disk keeps some room for backups and restores."""
+        for size, reserve in (600, 150), (4000, 256):
+            disk = mount_disk(self, Path(self.mktemp()).absolute(), size)
+            self.assertEqual(spare_bytes(str(disk)), (size - reserve) * MIB)
 
     def test_upload(self) -> None:
         """A snapshot stops where the reserve begins."""
@@ -84,4 +90,4 @@ class RoomTests(SynchronousTestCase):
             capture_output=True,
             check=False,
         )
-        self.assertIn(b"leaves 256 MiB to etcd", done.stderr)
+        self.assertIn(b"leaves 96 MiB to etcd", done.stderr)

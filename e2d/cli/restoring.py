@@ -23,7 +23,7 @@ from e2d.cli.snapshot_output import progress_bar
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.etcd.data.examination import DirectoryExaminer
-from e2d.files import ETCD_RESERVE_BYTES, explain_error
+from e2d.files import explain_error
 from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -105,11 +105,11 @@ class RestoreByHand:
         data_dir = understood(Status, status).node.data_dir
         return daemon if data_dir == self._work.data_directory else None
 
-    async def _fetch(self, preview: Document, reserve_bytes: int = 0) -> None:
+    async def _fetch(self, preview: Document, *, beside_etcd: bool = False) -> None:
         if not self._fetches_itself:
             return
         path, manifest = self._work.given_snapshot, self._backup.manifest
-        work = evolve(self._work, reserve_bytes=reserve_bytes)
+        work = evolve(self._work, beside_etcd=beside_etcd)
         work.remove_given()
         total = None if manifest is None else manifest.snapshot_bytes
         with progress_bar("fetching", total or 0) as bar:
@@ -138,7 +138,7 @@ class RestoreByHand:
         preview["preview"] += self._users
         if not self._options.confirm(preview, os.path.abspath(self._loaded.source)):
             return preview
-        await self._fetch(preview, ETCD_RESERVE_BYTES if status.ready else 0)
+        await self._fetch(preview, beside_etcd=status.ready)
         discard = self._work.remove_given
         try:
             if (await daemon.status()).ready:

@@ -408,7 +408,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
             await deferLater(pool.reactor, seconds)
 
         keys, fetcher = await make_fetcher(configuration, opening, pool, store)
-        rekeyer = Rekeyer(store, fetcher, keys, allow_unsigned=opening[1])
+        rekeyer = Rekeyer(store, fetcher, keys, opening[1], configuration.data_dir)
         click.echo("changing the keys of all snapshots and change logs", err=True)
         changed, problems = await rekeyer.rekey_all(progress)
         return changed, problems + await rekeyer.sign_records(wall_clock(), wait)

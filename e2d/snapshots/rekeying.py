@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import cache
 from math import inf
-from tempfile import TemporaryFile
+from tempfile import TemporaryFile, gettempdir
 
 from attrs import evolve, frozen
 
@@ -26,7 +26,8 @@ from e2d.archive.manifest import (
 from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Segment
-from e2d.interfaces import ISnapshotStore, ObjectMissing
+from e2d.files import NoRoom, require_room_beside
+from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.changes.uploading import upload_pieces
 from e2d.snapshots.documents import read_document
@@ -53,6 +54,7 @@ class Rekeyer:
     _fetcher: SnapshotFetcher
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
+    _data_directory: str = ""
 
     async def rekey_all(
         self, progress: _Progress = lambda *_: nullcontext(lambda _done: None)
@@ -67,6 +69,7 @@ class Rekeyer:
         async for catalogue in all_catalogues(self._store):
             due += [each.name for each in catalogue.snapshots]
             due += [each.name for each in catalogue.log]
+            self._require_room(max((e.stored_bytes for e in catalogue.log), default=0))
         listed, reader = set(due), self._fetcher.log
         with progress("changing keys", len(due), "objects") as show:
             for done, name in enumerate(due, 1):
@@ -85,6 +88,15 @@ class Rekeyer:
                         log = await list_log(self._store, folder)
                         due += [each.name for each in log if each.name not in listed]
         return changed[::-1], problems[::-1]
+
+    def _require_room(self, size_bytes: int) -> None:
+        """For the temporary copy of an object of the log."""
+        try:
+            if size_bytes:
+                require_room_beside(self._data_directory, gettempdir(), size_bytes)
+        except NoRoom as error:
+            advice = "set TMPDIR to a directory with more room"
+            raise StoreError(f"{error.filename}: {error.strerror}: {advice}") from None
 
     async def sign_records(
         self, now: datetime, wait: Callable[[float], Awaitable[None]]

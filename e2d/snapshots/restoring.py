@@ -35,7 +35,7 @@ from e2d import shell
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Choice
 from e2d.compacting import shrink
-from e2d.files import ETCD_RESERVE_BYTES, remove_file
+from e2d.files import remove_file
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -90,7 +90,7 @@ class Restorer:
         self, request: RestoreRequest, progress: ReportProgress
     ) -> RestoredData:
         """See `IRestorer.prepare`."""
-        self._work.reserve_bytes = ETCD_RESERVE_BYTES if request.old_serves else 0
+        self._work.beside_etcd = request.old_serves
         with self._work.locked():
             try:
                 await self._empty()

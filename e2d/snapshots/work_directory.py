@@ -12,7 +12,13 @@ from contextlib import contextmanager, suppress
 
 from attrs import define, field
 
-from e2d.files import explain_error, make_directory, remove_file, sync_directory
+from e2d.files import (
+    explain_error,
+    make_directory,
+    remove_file,
+    reserve_bytes,
+    sync_directory,
+)
 from e2d.interfaces import JobFailed
 
 _MEBIBYTE = 1024 * 1024
@@ -28,11 +34,11 @@ class WorkDirectory:
     ``<dataDir>/e2d/restoring``. The methods block, and may raise ``OSError``.
 
     :param data_directory: absolute.
-    :ivar reserve_bytes: left free as well, while an etcd serves from the same disk.
+    :ivar beside_etcd: whether an etcd serves from the same disk.
     """
 
     data_directory: str
-    reserve_bytes: int = 0
+    beside_etcd: bool = False
     _is_locked: bool = field(default=False, init=False)
 
     @property
@@ -140,7 +146,7 @@ class WorkDirectory:
 
     def require_space(self, size_bytes: int) -> None:
         """:raises JobFailed: the disk has no room for so much, and for etcd's log."""
-        needed = size_bytes + LOG_BYTES + self.reserve_bytes
+        needed = size_bytes + self._extra_bytes()
         free = shutil.disk_usage(os.path.dirname(self.path)).free
         if free < needed:
             raise JobFailed(
@@ -163,13 +169,17 @@ class WorkDirectory:
         except JobFailed:
             if snapshot_bytes is None or done <= snapshot_bytes:
                 raise
-            more = LOG_BYTES + self.reserve_bytes
+            more = self._extra_bytes()
             raise JobFailed(
                 f"{self.data_directory}: the disk is too small for the snapshot with"
                 f" its change log, which have reached {done // _MEBIBYTE} MiB;"
                 f" restoring needs twice their size and {more // _MEBIBYTE} MiB"
                 " more: make room on that disk"
             ) from None
+
+    def _extra_bytes(self) -> int:
+        reserve = reserve_bytes(self.data_directory) if self.beside_etcd else 0
+        return LOG_BYTES + reserve
 
     def keep(self, restored: str) -> None:
         """Sync ``<restored>/member``, and then make it ``member`` of this directory."""

@@ -65,6 +65,9 @@ NAMED = 1000
 USABLE = 0.95
 """Of the quota. Clients write too, and etcd counts its pages with a delay."""
 
+_FEW_BYTES, _USABLE_FOR_FEW = 64 * 1024, 0.98
+"""A few small keys are put back even nearer to it."""
+
 CHECKED_BYTES = 32 * 1024 * 1024
 """The room is measured again after so many, or when half of it is taken."""
 
@@ -185,6 +188,8 @@ class Quota:
                 if peer is not None and member.member_id != own.member_id:
                     largest = max(largest, (await peer.status()).db_size_bytes)
         room = USABLE * self._quota_bytes - largest if self._quota_bytes > 0 else inf
+        if largest < _USABLE_FOR_FEW * self._quota_bytes - _FEW_BYTES:
+            room = max(room, _FEW_BYTES)
         if room < size_bytes:
             raise UndoError(
                 f"the keys need about {mebibytes(size_bytes)}, but a member's database"

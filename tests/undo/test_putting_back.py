@@ -5,7 +5,9 @@ from collections import Counter
 from random import Random
 from types import SimpleNamespace
 
-from twisted.internet.defer import Deferred
+from attrs import evolve
+
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -97,6 +99,14 @@ class WriterTests(SynchronousTestCase):
         """Put these keys back."""
         plan = Plan(compared(past, {}, together=together), overwrite=False)
         return Deferred.fromCoroutine(self.writer.run(plan, lambda _tried: None))
+
+    def test_few_keys_near_quota(self) -> None:
+        """They fit where a megabyte does not, but not into the last two percent."""
+        status = evolve(now(self.client.status()), db_size_bytes=96_000_000)
+        self.patch(type(self.client), "status", lambda _self: succeed(status))
+        self.successResultOf(self.quota(100_000_000).require(100))
+        self.failureResultOf(self.quota(100_000_000).require(1_000_000), UndoError)
+        self.failureResultOf(self.quota(97_000_000).require(100), UndoError)
 
     def test_transactions(self) -> None:
         """Each has up to 128 keys, or a mebibyte."""

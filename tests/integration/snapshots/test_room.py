@@ -22,7 +22,7 @@ class DiskTests(UndoCase):
     def begin_small(self, etcd, store) -> None:
         """Its store is at a path below the node's directory."""
         node = self.cluster(etcd, requiredClusterSize=1, discovery=None).add("n1")
-        self.node, self.filler = node, self.enterContext(small_disk(node, 900))
+        self.node, self.filler = node, self.enterContext(small_disk(node, 1024))
         self.store = node.root / store
         self.store.mkdir()
         node.configure(snapshot={"file": f"file://{self.store}/", "interval": "1h"})

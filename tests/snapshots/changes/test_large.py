@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from random import Random
+from tempfile import gettempdir
 from types import SimpleNamespace
 
 from twisted.internet.defer import succeed
@@ -12,10 +13,12 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import LogBroken
 from e2d.archive.rows import split_row
 from e2d.cluster.etcd_keys import LastSnapshot, encode_snapshot
-from e2d.interfaces import EtcdRefused
+from e2d.interfaces import EtcdRefused, StoreError
 from e2d.snapshots.changes import service
 from e2d.snapshots.changes.backlog import BacklogLimit
 from e2d.snapshots.changes.reading import LogReader
+from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.rekeying import Rekeyer
 from tests.archive.test_replay import NOW
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
@@ -123,7 +126,7 @@ class NoRoomTests(LargeCase):
 
     def fill_disk(self):
         """From now on."""
-        self.patch(files, "ETCD_RESERVE_BYTES", 1 << 60)
+        self.patch(files, "_LEAST_RESERVE_BYTES", 1 << 60)
 
     def test_goes_on(self) -> None:
         """A burst passes through memory, at the pace of the store."""
@@ -132,6 +135,15 @@ class NoRoomTests(LargeCase):
         self.saving.pass_seconds(8)
         self.assertEqual(self.log.history.watches, 1)
         self.assert_no_gap()
+
+    def test_rekey(self) -> None:
+        """Its temporary copies leave etcd's disk alone, too."""
+        self.fill_disk()
+        keys = self.log.keys
+        fetcher = SnapshotFetcher(self.store, keys, allow_unsigned=True)
+        rekeyer = Rekeyer(self.store, fetcher, keys, data_directory=gettempdir())
+        with self.assertRaisesRegex(StoreError, "TMPDIR"):
+            result(rekeyer.rekey_all())
 
     def test_stop(self) -> None:
         """A clean stop stores the rest."""
