@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from math import inf
 
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.maintenance.growth import Growth
 from e2d.cluster.membership.members import MemberView
+from e2d.cluster.restarts.rules import restart_under_way
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import MemberSpace, SpaceReport
+
+_LOW_DISK_BYTES = 256 * 1024 * 1024
+"""Where e2d may begin to give way: see `e2d.files.ETCD_RESERVE_BYTES`."""
 
 
 def space_report(
@@ -70,6 +74,25 @@ def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
         return "waiting for quorum"
     local = defrag.local_obstacle(situation.observation)
     return local or defrag.followers_first(membership)
+
+
+def room_warnings(situation: Situation) -> Iterator[str]:
+    """That this member's disk or quota will stop writes early."""
+    space, membership = situation.observation.space, situation.membership
+    if space.free_bytes is not None and space.free_bytes < _LOW_DISK_BYTES:
+        yield (
+            f"the disk of the database has only {mebibytes(space.free_bytes)} free, and"
+            " etcd exits when it is full. Free some space or enlarge the disk"
+        )
+    if membership is None or restart_under_way(situation.observation):
+        return
+    quotas = (_member(each, membership).quota_bytes or 0 for each in membership.members)
+    if 0 < space.quota_bytes < max(quotas, default=0):
+        yield (
+            f"this member's quota of {mebibytes(space.quota_bytes)} is lower than"
+            " another's, and the lowest one stops all writes. Set the same"
+            " etcd.quotaBackendBytes everywhere, and run e2d restart --rolling"
+        )
 
 
 def space_warning(

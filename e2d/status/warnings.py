@@ -58,7 +58,7 @@ def coded(code: WarningCode | Code, *texts: str | None) -> list[StatusWarning]:
 
 CONCERNS = {
     Code.NO_SPACE.value: "its database is full",
-    WarningCode.NEARLY_FULL.value: "its database is filling up",
+    WarningCode.NEARLY_FULL.value: "its database may run out of room",
     WarningCode.BACKUP.value: "its backups need attention",
     WarningCode.DRILL.value: "the last drill of its backups did not pass",
     WarningCode.CERTIFICATE.value: "a certificate needs attention",

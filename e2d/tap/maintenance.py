@@ -22,7 +22,7 @@ from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import Report
-from e2d.status.space_status import space_report, space_warning
+from e2d.status.space_status import room_warnings, space_report, space_warning
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.etcd import EtcdParts, wall_clock
 from e2d.tap.feature import Feature
@@ -66,6 +66,8 @@ class MaintenanceParts(Feature):
             compacts = self._watch.compaction_interval() > 0
             filling = space_warning(situation, self._watch.growth, compacts=compacts)
             yield from coded(WarningCode.NEARLY_FULL, filling)
+            for each in room_warnings(situation):
+                yield from coded(WarningCode.NEARLY_FULL, each)
 
 
 def maintenance_parts(

@@ -5,17 +5,24 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.database_rows import database_rows
+from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.maintenance.growth import Growth, Sample
 from e2d.cluster.situation import Situation
-from e2d.model import EtcdRole
+from e2d.model import DataKind, EtcdRole
 from e2d.model.maintenance import DefragMode, Space
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
-from e2d.status.space_status import space_report, space_warning
+from e2d.status.space_status import room_warnings, space_report, space_warning
 from simulation.fake_daemon import serving_report
 from tests.cluster.builders import THREE, member_id
-from tests.cluster.maintenance.test_no_space import seen_by
+from tests.cluster.maintenance.test_no_space import (
+    holder,
+    member_ref,
+    says,
+    seen_by,
+    with_node,
+)
 from tests.status.test_document import sent
 
 MB = 1_000_000
@@ -135,6 +142,23 @@ class WarningTests(SynchronousTestCase):
         )
         found = self.warning(grown(1700, 0), compacts=False)
         self.assertIn("compactionInterval", found)
+
+    def test_disk(self) -> None:
+        """It is named before etcd exits."""
+        self.assertEqual(list(room_warnings(Situation(seen(), THREE))), [])
+        tight = seen(space=evolve(SPACE, free_bytes=28 * MB))
+        [found] = room_warnings(Situation(tight, THREE))
+        self.assertIn("only 27 MiB free", found)
+
+    def test_lower_quota(self) -> None:
+        """The member that has it says so, and the others do not."""
+        report = own_report(Situation(seen(), THREE))
+        state = evolve(says(DataKind.HOLDS, member_ref(2)), maintenance=report)
+        same = with_node(seen(), holder(2), state)
+        for more, warnings in (-1, 1), (0, 0), (1, 0):
+            space = evolve(SPACE, quota_bytes=same.space.quota_bytes + more)
+            found = room_warnings(Situation(evolve(same, space=space), THREE))
+            self.assertEqual(len(list(found)), warnings)
 
     def test_soon(self) -> None:
         """Lasting growth is named before that."""

@@ -177,7 +177,7 @@ class StateTests(PageCase):
         self.look_at(nodes[0])
         while self.sizes()[1] < 0.85 * 16 * 2**20:
             self.add_keys("secret-prefix/")
-        self.sees("h1", "its database is filling up", seconds=RESEATING)
+        self.sees("h1", "its database may run out of room", seconds=RESEATING)
         self.sees("#warnings", "E2D-W47", "e2d keys top")
         self.examine("nearly-full")
         numbers = itertools.count()
