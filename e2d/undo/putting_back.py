@@ -194,9 +194,10 @@ class Quota:
             raise UndoError(
                 f"the keys need about {mebibytes(size_bytes)}, but a member's database"
                 f" file takes {mebibytes(largest)} of etcd's quota of"
-                f" {mebibytes(self._quota_bytes)}. Deleted keys take room until etcd"
-                " has compacted them and you run e2d defrag. Or restore a longer prefix"
-                " at a time, or raise etcd.quotaBackendBytes"
+                f" {mebibytes(self._quota_bytes)}. Raise etcd.quotaBackendBytes and run"
+                " e2d restart --rolling, or restore a longer prefix at a time. Only if"
+                " the backups have the keys, wait until etcd has compacted the delete,"
+                " and run e2d defrag: a compaction removes them from etcd for good"
             )
         self._allowed_bytes = min(room / 2, CHECKED_BYTES)
 
