@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 _WORD = r"""(?:'[^']*'|"'"|[^\s';])+"""
 WHOLE_COMMAND = re.compile(
+    rf"e2d etcdctl [^;,]*|"
     rf"\b(?:e2d(?: [a-z]+){{1,3}}|mv|rm|chown|fuser|kill)(?: -[\w-]+ (?!-){_WORD}"
-    rf"| (?=[-/']|[a-f]*\d){_WORD})+|ETCDCTL_ENDPOINTS=[^;,]*"
+    rf"| (?=[-/']|[a-f]*\d){_WORD})+"
 )
 """Finds them in a message. They are not wrapped, because each half would run."""
 
@@ -29,8 +30,8 @@ def keep(cluster_or_node: str) -> str:
 
 
 def etcdctl(fixed: str, value: str) -> str:
-    """A command for the voters. ``--endpoints`` would fail if the variable is set."""
-    return command(f"ETCDCTL_ENDPOINTS=$(e2d endpoints) etcdctl {fixed}", value)
+    """A command for the voters, with the node's certificate."""
+    return command(f"e2d etcdctl {fixed}", value)
 
 
 def restore(*arguments: str) -> str:

@@ -104,7 +104,7 @@ class PastedTests(SynchronousTestCase):
             "e2d recover --keep node --now",
             "e2d snapshot restore --now --generation 1 -c '/a; b c'",
             "e2d snapshot restore 20260301T140320Z-0badf00d -c /a --key KEYFILE",
-            "ETCDCTL_ENDPOINTS=$(e2d endpoints) etcdctl member promote a1",
+            "e2d etcdctl member promote a1",
             "mv '/my data'/member '/my data'/member.damaged",
             "chown -R USER /data",
             "rm -r /data/e2d/aside/NAME",

@@ -19,7 +19,7 @@ from e2d.cli.daemon_access import (
 )
 from e2d.cli.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import restart_all
-from e2d.cli.terminal import Failed, confirm, print_json, understood
+from e2d.cli.terminal import Failed, confirm, for_same_daemon, print_json, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Paused, Status
@@ -197,7 +197,8 @@ def pause(
         print_json(answer)
         return
     until = to_json(understood(Paused, answer.get("pause")).until)
-    click.echo(f"paused until {until}; run e2d resume to end the pause sooner")
+    advice = for_same_daemon("run e2d resume to end the pause sooner")
+    click.echo(f"paused until {until}; {advice}")
 
 
 @click.command()

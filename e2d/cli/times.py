@@ -107,4 +107,4 @@ def _in_zone(written: datetime, zone: str | None) -> list[datetime]:
         raise _Unclear("is skipped when clocks change; add an offset such as +01:00")
     if named := [each for each in local if zone in (None, each.tzname())]:
         return named
-    raise _Unclear(f"is not in UTC or {local[0]:%Z}; give an offset such as +01:00")
+    raise _Unclear("is not in UTC or the local zone; give an offset such as +01:00")

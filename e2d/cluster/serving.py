@@ -220,8 +220,8 @@ def alarm_raised(situation: Situation) -> Step | None:
             f" (alarm NOSPACE on member {full})",
             remedy="if your keys fill it (see e2d keys top), delete some, or raise"
             " etcd.quotaBackendBytes and run e2d restart --rolling. e2d does the rest"
-            " unless maintenance.onNoSpace is report; then run etcdctl compact"
-            " REVISION, e2d defrag and etcdctl alarm disarm",
+            " unless maintenance.onNoSpace is report; then run e2d etcdctl compact"
+            " REVISION, e2d defrag and e2d etcdctl alarm disarm",
         )
     return None
 

@@ -41,6 +41,17 @@ class PastedTests(UndoCase):
         done = shell(f"{line} --dry-run")
         self.assertEqual(done.returncode, 0, done.stdout)
 
+    def test_etcdctl_with_tls(self) -> None:
+        """It gets the node's address and certificate."""
+        cluster = self.cluster(
+            newest(), self.tls(), requiredClusterSize=1, discovery=None
+        )
+        node = cluster.add("n1")
+        node.serve()
+        done = shell_without_defaults(node)(f"e2d etcdctl -c {node.config} put -- a -b")
+        self.assertEqual(done.returncode, 0, done.stdout)
+        self.assertIn("-b", node.ctl("get", "a"))
+
     @long
     def test_etcdctl(self) -> None:
         """It reaches an etcd that is not at etcdctl's default address."""
