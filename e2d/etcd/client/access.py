@@ -7,8 +7,8 @@ import os
 from attrs import evolve
 
 from e2d.config.configuration import Configuration
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.session import Login
+from e2d.etcd.client.tls import ClientTLS
 from e2d.model import Address
 
 

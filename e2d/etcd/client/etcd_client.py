@@ -20,13 +20,7 @@ from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
 from e2d.cluster.quota import disk_seconds
-from e2d.etcd.client.connection import (
-    ClientTLS,
-    Connection,
-    Redirect,
-    Timeouts,
-    no_redirect,
-)
+from e2d.etcd.client.connection import Connection, Redirect, Timeouts, no_redirect
 from e2d.etcd.client.metrics import AuthRevision, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.etcd.client.streams import (
@@ -35,6 +29,7 @@ from e2d.etcd.client.streams import (
     Watch,
     read_snapshot_piece,
 )
+from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.client.translation import (
     ALARMS,
     compare_fields,

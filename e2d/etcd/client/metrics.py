@@ -26,8 +26,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor
 from e2d.model import Address, MemberID
 

@@ -23,10 +23,11 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
-from e2d.etcd.client.connection import ClientTLS, Redirect, Timeouts, no_redirect
+from e2d.etcd.client.connection import Redirect, Timeouts, no_redirect
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.metrics import ReceivedBytes, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor, IEtcdClient, IEtcdPeers
 from e2d.model import Address, MemberID
 

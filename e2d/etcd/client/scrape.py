@@ -62,8 +62,8 @@ from e2d.connections import (
     error_text,
     is_cancellation,
 )
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of

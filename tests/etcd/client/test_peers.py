@@ -13,9 +13,9 @@ from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.peers import IDLE_SECONDS, EtcdPeers, OwnEtcd
 from e2d.etcd.client.scrape import LIMIT_BYTES
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IEtcdPeers
 from e2d.model import Address, MemberID
 from simulation.network.reactor import MemoryDaemonReactor

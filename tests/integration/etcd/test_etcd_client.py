@@ -12,9 +12,10 @@ from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
 
 from e2d.archive.rows import split_row
-from e2d.etcd.client.connection import ClientTLS, Timeouts
+from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.session import Login
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract

@@ -10,8 +10,8 @@ from pathlib import Path
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SkipTest
 
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
 from e2d.interfaces import EtcdUnavailable, JobFailed

@@ -17,9 +17,10 @@ from twisted.web.resource import Resource
 from twisted.web.server import Site
 from twisted.web.static import Data
 
-from e2d.etcd.client.connection import ClientTLS, Timeouts
+from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.peers import EtcdPeers
 from e2d.etcd.client.session import Login
+from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdError
 from simulation.certificates import TestAuthority, TestLeaf
 from simulation.contracts.driving import driven

@@ -15,10 +15,10 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from e2d.config.secret import Secret
-from e2d.etcd.client.connection import ClientTLS
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.peers import EtcdPeers, OwnEtcd
 from e2d.etcd.client.session import Login
+from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import TLSFiles
 from e2d.etcd.process.launch_record import find_orphan, settings_warning
