@@ -29,6 +29,12 @@ class DrillView:
     member: str
     database_bytes: int
     all_answer: bool = True
+    is_only_voter: bool = False
+
+    @property
+    def may_hash(self) -> bool:
+        """A hash holds up a member's writes for one to five seconds a gigabyte."""
+        return not self.is_only_voter or self.database_bytes < 10**9
 
 
 def drill_view(observation: Observation) -> DrillView | None:
@@ -43,6 +49,7 @@ def drill_view(observation: Observation) -> DrillView | None:
         member=str(observation.local_name),
         database_bytes=status.db_size_bytes,
         all_answer=None not in observation.answers.values(),
+        is_only_voter=len(voters) == 1,
     )
 
 

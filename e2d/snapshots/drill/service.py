@@ -220,8 +220,17 @@ class DrillService(Service):
         # An idle cluster is compacted up to its last revision, and has no hash there.
         with suppress(EtcdError):
             await self._client.put(DRILL, encode_drill(before), None)
-        result = await self._prove_the_log(drill, report)
-        result = result or await self._prove_a_snapshot(drill, report)
+        if view.may_hash:
+            result = await self._prove_the_log(drill, report)
+            result = result or await self._prove_a_snapshot(drill, report)
+        else:
+            self._log.info(
+                "The drill restores a new snapshot without comparing its keys: to hash"
+                " them would hold up all writes, since this is the only voter"
+            )
+            taken = await self._snapshots.save()
+            self._newest = taken.record
+            result = await drill.run_stored(taken.name, report)
         backup, at = result.backup, self._wall_clock()
         self._log.info(
             "Snapshot {version} has passed a restore drill{log}",

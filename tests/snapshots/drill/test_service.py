@@ -438,3 +438,17 @@ class WaitTests(DrillCase):
         self.saving.put(LINEAGE, encode_lineage(OURS, 2))
         self.saving.pass_seconds(DELAY + 65)
         self.assertEqual(self.drills.report().failures, 4 + 2)
+
+
+class OnlyVoterTests(DrillCase):
+    """Its database is large."""
+
+    def view(self) -> DrillView:
+        """What the loop would see."""
+        return evolve(super().view(), is_only_voter=True, database_bytes=2 * 10**9)
+
+    def test_no_hash(self) -> None:
+        """That would stop all clients. The snapshot is restored all the same."""
+        self.run_for(DELAY + 30)
+        self.assertIsNotNone(self.record().verified)
+        self.assertNotIn(b"key_hash", b"".join(self.store.content.values()))
