@@ -26,6 +26,7 @@ from e2d.model import (
     EtcdMember,
     EtcdStatus,
     GossipMember,
+    GossipState,
     HoldsMember,
     Job,
     JobKind,
@@ -126,7 +127,7 @@ class Observation:
         entry for a member that was not asked.
     :param silent_since: the members that the leader hears nothing from, and since when;
         None if it is not known.
-    :param left_ring: the members whose node has left the ring cleanly, and is not back.
+    :param ring_ends: by member, whether this e2d saw its absent node leave or die.
     :param linked_since: the members that the leader hears, and since when without a
         gap.
     :param certificates: faults of this node's certificates.
@@ -189,7 +190,7 @@ class Observation:
     removed: bool = False
     answers: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
     silent_since: Mapping[MemberID, float] | None = None
-    left_ring: frozenset[MemberID] = frozenset()
+    ring_ends: Mapping[MemberID, GossipState] = field(factory=dict)
     linked_since: Mapping[MemberID, float] = field(factory=dict)
     certificates: tuple[CertificateFinding, ...] = ()
     refuses_plaintext: bool = False

@@ -22,6 +22,7 @@ from e2d.cluster.steps import RemovalReason
 from e2d.model import (
     ClusterID,
     EtcdStatus,
+    GossipState,
     MemberID,
     NodeStatus,
     Pause,
@@ -230,14 +231,19 @@ class Membership:
         )
 
     def stopped_cleanly(self, member_id: MemberID) -> bool:
-        """Whether its e2d was stopped. The ring tells if etcd could not note that."""
+        """Whether its e2d is known to have been stopped, from etcd or from the ring."""
+        left = self.observation.ring_ends.get(member_id) is GossipState.LEFT
+        return member_id in self.keys.leaving or (left and self._keeps_seat(member_id))
+
+    def _keeps_seat(self, member_id: MemberID) -> bool:
+        """Where etcd cannot note a clean stop, only a death that was seen denies it."""
         unnoted = self.observation.only_full or self.keys.restart.holder == member_id
-        left = unnoted and member_id in self.observation.left_ring
-        return left or member_id in self.keys.leaving
+        possible = self.observation.ring_ends.get(member_id) is not GossipState.DEAD
+        return member_id in self.keys.leaving or (unnoted and possible)
 
     def eviction_delay(self, member_id: MemberID) -> float:
         """For how many seconds a member must be gone before it counts as dead."""
-        leaving = self.stopped_cleanly(member_id)
+        leaving = self._keeps_seat(member_id)
         return self.policy.keep_seat if leaving else self.policy.evict_after
 
     def report(self, view: MemberView) -> MemberReport:

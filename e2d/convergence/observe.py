@@ -343,7 +343,7 @@ class Observer:
             seen,
             now=now,
             silent_since=None if silent is None else dict(silent),
-            left_ring=self._forgotten_holders.left,
+            ring_ends=self._forgotten_holders.ends,
             linked_since=dict(self._traffic.linked_since),
         )
         since = self._timers.update(now, conditions(Situation(seen, self._policy)))

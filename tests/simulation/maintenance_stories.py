@@ -275,6 +275,14 @@ def minority_lost(cluster: FullCluster) -> None:
         _add_machine(cluster)
 
 
+def seen_to_die(cluster: FullCluster) -> None:
+    """``evictAfter`` applies, though the ring forgets the death before that."""
+    cluster.overflow()
+    removed = _lose(cluster, _followers(cluster)[0])
+    cluster.until("not removed", removed, cluster.simulation.policy.evict_after + 30.0)
+    _add_machine(cluster)
+
+
 def lost_with_faults(cluster: FullCluster) -> None:
     """The same, with faults at the time of the removal."""
     minority_lost(cluster)
@@ -325,26 +333,32 @@ def dies_in_its_turn(what: str, cluster: FullCluster) -> None:
     _add_machine(cluster)
 
 
-def _reboot(cluster: FullCluster, host: Host) -> None:
+def _reboot(cluster: FullCluster, host: Host, *, forgotten: bool) -> None:
     member_id, simulation = _member_id(host), cluster.simulation
     simulation.stop(host, lambda: None)
-    cluster.run(simulation.policy.keep_seat - 20.0)
+    cluster.run(20.0)
+    if forgotten:
+        (leader,) = (e for e in cluster.hosts if node_of(e) is cluster.leader())
+        simulation.kill(leader)
+        cluster.run(1.0)
+        simulation.start(leader)
+    cluster.run(simulation.policy.keep_seat - 40.0)
     if cluster.leader().replica.member_list.find(member_id) is None:
         raise PropertyViolated("seat", f"seed {simulation.seed}")
     simulation.start(host)
 
 
-def reboot_when_full(cluster: FullCluster) -> None:
+def reboot_when_full(cluster: FullCluster, *, forgotten: bool = False) -> None:
     """A clean stop keeps the member, though etcd refuses the note of it."""
     cluster.overflow()
-    _reboot(cluster, voters(cluster)[0])
+    _reboot(cluster, voters(cluster)[0], forgotten=forgotten)
 
 
-def reboot_in_defrag(cluster: FullCluster) -> None:
+def reboot_in_defrag(cluster: FullCluster, *, forgotten: bool = False) -> None:
     """So it does if etcd is already stopped."""
     host = _stopped_for("defrags", cluster)
     cluster.run(5.0)
-    _reboot(cluster, host)
+    _reboot(cluster, host, forgotten=forgotten)
 
 
 def slow_snapshots(cluster: FullCluster) -> None:

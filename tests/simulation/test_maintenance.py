@@ -138,8 +138,14 @@ MUTANTS = {
         stories.lost_beside_returned_voter,
         seed=5,
     ),
-    "clean_stop_forgotten": Mutant(
-        [("cluster.memory.last_heard", "member_id in self.left", "False")],
+    "death_forgotten": Mutant(
+        [("cluster.memory.last_heard", "self.ends.get(member_id, ", "(")],
+        "not removed",
+        stories.seen_to_die,
+        seed=3,
+    ),
+    "clean_stop_is_death": Mutant(
+        [("cluster.situation", "is not GossipState.DEAD", "is None")],
         "seat",
         stories.reboot_when_full,
         seed=3,
@@ -187,6 +193,18 @@ class StoryTests(SynchronousTestCase):
     def test_reboot_in_defragmentation(self) -> None:
         """This is one."""
         tell(stories.reboot_in_defrag, 1)
+
+    def test_seen_to_die(self) -> None:
+        """A death that the leader's e2d saw keeps no seat."""
+        tell(stories.seen_to_die, 3)
+
+    def test_forgotten_stop_when_full(self) -> None:
+        """A new e2d on the leader allows for a clean stop that it has not seen."""
+        tell(partial(stories.reboot_when_full, forgotten=True), 3)
+
+    def test_forgotten_stop_in_defragmentation(self) -> None:
+        """Also for that of the member whose turn it is."""
+        tell(partial(stories.reboot_in_defrag, forgotten=True), 3)
 
     def test_the_confirmation_is_enough(self) -> None:
         """Under the alarm, nodes that all want to go first restart one at a time."""

@@ -65,12 +65,10 @@ class NoSpaceCase(FullTestCase):
         cluster.check(*nodes)
 
 
-@on_each_line
-class LostVoterTests(NoSpaceCase):
+class LostVoterCase(NoSpaceCase):
     """A machine is lost for good while etcd refuses the membership lock."""
 
-    @long
-    def test_replaced(self, etcd) -> None:
+    def lose_voter(self, etcd) -> None:
         """It is removed, the repair ends, and a new node takes its place."""
         cluster, nodes = self.small(etcd, 3, evictAfter="5s", maintenance=ONLINE)
         cluster.write(nodes[0])
@@ -85,6 +83,25 @@ class LostVoterTests(NoSpaceCase):
         cluster.check(*nodes)
         [log] = [each.log() for each in nodes if "remove member" in each.log()]
         self.assertIn("Repair of the full", log.partition("remove member")[2])
+
+
+@on_newest_line
+class LostVoterTests(LostVoterCase):
+    """With the newest etcd."""
+
+    def test_replaced(self, etcd) -> None:
+        """No operator is needed."""
+        self.lose_voter(etcd)
+
+
+@on_each_line
+class LostVoterOnEachLineTests(LostVoterCase):
+    """With each etcd."""
+
+    @long
+    def test_replaced(self, etcd) -> None:
+        """All of them remove a member under the alarm."""
+        self.lose_voter(etcd)
 
 
 @on_newest_line

@@ -364,7 +364,7 @@ class ForgottenHolders:
     Keeps the nodes of members that etcd still lists, after the ring has forgotten them.
     """
 
-    left: frozenset[MemberID] = field(default=frozenset(), init=False)
+    ends: Mapping[MemberID, GossipState] = field(factory=dict, init=False)
     _last: dict[MemberID, GossipMember] = field(factory=dict, init=False)
 
     def update(
@@ -395,12 +395,13 @@ class ForgottenHolders:
                 self._last[member_id] = evolve(
                     node, gossip_state=GossipState.FORGOTTEN, since=now
                 )
-        self.left = frozenset(
-            member_id
+        self.ends = {
+            member_id: self.ends.get(member_id, node.gossip_state)
+            if node.gossip_state is not GossipState.LEFT
+            else GossipState.LEFT
             for member_id, node in self._last.items()
-            if node.gossip_state is GossipState.LEFT
-            or (member_id in self.left and not node.gossip_state.live)
-        )
+            if not node.gossip_state.live
+        }
         departed = (
             node
             for node in self._last.values()
