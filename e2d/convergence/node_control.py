@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from datetime import datetime
 
 from attrs import define, field
@@ -13,7 +14,7 @@ from zope.interface import implementer
 from e2d.cluster.policy import Policy, pause_in_force
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
-from e2d.convergence.restarts import restart_refusal
+from e2d.convergence.restarts import TrialReload, restart_refusal
 from e2d.interfaces import (
     ConfigurationRefused,
     IDaemonControl,
@@ -26,13 +27,7 @@ from e2d.model import Pause
 @implementer(IDaemonControl)
 @define(eq=False, kw_only=True)
 class NodeControl:
-    """
-    Records a pause or stops etcd, and leaves the rest to the loop.
-
-    :param reload_configuration: reads the configuration again, before etcd is stopped
-        for a restart. Returns the changed keys that need a restart of e2d itself.
-        Raises `ConfigurationRefused`.
-    """
+    """Records a pause or stops etcd, and leaves the rest to the loop."""
 
     _wall_clock: Callable[[], datetime]
     _loop: LoopState
@@ -40,7 +35,7 @@ class NodeControl:
     _server: IEtcdServer
     _directory: IEtcdDataDirectory
     _policy: Policy
-    _reload_configuration: Callable[[], Sequence[str]] = tuple
+    _reload_configuration: TrialReload = lambda: nullcontext(())
     _log: Logger = field(factory=Logger)
 
     async def pause(self, pause: Pause) -> None:
@@ -70,9 +65,9 @@ class NodeControl:
 
     async def restart_etcd(self, by: str) -> Sequence[str]:
         """See `IDaemonControl.restart_etcd`."""
-        not_applied = self._reload_configuration()
-        if refusal := await restart_refusal(self._server):
-            raise ConfigurationRefused(refusal)
+        async with self._reload_configuration() as not_applied:
+            if refusal := await restart_refusal(self._server):
+                raise ConfigurationRefused(refusal)
         self._log.info("Restart of etcd requested by {by}", by=by)
         self._server.reset_failures()
         await self._server.stop()

@@ -11,7 +11,8 @@ expires, so that a member that never comes back can be replaced.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import assert_never
 
@@ -64,6 +65,12 @@ DEFRAG_BYTES_PER_SECOND = 20_000_000
 ORDER_ATTEMPTS = 3
 """Each restart writes the record twice, with seconds in between."""
 
+TrialReload = Callable[[], AbstractAsyncContextManager[Sequence[str]]]
+"""
+Reloads the configuration, or raises `ConfigurationRefused`. Gives the changed keys that
+need a restart of e2d itself. If the block raises, etcd's previous settings are back.
+"""
+
 
 @define(eq=False, kw_only=True)
 class RestartRunner:
@@ -72,7 +79,6 @@ class RestartRunner:
 
     :param client: of this node's own member.
     :param check_fresh: raises `StepRefused` if this turn's decision is too old.
-    :param reload_configuration: raises `ConfigurationRefused` if it has errors.
     :param reported: takes the writes that etcd refuses.
     :param defrag: None where nothing is defragmented.
     """
@@ -82,7 +88,7 @@ class RestartRunner:
     _handover: Handover
     _node_id: Callable[[], NodeID | None]
     _check_fresh: Callable[[], None]
-    _reload_configuration: Callable[[], object]
+    _reload_configuration: TrialReload
     _reported: ReportedRecord = field(factory=ReportedRecord)
     _defrag: DefragJob | None = None
 
@@ -183,25 +189,24 @@ class RestartRunner:
     async def _reload(self, step: StopForRestart) -> None:
         """Errors end the order, so that the operator reads of them on any node."""
         try:
-            self._reload_configuration()
-            reason = await self._why_not_stop(step)
+            async with self._reload_configuration():
+                await self._require_startable(step)
         except ConfigurationRefused as error:
-            reason = error.reason
-        if reason is None:
-            return
-        if RestartReason.ORDERED in step.reasons:
-            ended = f"on {step.member.name}, {reason}"
-            await _write(self._client, self._reported, evolve(step.record, ended=ended))
-        raise StepRefused(reason)
+            if RestartReason.ORDERED in step.reasons:
+                why = f"on {step.member.name}, {error.reason}"
+                ended = evolve(step.record, ended=why)
+                await _write(self._client, self._reported, ended)
+            raise StepRefused(error.reason) from error
 
-    async def _why_not_stop(self, step: StopForRestart) -> str | None:
+    async def _require_startable(self, step: StopForRestart) -> None:
         if self._server.quota_bytes() < step.least_quota_bytes:
-            return (
+            raise ConfigurationRefused(
                 "etcd was not stopped, because it would refuse writes: raise"
                 f" etcd.quotaBackendBytes above the {mebibytes(step.least_quota_bytes)}"
                 " that are in use"
             )
-        return await restart_refusal(self._server)
+        if refusal := await restart_refusal(self._server):
+            raise ConfigurationRefused(refusal)
 
 
 async def restart_refusal(server: IEtcdServer) -> str | None:

@@ -11,7 +11,8 @@ import atexit
 import os
 import signal
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from types import FrameType, ModuleType
 from typing import cast
@@ -19,7 +20,7 @@ from typing import cast
 from attrs import evolve
 
 from twisted.application.service import IService, Service
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import Logger, globalLogBeginner
 from twisted.python import usage
@@ -160,7 +161,7 @@ class Daemon(Service):
             loaded=self._loaded,
             skipped_seconds=lambda: self._clock.skipped_seconds,
             stop_with_failure=self.stop_with_failure,
-            reload_configuration=self._reload_or_refuse,
+            reload_configuration=self._reload_on_trial,
             reload_if_changed=self._reload_if_changed,
             reexec=Reexec(
                 reactor,
@@ -170,6 +171,7 @@ class Daemon(Service):
         )
         self._parts: DaemonParts | None = None
         self._failed = False
+        self._trial = DeferredLock()
 
     def startService(self) -> None:
         """
@@ -258,6 +260,22 @@ class Daemon(Service):
     def _reload_if_changed(self) -> None:
         if self._parts is not None and self._file_version() != self._read_version:
             self._reload_on_signal()
+
+    @asynccontextmanager
+    async def _reload_on_trial(self) -> AsyncIterator[Sequence[str]]:
+        """See `e2d.convergence.restarts.TrialReload`."""
+        async with self._trial:
+            before = self._loaded.configuration
+            try:
+                yield self._reload_or_refuse()
+            except Exception:
+                kept = with_reloadable_changes(self._loaded.configuration, before)
+                if kept != self._loaded.configuration and self._parts is not None:
+                    self._loaded = evolve(self._loaded, configuration=kept)
+                    self._composition.use_configuration(self._loaded)
+                    self._parts.reconfigure(kept)
+                    self._log.info("No restart, so etcd keeps its previous settings")
+                raise
 
     def _reload_or_refuse(self) -> Sequence[str]:
         """Reload before etcd is restarted."""

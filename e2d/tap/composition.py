@@ -22,6 +22,7 @@ from e2d.convergence.loop_state import LoopState
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
+from e2d.convergence.restarts import TrialReload
 from e2d.etcd.client.access import (
     password_file_warnings,
 )
@@ -133,7 +134,6 @@ class Composition:
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
     :param stop_with_failure: ends the daemon with an exit code that says that something
         failed.
-    :param reload_configuration: as for `e2d.convergence.node_control.NodeControl`.
     :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
     :param reexec: re-executes the daemon; None if it can't be.
     :ivar not_applied: the keys whose change the last reload could not apply.
@@ -143,7 +143,7 @@ class Composition:
     _loaded: Loaded
     _skipped_seconds: Callable[[], float]
     _stop_with_failure: Callable[[str], None]
-    _reload_configuration: Callable[[], Sequence[str]]
+    _reload_configuration: TrialReload
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
     not_applied: Sequence[str] = field(default=(), init=False)

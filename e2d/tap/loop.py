@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from attrs import frozen
@@ -19,7 +19,7 @@ from e2d.convergence.observe import Observer
 from e2d.convergence.operator_requests import OperatorRequests
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
-from e2d.convergence.restarts import RestartOrders, RestartRunner
+from e2d.convergence.restarts import RestartOrders, RestartRunner, TrialReload
 from e2d.convergence.service import ConvergenceService
 from e2d.interfaces import (
     Command,
@@ -70,7 +70,7 @@ def loop_parts(
     defragmenter: IDefragmenter,
     skipped_seconds: Callable[[], float],
     stop_with_failure: Callable[[str], None],
-    reload_configuration: Callable[[], Sequence[str]],
+    reload_configuration: TrialReload,
 ) -> LoopParts:
     """Make the parts. The last three parameters are those of the composition."""
     policy = policy_of(configuration)

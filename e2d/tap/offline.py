@@ -8,7 +8,7 @@ its place. The next daemon goes on from there.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
 from attrs import evolve, frozen
 
@@ -53,7 +53,7 @@ async def offline_node(
         loaded=evolve(loaded, configuration=alone),
         skipped_seconds=float,
         stop_with_failure=lambda _reason: None,
-        reload_configuration=tuple,
+        reload_configuration=lambda: nullcontext(()),
     ).build()
     # Nobody is heard here, so no silence counts, and the person need not resume.
     policy = evolve(

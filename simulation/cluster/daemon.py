@@ -12,6 +12,7 @@ runs again, and for ever once it is dead.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -348,7 +349,7 @@ class SimulatedDaemon:
                 handover=handover,
                 node_id=observer.node_id,
                 check_fresh=changer.check_fresh,
-                reload_configuration=tuple,
+                reload_configuration=lambda: nullcontext(()),
                 reported=observer.reported,
                 defrag=parts.defrag(
                     server=self.server,

@@ -151,7 +151,7 @@ class TroubleTests(ClusterTestCase):
         leader = cluster.leader()
         for node in nodes:
             node.configure(
-                etcd={**node.keys["etcd"], "extraArgs": {"election-timeout": 1}}
+                etcd={**node.keys["etcd"], "extraArgs": {"auth-token": "unknown"}}
             )
         done = roll(leader)
         broken = cluster[str(restarting(leader))]

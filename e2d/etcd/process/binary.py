@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import shutil
 from collections.abc import Mapping, Sequence
 
@@ -18,6 +20,11 @@ from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 from e2d.programs import ProgramRun
 
 _TIMEOUT_SECONDS = 10.0
+
+# Etcd validates its flags, and next fails to list this directory, before it opens data
+# or ports (startEtcdOrProxyV2 in server/etcdmain/etcd.go).
+_VALIDATE_ONLY = ("--log-level=warn", "--log-outputs=stdout", "--data-dir=/dev/null")
+_INVALID = re.compile(rb'"failed to verify flags","error":("(?:\\.|[^"\\])*")')
 
 
 class BinaryUnusable(Exception):
@@ -83,14 +90,21 @@ class BinaryFinder:
         return binary
 
     async def check_flags(self, binary: Binary, flags: Sequence[str]) -> None:
-        """
-        Have etcd parse flags, which it does before it prints its version.
+        """Raise `BinaryUnusable` unless etcd parses and validates these flags."""
+        parsed = await self._run(binary.path, "--version", *flags)
+        if parsed.first_errors and b"etcd Version" not in parsed.output:
+            reason = parsed.first_errors.decode(errors="replace").partition("\n")[0]
+        else:
+            validated = await self._run(binary.path, *flags, *_VALIDATE_ONLY)
+            if not (found := _INVALID.search(validated.output + validated.errors)):
+                return
+            reason = json.loads(found[1])
+        problem = self._unusable_problem(binary.path, reason)
+        message = f"{binary.path} refuses its flags: {reason}"
+        remedy = "correct etcd.extraArgs"
+        raise BinaryUnusable(evolve(problem, message=message, remedy=remedy))
 
-        :raises BinaryUnusable: it refuses one.
-        """
-        await self._ask_version(binary.path, flags)
-
-    async def _ask_version(self, path: str, flags: Sequence[str] = ()) -> EtcdVersion:
+    async def _run(self, path: str, *arguments: str) -> ProgramRun:
         protocol = ProgramRun(self._reactor, b"", keep_output=True)
         environment = inherited_environment(self._environment)
         timer: IDelayedCall | None = None
@@ -98,7 +112,7 @@ class BinaryFinder:
             self._reactor.spawnProcess(
                 protocol,
                 path,
-                [path, "--version", *flags],
+                [path, *arguments],
                 env=environment,
                 childFDs={0: "w", 1: "r", 2: "r"},
             )
@@ -114,17 +128,14 @@ class BinaryFinder:
         finally:
             if timer is not None and timer.active():
                 timer.cancel()
+        return protocol
+
+    async def _ask_version(self, path: str) -> EtcdVersion:
         try:
-            return parse_version(bytes(protocol.output))
+            return parse_version(bytes((await self._run(path, "--version")).output))
         except NotEtcd as error:
             reason = f"'{path} --version' does not print an etcd version"
-            problem = self._unusable_problem(path, reason)
-            if flags and (errors := protocol.first_errors):
-                reason = errors.decode(errors="replace").partition("\n")[0]
-                message = f"{path} refuses its flags: {reason}"
-                remedy = "correct etcd.extraArgs"
-                problem = evolve(problem, message=message, remedy=remedy)
-            raise BinaryUnusable(problem) from error
+            raise BinaryUnusable(self._unusable_problem(path, reason)) from error
 
     def _missing_problem(self) -> ChildProblem:
         if os.path.sep in self._name and os.path.exists(self._name):

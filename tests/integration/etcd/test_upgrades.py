@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import signal
 import socket
 from http.client import HTTPConnection
 
 from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
-from tests.harness.lines import line_at_hand
+from tests.harness.lines import line_at_hand, on_each_line
 from tests.harness.watching import get, until
 
 
@@ -18,8 +19,8 @@ def install(node: Daemon, etcd: EtcdLine, flags: dict[str, str] | None = None) -
     node.configure(etcd={**node.keys["etcd"], **changed})
 
 
-class AloneTests(DaemonTestCase):
-    """A cluster of one."""
+class RestartCase(DaemonTestCase):
+    """Restarts of a cluster of one."""
 
     def restart(self, node: Daemon) -> None:
         """The restart succeeds, and the key is still there."""
@@ -33,6 +34,40 @@ class AloneTests(DaemonTestCase):
         done = node.e2d("restart", "--yes", *options)
         self.assertEqual((done.code, node.etcds()), (1, before), done)
         self.assertIn(step, " ".join(done.err.split()))
+
+
+@on_each_line
+class FlagTests(RestartCase):
+    """Values that etcd parses, and rejects only at its start."""
+
+    def test_invalid_value(self, etcd: EtcdLine) -> None:
+        """Etcd is not stopped for them."""
+        node = self.serving(etcd)
+        install(node, etcd, {"election-timeout": "1"})
+        self.refused(node, "--election-timeout[1ms] should be at least")
+
+
+class AloneTests(RestartCase):
+    """A cluster of one."""
+
+    def test_refused_settings(self) -> None:
+        """After a refusal, an etcd that crashes comes back with the old settings."""
+        node = self.serving(line_at_hand("3.7"))
+        node.configure(etcd={**node.keys["etcd"], "binary": str(node.root / "none")})
+        self.refused(node, "etcd.binary")
+        self.refused(node, "etcd.binary", "--rolling")
+        before = node.etcds()
+        node.kill_etcd()
+        until("etcd runs again", lambda: node.etcds() not in ([], before))
+        node.wait_ready()
+
+    @long
+    def test_health_request(self) -> None:
+        """Etcd 3.4 answers it with a v2 request, which stays in its log."""
+        node = self.serving(line_at_hand("3.4"))
+        get(node.client, "/health", 30.0)
+        install(node, line_at_hand("3.7"))
+        self.refused(node, "{snapshot-count: 1}")
 
     def with_v2_key(self) -> Daemon:
         """A node of 3.4 whose etcd once had the v2 API enabled."""
@@ -61,6 +96,8 @@ class AloneTests(DaemonTestCase):
         )
         install(node, old)
         self.refused(node, "etcdctl downgrade enable 3.6")
+        node.send(signal.SIGHUP)
+        until("it is reloaded", lambda: node.log().count("Reloaded etcd.binary") == 2)
         node.kill_etcd()
         held = node.wait_status("it is held", lambda s: s["plan"]["code"] == "E2D-H22")
         self.assertIn("run etcd 3.7 here", str(held["plan"]))
