@@ -49,7 +49,7 @@ from e2d.etcd.process.preflight import (
 from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.upgrades import (
     PeerEtcd,
-    must_read_log,
+    panics_on_v2_member_requests,
     reads_members_from_database,
     upgrade_problem,
 )
@@ -332,7 +332,7 @@ class Launcher:
         :raises LaunchFailed: it can't yet.
         """
         settings, version = self._settings, binary.version
-        data_dir, log = settings.data_dir, must_read_log(version)
+        data_dir, log = settings.data_dir, panics_on_v2_member_requests(version)
         compare = reads_members_from_database(version)
         written = await self._run_in_pool(
             lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)

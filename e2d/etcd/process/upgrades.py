@@ -64,8 +64,8 @@ class PeerEtcd:
     is_member: bool
 
 
-def must_read_log(version: EtcdVersion) -> bool:
-    """Whether this version panics on the v2 requests of members."""
+def panics_on_v2_member_requests(version: EtcdVersion) -> bool:
+    """Whether it cannot read the log entries by which members up to 3.5 publish."""
     return EtcdVersion(3, 7, 0) <= version < EtcdVersion(3, 7, 4)
 
 
@@ -155,7 +155,7 @@ def _v2_problem(
 ) -> ChildProblem | None:
     """A problem with what is left of the v2 API."""
     clients = data.v2.client_requests and version.line >= (3, 6)
-    if clients or (data.v2.member_requests and must_read_log(version)):
+    if clients or (data.v2.member_requests and panics_on_v2_member_requests(version)):
         reader = (data.cluster_version or (3, 5)) if clients else (3, 6)
         return _problem(
             f"etcd's write-ahead log contains v2 API requests that etcd {version}"
