@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 import textwrap
 from pathlib import Path
 
@@ -41,6 +42,14 @@ def install(node: Node, etcd: EtcdLine) -> None:
     """Configure another etcd binary."""
     node.etcd = etcd
     node.configure(etcd={**node.keys["etcd"], "binary": etcd.binary("etcd")})
+
+
+def crash_into_new_settings(node: Node) -> None:
+    """Reload what a restart has refused, and kill etcd."""
+    before = node.log().count("Reloaded")
+    node.send(signal.SIGHUP)
+    until("it is reloaded", lambda: node.log().count("Reloaded") > before)
+    node.kill_etcd()
 
 
 def told(node: Node) -> str:
@@ -82,7 +91,7 @@ class UpgradeTests(ClusterTestCase):
         pid, refused = first.etcd_pid(), first.e2d("restart", "--yes")
         self.assertEqual((refused.code, first.etcd_pid()), (1, pid))
         self.assertIn("run etcd 3.5 on", refused.err)
-        first.kill_etcd()
+        crash_into_new_settings(first)
         until("3.6 is held", lambda: "run etcd 3.5 on" in told(first), FORMING, POLL)
         install(first, middle)
         self.assertEqual(first.e2d("restart", "--yes").code, 0)
@@ -142,5 +151,5 @@ class GrownTests(ClusterTestCase):
         first = self.first_alone()
         install(first, line_at_hand("3.6"))
         self.assertRegex(first.e2d("restart", "--yes").err, "not stopped.*etcd 3.5.26")
-        first.kill_etcd()
+        crash_into_new_settings(first)
         until("3.6 is held", lambda: "run etcd 3.5.26" in told(first), FORMING, POLL)
