@@ -1,4 +1,4 @@
-"""``e2d endpoints`` and ``e2d etcdctl``."""
+"""``e2d endpoints``."""
 
 from __future__ import annotations
 
@@ -76,51 +76,6 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
             "no member that answers has quorum, so these endpoints may be out of date;"
             " run e2d status on a node"
         )
-
-
-@click.command(context_settings={"allow_interspersed_args": False})
-@click.option(
-    "-c",
-    "--config",
-    metavar="FILE",
-    type=click.Path(readable=False),
-    help="The daemon's configuration file.",
-)
-@click.argument("words", nargs=-1, required=True)
-def etcdctl(config: str | None, words: Sequence[str]) -> None:
-    """
-    Run etcdctl on the voters, with this node's certificate and user.
-
-    \b
-    For example: e2d etcdctl endpoint health
-
-    The daemon on this machine must be running. The exit code is that of etcdctl.
-    """  # noqa: D301 - click's mark of a paragraph that is not wrapped
-    given = None if config is None else _load(config)
-    status = run_with_reactor(lambda r: _daemon_status(r, config, given))
-    voters = endpoints_of([_etcd_member(each) for each in status.cluster.members or ()])
-    path = status.node.config if os.path.isfile(status.node.config) else None
-    variables = {
-        **_credentials(given or _load(path)),
-        **os.environ,
-        "ETCDCTL_ENDPOINTS": ",".join(voters) or status.etcd.client_url,
-    }
-    try:
-        os.execvpe("etcdctl", ["etcdctl", *words], variables)  # noqa: S606, S607 - on PATH
-    except OSError as error:
-        raise Failed(f"could not run etcdctl: {error.strerror}; check PATH") from None
-
-
-def _credentials(configuration: Configuration) -> dict[str, str]:
-    """As etcdctl's variables. It asks for the password itself."""
-    from e2d.etcd.client.access import client_tls
-
-    auth = configuration.etcd.auth
-    found = {"USER": None if auth is None else auth.user}
-    if configuration.tls_stage.uses_tls and (tls := client_tls(configuration)):
-        cert, key = tls.client_certificate()
-        found |= {"CACERT": tls.ca, "CERT": cert, "KEY": key}
-    return {f"ETCDCTL_{name}": value for name, value in found.items() if value}
 
 
 def _load(path: str | None) -> Configuration:

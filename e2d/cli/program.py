@@ -48,7 +48,7 @@ COMMANDS: Mapping[str, Command] = {
     "endpoints": Command(
         "e2d.cli.endpoints", "endpoints", "Print the URLs at which clients reach etcd."
     ),
-    "etcdctl": Command("e2d.cli.endpoints", "etcdctl", "Run etcdctl on this cluster."),
+    "etcdctl": Command("e2d.cli.etcdctl", "etcdctl", "Run etcdctl on this cluster."),
     "member": Command(
         "e2d.cli.members", "member", "Remove and replace members of etcd."
     ),

@@ -34,11 +34,10 @@ def for_same_daemon(text: str) -> str:
     context = click.get_current_context(silent=True)
     given = context.params if context else {}
     commands = r"e2d recover(?= --(gone|keep) (?!\S+\s+on\s))|keys use(?= [\da-f]{8})"
-    commands += "|e2d resume(?= to )"
+    commands += "|e2d resume(?= to )|e2d etcdctl"
     option, path = "--socket", given.get("socket")
     if not path:
         option, path = "-c", given.get("config")
-        commands += "|e2d etcdctl"  # it has no --socket
     words = (option, path) if path else ()
     return re.sub(commands, lambda found: shell.command(found[0], *words), text)
 

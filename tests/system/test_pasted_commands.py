@@ -42,15 +42,22 @@ class PastedTests(UndoCase):
         self.assertEqual(done.returncode, 0, done.stdout)
 
     def test_etcdctl_with_tls(self) -> None:
-        """It gets the node's address and certificate."""
+        """It gets the node's address, certificate and login."""
         cluster = self.cluster(
             newest(), self.tls(), requiredClusterSize=1, discovery=None
         )
         node = cluster.add("n1")
         node.serve()
-        done = shell_without_defaults(node)(f"e2d etcdctl -c {node.config} put -- a -b")
+        auth = {"user": "root", "password": "a: b"}
+        node.configure(etcd={**node.keys["etcd"], "auth": auth})
+        node.ctl("user", "add", "root:a: b")
+        node.ctl("user", "grant-role", "root", "root")
+        node.ctl("auth", "enable")
+        shell, line = shell_without_defaults(node), f"e2d etcdctl -c {node.config}"
+        done = shell(f"{line} put -- a -b")
         self.assertEqual(done.returncode, 0, done.stdout)
-        self.assertIn("-b", node.ctl("get", "a"))
+        self.assertIn("-b", shell(f"{line} get a --endpoints={node.endpoint}").stdout)
+        self.assertEqual(shell(f"ETCDCTL_ENDPOINTS= {line} del a").returncode, 2)
 
     @long
     def test_etcdctl(self) -> None:

@@ -1,0 +1,74 @@
+"""``e2d etcdctl``."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from e2d.cli.config import load_quietly
+from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.terminal import Failed, WrongUsage
+from e2d.config import ConfigurationError
+from e2d.config.needs import ENDPOINTS
+from e2d.files import explain_error
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+
+
+@click.command(context_settings={"allow_interspersed_args": False})
+@daemon_options
+@click.argument("words", nargs=-1, required=True)
+def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
+    """
+    Run etcdctl on the voters, with this node's certificate and login.
+
+    \b
+    For example: e2d etcdctl endpoint health
+
+    Flags of etcdctl go behind its command, and replace what e2d would set: --endpoints
+    chooses a member. The daemon must be running. The exit code is that of etcdctl.
+    """  # noqa: D301 - click's mark of a paragraph that is not wrapped
+    if "ETCDCTL_ENDPOINTS" in os.environ:
+        raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
+    status = ask_daemon(where, lambda daemon: daemon.status())
+    voters = [each for each in status.cluster.members or () if each.role == "voter"]
+    urls = [url for each in voters for url in each.client_urls]
+    flags, program = {"endpoints": ",".join(urls) or status.etcd.client_url}, None
+    given = {each.partition("=")[0] for each in words}
+    try:
+        if where.config or os.path.isfile(status.node.config):
+            loaded = load_quietly(where.config or status.node.config, ENDPOINTS)
+            flags |= _credentials(loaded.configuration)
+            beside = os.path.dirname(loaded.configuration.etcd.binary or "")
+            program = shutil.which("etcdctl", path=beside)
+        ours = {
+            f"ETCDCTL_{name.upper()}": value
+            for name, value in flags.items()
+            if f"--{name}" not in given
+        }
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
+        os.execvpe(program or "etcdctl", ["etcdctl", *words], ours | os.environ)  # noqa: S606 - no shell
+    except ConfigurationError as error:
+        raise WrongUsage(str(error.problems[0])) from None
+    except OSError as error:
+        raise Failed(explain_error(error, "etcdctl", "use it")) from None
+
+
+def _credentials(configuration: Configuration) -> dict[str, str]:
+    """By the names of etcdctl's flags."""
+    from e2d.etcd.client.access import client_tls, etcd_login
+
+    files: dict[str, str | None] = {}
+    if configuration.tls_stage.uses_tls and (tls := client_tls(configuration)):
+        cert, key = tls.client_certificate()
+        files = {"cacert": tls.ca, "cert": cert, "key": key}
+    flags = {name: os.path.abspath(path) for name, path in files.items() if path}
+    if login := etcd_login(configuration):
+        flags["user"] = f"{login.user}:{login.read_password()}"
+    return flags
