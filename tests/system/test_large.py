@@ -1,7 +1,7 @@
 """
 A cluster with as much data as this machine holds, from 4 GB to etcd's suggested 8 GB.
 
-``E2D_LARGE_GB``, such as ``0.2``, sets another size. Each phase prints its time, and
+``LARGE_GB``, such as ``0.2``, sets another size. Each phase prints its time, and
 the peak memory of the daemons so far.
 """
 
@@ -40,14 +40,14 @@ PAGE_BATCHES = 32
 
 def largest_size() -> int:
     """The bytes of each member's database."""
-    if "E2D_LARGE_GB" in os.environ:
-        return int(float(os.environ["E2D_LARGE_GB"]) * GB)
+    if "LARGE_GB" in os.environ:
+        return int(float(os.environ["LARGE_GB"]) * GB)
     # Three members, two copies of a drill, and the store. Over 8 GB stay free.
     by_disk = (shutil.disk_usage("/tmp").free - 12 * GB) // 7  # noqa: S108 - as `Daemon`
     # etcd maps its whole database.
     by_memory = (proc_bytes("meminfo", "MemAvailable") - 3 * GB) // 3
     if min(by_disk, by_memory) < 4 * GB:
-        raise SkipTest("needs 40 GB of disk and 15 GB of memory; or set E2D_LARGE_GB")
+        raise SkipTest("needs 40 GB of disk and 15 GB of memory; or set LARGE_GB")
     return min(by_disk, by_memory, 8 * GB)
 
 
