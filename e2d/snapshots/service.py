@@ -237,8 +237,13 @@ class SnapshotService(Service):
         :raises SnapshotFailed: etcd failed.
         """
         state = await self._taker.observe()  # the hash is last: it stalls the log
-        in_log = await log(state.revision)
-        return await self._taker.with_hash(state) if in_log else state
+        if not await log(state.revision):
+            return state
+        if (hashed := await self._taker.with_hash(state)).key_hash is not None:
+            return hashed
+        # That revision was compacted during the wait, so now the hash comes first.
+        hashed = await self._taker.with_hash(await self._taker.observe())
+        return hashed if await log(hashed.revision) else state
 
     async def is_still_last(self, state: ClusterState) -> bool:
         """Whether no snapshot was taken since a state was read."""
