@@ -16,11 +16,14 @@ MB = 1_000_000
 class DefragCase(FullTestCase):
     """Clusters with 12 MB of data, which is too much to defragment online."""
 
+    filled = 0
+
     def fragmented(self, etcd, count, quota="48MiB", **keys):
         """Start one whose file is nearly full, and more than half unused."""
         cluster, nodes = self.small(etcd, count, quota, **keys)
         cluster.write(nodes[0])
         self.fragment(nodes[0], kept=12 * MB, size=43 * MB)  # 80 % on each
+        self.filled = self.gateway.put("small", "x")
         return cluster, nodes
 
     def await_shrunk(self, *nodes) -> None:
@@ -30,6 +33,8 @@ class DefragCase(FullTestCase):
             found = [each.status() for each in nodes]
             members = [each["cluster"]["member"] for each in found]
             small = all(each and each["db_size_bytes"] < 15 * MB for each in members)
+            # A status may be from before the database was filled.
+            small = small and all(each["revision"] >= self.filled for each in members)
             return small and not any((e["restart"] or {}).get("reason") for e in found)
 
         until("all are defragmented", shrunk, 2 * FORMING, 0.5)
