@@ -6,7 +6,7 @@ from enum import StrEnum
 
 
 class EventKind(StrEnum):
-    """What has happened; ``docs/hooks.rst`` describes each."""
+    """What has happened; ``docs/events.rst`` describes each."""
 
     ENDPOINTS_CHANGED = "endpoints-changed"
     LEADER_CHANGED = "leader-changed"

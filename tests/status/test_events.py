@@ -488,5 +488,5 @@ class EventTests(SynchronousTestCase):
 
     def test_documented(self) -> None:
         """The manual's table has all kinds, and no others."""
-        page = (DOCS / "hooks.rst").read_text()
+        page = (DOCS / "events.rst").read_text()
         self.assertEqual(re.findall(r"\* - ``(.+)``", page), list(EventKind))
