@@ -25,9 +25,9 @@ from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.etcd.client.connection import Connection
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import EtcdUnavailable
-from e2d.jobs import JobRunner
 from e2d.model import Address, DataKind, NodeStatus
 from e2d.status.json_form import to_json
+from e2d.support.jobs import JobRunner
 from simulation.etcd.client import FakeEtcdClient
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.cli.test_rolling_restart import status

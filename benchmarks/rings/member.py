@@ -40,7 +40,7 @@ from e2d.model import (
     NodeName,
     NodeStatus,
 )
-from e2d.services import OrderedServices
+from e2d.support.services import OrderedServices
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.ring import ring_parts, ring_settings
 

@@ -35,7 +35,7 @@ from twisted.python.failure import Failure
 from e2d.api.listen_addresses import SocketLocation
 from e2d.api.retrying_port import CannotListen, listen_error_text
 from e2d.interfaces import IDaemonReactor
-from e2d.services import Repeater
+from e2d.support.services import Repeater
 
 BACKLOG = 50
 """How many connections may wait to be accepted."""

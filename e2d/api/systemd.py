@@ -13,10 +13,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.interfaces import IDaemonView
-from e2d.services import Repeater
 from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
+from e2d.support.services import Repeater
 
 NOTIFY_SECONDS = 1.0
 """Seconds between two notifications; a short watchdog is fed twice in its time."""

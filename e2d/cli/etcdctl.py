@@ -15,7 +15,7 @@ from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.config import ConfigurationError
 from e2d.config.needs import ENDPOINTS
-from e2d.files import explain_error
+from e2d.support.files import explain_error
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration

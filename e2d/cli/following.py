@@ -179,7 +179,7 @@ async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T,
     """The answer to a request, and whether the command was interrupted meanwhile."""
     from twisted.internet.defer import CancelledError, Deferred
 
-    from e2d.services import shielded
+    from e2d.support.services import shielded
 
     asking = Deferred.fromCoroutine(request)
     try:

@@ -23,7 +23,6 @@ from e2d.cli.snapshot_output import progress_bar
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.etcd.data.examination import DirectoryExaminer
-from e2d.files import explain_error
 from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -32,6 +31,7 @@ from e2d.status.document import Status
 from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data
 from e2d.status.text import printable, with_config
+from e2d.support.files import explain_error
 from e2d.tap.offline import OfflineNode, offline_node
 
 if TYPE_CHECKING:

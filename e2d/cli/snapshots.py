@@ -48,7 +48,6 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
-from e2d.files import require_room_beside
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import revision_of
@@ -56,6 +55,7 @@ from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.keys import load_keys
 from e2d.snapshots.listing import all_catalogues, catalogue_in
 from e2d.status.text import format_count, printable
+from e2d.support.files import require_room_beside
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration

@@ -12,8 +12,8 @@ import click
 
 from e2d import __version__
 from e2d.cli.terminal import print_json
-from e2d.processes import BlockingProcess
 from e2d.status.text import printable
+from e2d.support.processes import BlockingProcess
 
 ETCD_TIMEOUT_SECONDS = 5.0
 """For ``etcd --version``, which only has to print a few lines."""

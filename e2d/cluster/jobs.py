@@ -1,4 +1,4 @@
-"""When a job is started, and when again: `e2d.jobs` runs them."""
+"""When a job is started, and when again: `e2d.support.jobs` runs them."""
 
 from __future__ import annotations
 

@@ -17,9 +17,9 @@ from e2d.interfaces import (
     JobFailed,
     ReportProgress,
 )
-from e2d.jobs import JobRunner
 from e2d.model import JobKind, JobProgress
 from e2d.model.maintenance import DefragRequest
+from e2d.support.jobs import JobRunner
 
 
 @define(eq=False, kw_only=True)

@@ -21,9 +21,9 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.services import Repeater
 from e2d.status.node_status import stuck_report
 from e2d.status.report import LoopReport, PlanReport
+from e2d.support.services import Repeater
 
 TURN_LIMIT = 60.0
 """Seconds a turn may last: every query in it has a shorter limit of its own."""

@@ -63,7 +63,6 @@ from e2d.cluster.steps import (
     UpdatePeerURL,
 )
 from e2d.convergence.change_lock import ChangeLock, key_absent, key_equal
-from e2d.first_write import lineage_puts
 from e2d.interfaces import (
     Compare,
     Delete,
@@ -83,6 +82,7 @@ from e2d.model import (
     NodeID,
     format_id,
 )
+from e2d.operations.first_write import lineage_puts
 
 
 class StepRefused(Exception):

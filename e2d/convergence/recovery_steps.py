@@ -26,7 +26,6 @@ from e2d.cluster.recovery.steps import (
 )
 from e2d.convergence.membership_changes import StepRefused
 from e2d.convergence.restarts import restart_refusal
-from e2d.first_write import mark_restored
 from e2d.interfaces import (
     EtcdError,
     IClaims,
@@ -38,7 +37,6 @@ from e2d.interfaces import (
     JobFailed,
     ReportProgress,
 )
-from e2d.jobs import JobRunner
 from e2d.model import (
     Alarm,
     EtcdMember,
@@ -50,7 +48,9 @@ from e2d.model import (
     RestoreProposal,
     RestoreRequest,
 )
-from e2d.services import for_each
+from e2d.operations.first_write import mark_restored
+from e2d.support.jobs import JobRunner
+from e2d.support.services import for_each
 
 
 @define(eq=False, kw_only=True)

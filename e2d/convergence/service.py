@@ -37,13 +37,13 @@ from e2d.model import (
     Announcement,
     Serving,
 )
-from e2d.services import Repeater
 from e2d.status.node_status import (
     abandoned_report,
     failed_report,
     plan_report,
     refused_report,
 )
+from e2d.support.services import Repeater
 
 RING_INTERVAL_SECONDS = 1.0
 """Seconds between turns for a ring that changes all the time."""

@@ -9,8 +9,8 @@ from datetime import datetime
 from attrs import define, field, frozen
 
 from e2d.config.sections.discovery import Discovery
-from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor
+from e2d.support.files import RunInPool
 
 __all__ = ["Call", "ProviderContext"]
 

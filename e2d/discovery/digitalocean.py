@@ -27,11 +27,11 @@ from zope.interface import implementer
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.http import Session, Web, base_url
 from e2d.discovery.service import MAX_INSTANCES
-from e2d.files import read_file
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 from e2d.model.text_files import text_of
-from e2d.web import Reply
+from e2d.support.files import read_file
+from e2d.support.web import Reply
 
 API_URL = "https://api.digitalocean.com"
 METADATA_URL = "http://169.254.169.254"

@@ -20,10 +20,10 @@ from zope.interface import implementer
 from e2d.config.endpoints import read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
-from e2d.files import RunInPool, read_file
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance
 from e2d.model.text_files import text_of
+from e2d.support.files import RunInPool, read_file
 
 GOSSIP_PORT = 7980
 """The port of addresses without one: the default of ``gossipAddr``."""

@@ -14,7 +14,7 @@ from twisted.internet.defer import TimeoutError as TimedOut
 
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed
-from e2d.web import Connections, Reply, RequestFailed, Servers
+from e2d.support.web import Connections, Reply, RequestFailed, Servers
 
 REQUEST_SECONDS = 10.0
 

@@ -12,8 +12,8 @@ from twisted.logger import Logger
 
 from e2d.config.endpoints import GOSSIP_PORT
 from e2d.discovery.documents import instance_document, read_instance
-from e2d.files import explain_error, read_json, write_file
 from e2d.model import Instance
+from e2d.support.files import explain_error, read_json, write_file
 
 _MAX_BYTES = 4 * 1024 * 1024
 

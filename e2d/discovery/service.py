@@ -28,11 +28,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.discovery.last_answer import LastAnswerFile
-from e2d.files import RunInPool
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
-from e2d.services import Backoff, RepeatingService
 from e2d.status.report import DiscoveryReport
+from e2d.support.files import RunInPool
+from e2d.support.services import Backoff, RepeatingService
 
 LOOKUP_TIMEOUT_SECONDS = 30.0
 """A program or a cloud's API that takes longer is unlikely to answer at all."""

@@ -22,10 +22,10 @@ from e2d.cluster.maintenance.history import (
 )
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import mebibytes
-from e2d.compacting import compact_up_to
 from e2d.etcd.recount import recount
 from e2d.interfaces import EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Revision
+from e2d.operations.compacting import compact_up_to
 from e2d.rpc.errors import is_compacted
 
 IDLE_SECONDS = 1.0

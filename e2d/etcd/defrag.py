@@ -17,9 +17,9 @@ from e2d.cluster.etcd_keys import PREFIX
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.disk import free_bytes
 from e2d.etcd.process.supervisor import EtcdSupervisor
-from e2d.files import RunInPool
 from e2d.interfaces import EtcdError, IDefragmenter, IEtcdTools, JobFailed
 from e2d.model.maintenance import Space
+from e2d.support.files import RunInPool
 
 _TEMPORARY = "db.tmp"
 """How the copy's name begins (``defrag`` in etcd's ``backend/backend.go``)."""

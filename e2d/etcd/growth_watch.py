@@ -9,7 +9,7 @@ from attrs import define, field
 from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.maintenance.growth import SAMPLE_SECONDS, Growth, Sample
 from e2d.interfaces import ILoop
-from e2d.services import RepeatingService
+from e2d.support.services import RepeatingService
 
 
 @define(eq=False, kw_only=True)

@@ -22,8 +22,8 @@ from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
 from e2d.etcd.key_scan import Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdError, IEtcdClient, ILoop
 from e2d.model import Alarm
-from e2d.services import RepeatingService
 from e2d.status.warnings import StatusWarning
+from e2d.support.services import RepeatingService
 
 LOOK_SECONDS = 1.0
 """Between two looks at the repair and the loop, during an alarm."""

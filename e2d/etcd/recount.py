@@ -22,7 +22,7 @@ from twisted.internet.task import deferLater
 from e2d.cluster.maintenance.history import NOBODY, wants_recount
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Alarm
-from e2d.services import RepeatingService
+from e2d.support.services import RepeatingService
 
 RECOUNT_SECONDS = 30.0
 """Between two recounts, since e2d does not learn of the compactions of others."""

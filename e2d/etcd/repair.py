@@ -52,7 +52,7 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.model import Alarm, format_id
-from e2d.services import RepeatingService, shielded
+from e2d.support.services import RepeatingService, shielded
 
 WAIT_SECONDS = 1.0
 """Between two looks while the repair waits."""

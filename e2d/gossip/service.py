@@ -34,7 +34,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from e2d.files import RunInPool
 from e2d.gossip.addresses import source_address
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.gossip.driver import ExchangeCallback
@@ -49,7 +48,8 @@ from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
 from e2d.interfaces import IDaemonReactor, IGossipRing, MessageUndelivered
 from e2d.model import Address, Announcement, NodeName, RingView
-from e2d.services import Backoff
+from e2d.support.files import RunInPool
+from e2d.support.services import Backoff
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import Message, PeerAddress
 from e2d.swim.packets import Framing

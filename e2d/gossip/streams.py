@@ -35,9 +35,9 @@ from twisted.internet.protocol import ClientFactory, Protocol, connectionDone
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from e2d.files import RunInPool
 from e2d.gossip.addresses import address_of
 from e2d.gossip.traffic import Traffic
+from e2d.support.files import RunInPool
 from e2d.swim.errors import WireError
 from e2d.swim.limits import Limits
 from e2d.swim.messages import ErrorReply, Message, PeerAddress

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 
 from attrs import field, frozen
 
-from e2d.files import RunInPool
 from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
-from e2d.programs import find_program, run_program
 from e2d.status.events import Event, event_document
+from e2d.support.files import RunInPool
+from e2d.support.programs import find_program, run_program
 
 
 def program_of(command: Sequence[str], environment: Mapping[str, str]) -> list[str]:

@@ -10,8 +10,8 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 
 from e2d.archive.packing import SnapshotPacker
-from e2d.files import RunInPool
 from e2d.interfaces import EtcdError, IByteSource, IEtcdClient, IUpload
+from e2d.support.files import RunInPool
 
 
 @define(eq=False)

@@ -15,14 +15,6 @@ from attrs import define, field, frozen
 from zope.interface import implementer
 
 from e2d.archive.retention import NO_ROOM_ADVICE
-from e2d.files import (
-    RunInPool,
-    explain_error,
-    hand_over,
-    remove_file,
-    require_room_beside,
-    sync_directory,
-)
 from e2d.interfaces import (
     ORIGINAL,
     BlockingReader,
@@ -36,6 +28,14 @@ from e2d.interfaces import (
 from e2d.snapshots.directory_names import TEMPORARY_SUFFIX, DirectoryNames
 from e2d.snapshots.listing import all_objects
 from e2d.snapshots.thread_reading import read_in_pool
+from e2d.support.files import (
+    RunInPool,
+    explain_error,
+    hand_over,
+    remove_file,
+    require_room_beside,
+    sync_directory,
+)
 
 _T = TypeVar("_T")
 

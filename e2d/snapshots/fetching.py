@@ -34,7 +34,6 @@ from e2d.archive.names import (
 from e2d.archive.packing import OpenedSnapshot, check_stored
 from e2d.archive.replay import Replay
 from e2d.archive.signatures import sign_replacement
-from e2d.files import RunInPool, explain_error, remove_file, sync_directory
 from e2d.interfaces import (
     ORIGINAL,
     BlockingReader,
@@ -48,6 +47,7 @@ from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import all_catalogues, catalogue_in, heartbeat_in, outline_of
+from e2d.support.files import RunInPool, explain_error, remove_file, sync_directory
 
 _T = TypeVar("_T")
 

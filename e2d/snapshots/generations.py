@@ -33,7 +33,6 @@ from e2d.archive.manifest import (
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LINEAGE, SNAPSHOT, encode_lineage
-from e2d.files import RunInPool
 from e2d.interfaces import (
     Compare,
     CompareResult,
@@ -52,6 +51,7 @@ from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import catalogue_in, heartbeat_in
+from e2d.support.files import RunInPool
 
 _BEFORE, _AFTER = 5, 20
 """

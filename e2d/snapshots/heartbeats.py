@@ -17,7 +17,6 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.change_log import HEARTBEAT_SECONDS
-from e2d.files import RunInPool
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,
@@ -26,14 +25,15 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import MemberRef
-from e2d.services import Repeater
 from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.generations import GenerationCheck
 from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.stalls import StallWatch
 from e2d.snapshots.taking import NotReady
+from e2d.support.files import RunInPool
+from e2d.support.repeats import RepeatFilter
+from e2d.support.services import Repeater
 
 POLL_SECONDS = 1.0
 """How often to check what the loop has seen. That asks neither etcd nor the store."""

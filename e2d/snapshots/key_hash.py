@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import KeyHash, Manifest
-from e2d.compacting import compact_up_to
 from e2d.interfaces import EtcdRefused, IEtcdClient
 from e2d.model import Revision
+from e2d.operations.compacting import compact_up_to
 from e2d.rpc.errors import is_compacted
 
 

@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.archive.page_check import PageCheck
-from e2d.files import RunInPool
+from e2d.support.files import RunInPool
 
 _PAGES_AT_ONCE = 2000
 """Some hundredths of a second of work. A rest of the same length follows."""

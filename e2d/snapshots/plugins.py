@@ -22,8 +22,8 @@ from attrs import frozen
 
 from zope.interface import implementer
 
-from e2d.files import RunInPool
 from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.support.files import RunInPool
 
 __all__ = ["has_plugin", "open_plugin"]
 

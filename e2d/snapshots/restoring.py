@@ -34,8 +34,6 @@ from zope.interface import implementer
 from e2d import shell
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Choice
-from e2d.compacting import shrink
-from e2d.files import remove_file
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -56,11 +54,13 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
+from e2d.operations.compacting import shrink
 from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
-from e2d.snapshots.thread_calls import ThreadCalls
 from e2d.snapshots.work_directory import WorkDirectory
+from e2d.support.files import remove_file
+from e2d.support.thread_calls import ThreadCalls
 
 _ROOMY = 0.7
 """Of the quota: see Note [Replayed history]."""

@@ -35,7 +35,6 @@ from zope.interface import implementer
 from e2d.archive.manifest import HEARTBEAT_NAME
 from e2d.archive.retention import NO_ROOM_ADVICE
 from e2d.config.sections.snapshot import Snapshots
-from e2d.files import RunInPool
 from e2d.interfaces import (
     ORIGINAL,
     BlockingReader,
@@ -60,6 +59,7 @@ from e2d.snapshots.s3_client import (
 from e2d.snapshots.s3_listing import list_page, location_in_use
 from e2d.snapshots.s3_notices import BucketNotices
 from e2d.snapshots.thread_reading import read_in_pool
+from e2d.support.files import RunInPool
 
 _MISSING = {"NoSuchKey", "404", "NotFound"}
 

@@ -19,7 +19,7 @@ from botocore.loaders import Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider
 
 from e2d.config.sections.snapshot import Snapshots
-from e2d.processes import BlockingProcess
+from e2d.support.processes import BlockingProcess
 
 Session: TypeAlias = Any
 

@@ -24,10 +24,8 @@ from e2d.interfaces import (
     ISnapshotControl,
     SnapshotFailed,
 )
-from e2d.services import Repeater
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.maintenance import Pruner, PruningTrouble
-from e2d.snapshots.repeats import RepeatFilter
 from e2d.snapshots.taking import (
     NotFound,
     NotReady,
@@ -35,6 +33,8 @@ from e2d.snapshots.taking import (
     TakenSnapshot,
 )
 from e2d.status.report import SnapshotReport
+from e2d.support.repeats import RepeatFilter
+from e2d.support.services import Repeater
 
 _T = TypeVar("_T")
 

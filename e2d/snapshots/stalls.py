@@ -29,7 +29,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from e2d.interfaces import IUpload, StoreError
-from e2d.snapshots.repeats import RepeatFilter
+from e2d.support.repeats import RepeatFilter
 
 _T = TypeVar("_T")
 

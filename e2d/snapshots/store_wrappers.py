@@ -11,7 +11,6 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from e2d.files import RunInPool
 from e2d.interfaces import (
     BlockingReader,
     ISnapshotStore,
@@ -21,6 +20,7 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
+from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
 

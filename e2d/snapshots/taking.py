@@ -55,7 +55,6 @@ from e2d.cluster.etcd_keys import (
     read_keys,
 )
 from e2d.config.sections.snapshot import Compression
-from e2d.files import RunInPool
 from e2d.interfaces import (
     Compare,
     CompareResult,
@@ -81,6 +80,7 @@ from e2d.snapshots.maintenance import remove_unfinished
 from e2d.snapshots.stalls import StallWatch, WatchedUpload
 from e2d.snapshots.store_wrappers import RateLimitedUpload
 from e2d.snapshots.unlogged import UnloggedChanges
+from e2d.support.files import RunInPool
 
 _MAX_KEYS = 1000
 """More than `e2d.cluster.etcd_keys` ever has."""

@@ -7,8 +7,8 @@ from typing import TypeVar
 
 from attrs import define, field
 
-from e2d.files import RunInPool
 from e2d.interfaces import BlockingReader, StoreError
+from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
 

@@ -17,7 +17,6 @@ from e2d.archive.names import MANIFEST_SUFFIX, ClusterFolder, SnapshotName
 from e2d.archive.recipients import Passphrase, unwrap_key
 from e2d.archive.segments import Header, Segment
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.files import RunInPool
 from e2d.interfaces import (
     EtcdError,
     IEtcdClient,
@@ -30,6 +29,7 @@ from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.listing import snapshots_in
+from e2d.support.files import RunInPool
 
 _OTHER_KEYS = "the keys for backups have changed, and no snapshot has the new ones yet"
 _MIXED_KEYS = "another node has written the change log with other keys"

@@ -12,14 +12,14 @@ from contextlib import contextmanager, suppress
 
 from attrs import define, field
 
-from e2d.files import (
+from e2d.interfaces import JobFailed
+from e2d.support.files import (
     explain_error,
     make_directory,
     remove_file,
     reserve_bytes,
     sync_directory,
 )
-from e2d.interfaces import JobFailed
 
 _MEBIBYTE = 1024 * 1024
 _MAX_SIGNATURES_BYTES = 32 * 1024

@@ -16,7 +16,7 @@ from e2d.model.maintenance import DefragMode
 from e2d.status.report import MemberSpace, SpaceReport
 
 _LOW_DISK_BYTES = 256 * 1024 * 1024
-"""Where e2d may begin to give way: see `e2d.files.ETCD_RESERVE_BYTES`."""
+"""Where e2d may begin to give way: see `e2d.support.files.ETCD_RESERVE_BYTES`."""
 
 
 def space_report(

@@ -20,8 +20,8 @@ from e2d.interfaces import (
     IEtcdServer,
     IFeature,
 )
-from e2d.services import DelayedStart
 from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.support.services import DelayedStart
 from e2d.tap.feature import Feature
 from e2d.tap.memory import clean_up_after_start
 

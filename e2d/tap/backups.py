@@ -22,8 +22,6 @@ from e2d.interfaces import (
     ILoop,
     ISnapshotStore,
 )
-from e2d.jobs import JobRunner
-from e2d.services import ResourceService
 from e2d.snapshots.changes.backlog import BacklogLimit
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
@@ -47,6 +45,8 @@ from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.snapshots.work_directory import WorkDirectory
+from e2d.support.jobs import JobRunner
+from e2d.support.services import ResourceService
 from e2d.tap.backup_parts import BackupParts
 from e2d.tap.drills import drill_directory, drill_schedule, make_drill
 from e2d.tap.etcd import wall_clock

@@ -34,11 +34,11 @@ from e2d.interfaces import (
     IFeature,
     ILoop,
 )
-from e2d.jobs import JobRunner
 from e2d.model import NodeKeys, NodeName
-from e2d.services import OrderedServices, ResourceService
 from e2d.status.report import NodeReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.support.jobs import JobRunner
+from e2d.support.services import OrderedServices, ResourceService
 from e2d.tap.api import ApiParts, socket_of
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock

@@ -35,15 +35,15 @@ from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.lifecycle import SupervisionLimits
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.etcd.process.upgrades import PeerEtcd
-from e2d.files import RunInPool
 from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
 )
 from e2d.model import Address, NodeMeta, mark_cluster
-from e2d.services import ResourceService
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.support.files import RunInPool
+from e2d.support.services import ResourceService
 from e2d.tap.configuration import etcd_url
 from e2d.tap.feature import Feature
 from e2d.tap.threads import SnapshotThreads

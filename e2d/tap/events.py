@@ -17,15 +17,15 @@ from twisted.internet.threads import deferToThreadPool
 from e2d.cluster.situation import Situation
 from e2d.config.configuration import Configuration
 from e2d.config.sections.hooks import MAX_HOOKS, Hook
-from e2d.files import RunInPool
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
 from e2d.interfaces import IDaemonReactor, ILoop
-from e2d.services import ResourceService, shielded
 from e2d.status.events.log import EventLog
 from e2d.status.events.summary import BackupHealth, summarize
 from e2d.status.report import PlanReport, Report
 from e2d.status.warnings import StatusWarning
+from e2d.support.files import RunInPool
+from e2d.support.services import ResourceService, shielded
 from e2d.tap.feature import Feature
 from e2d.tap.threads import DaemonThreadPool
 

@@ -27,7 +27,7 @@ from e2d.interfaces import (
     IDefragmenter,
     IGossipRing,
 )
-from e2d.jobs import JobRunner
+from e2d.support.jobs import JobRunner
 from e2d.tap.configuration import policy_of
 from e2d.tap.etcd import EtcdParts, released, wall_clock
 from e2d.tap.feature import Feature

@@ -25,7 +25,7 @@ from e2d.convergence.membership_changes import StepRefused
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.interfaces import ClusterChangeRefused, IDaemonReactor
 from e2d.model import JobKind, RestorePhase, StoreState
-from e2d.services import OrderedServices, finish_first
+from e2d.support.services import OrderedServices, finish_first
 from e2d.tap.composition import Composition, DaemonParts, default_name
 from e2d.tap.configuration import policy_of
 

@@ -21,10 +21,10 @@ from e2d.etcd.client.access import etcd_login, own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.process.command_line import EtcdSettings, inherited_environment
-from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdTools, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
 from e2d.snapshots.work_directory import WorkDirectory
+from e2d.support.files import RunInPool
 from e2d.tap.threads import SnapshotThreads
 
 
@@ -74,7 +74,7 @@ class LazyRestorer:
     def _restorer(self) -> Iterator[IRestorer]:
         from e2d.snapshots.keys import load_keys
         from e2d.snapshots.restoring import Restorer
-        from e2d.snapshots.thread_calls import ThreadCalls
+        from e2d.support.thread_calls import ThreadCalls
         from e2d.tap.stores import make_store
 
         reactor, configuration = self._reactor, self._configuration

@@ -26,7 +26,6 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.gossip import GossipProfile
 from e2d.discovery.host import available_addresses
 from e2d.discovery.service import DiscoveryService
-from e2d.files import RunInPool
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.derived import DerivedKeys
@@ -42,9 +41,10 @@ from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import Command, IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
 from e2d.model.text_files import text_of
-from e2d.services import ResourceService
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.support.files import RunInPool
+from e2d.support.services import ResourceService
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN

@@ -9,11 +9,11 @@ from importlib import import_module
 
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import other_scheme
-from e2d.files import RunInPool
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.plugins import open_plugin
 from e2d.snapshots.store_wrappers import LazyStore
+from e2d.support.files import RunInPool
 
 
 def make_store(

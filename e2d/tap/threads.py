@@ -49,7 +49,7 @@ class SnapshotThreads:
         )
 
     async def run(self, function: Callable[[], _T]) -> _T:
-        """See `e2d.files.RunInPool`."""
+        """See `e2d.support.files.RunInPool`."""
         return await deferToThreadPool(self.reactor, self.threads, function)
 
     def stop(self) -> None:

@@ -45,7 +45,7 @@ from e2d.interfaces import (
     Put,
 )
 from e2d.model import LeaseID
-from e2d.services import for_each
+from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.scratch import UndoError
 

@@ -11,7 +11,7 @@ import sqlite3
 import tempfile
 from typing import BinaryIO
 
-from e2d.files import NoRoom, require_room
+from e2d.support.files import NoRoom, require_room
 
 _CACHE_KIBIBYTES = 24 * 1024
 

@@ -25,7 +25,6 @@ from e2d.cluster.etcd_keys import (
 from e2d.config.sections.snapshot import Compression
 from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import StoreAnswer
-from e2d.services import Repeater
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.runs import LogRuns
 from e2d.snapshots.changes.service import ChangeLogService
@@ -37,6 +36,7 @@ from e2d.snapshots.maintenance import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.survey import StoreSurvey
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from e2d.support.services import Repeater
 from e2d.undo.past import Comparer
 from e2d.undo.sources import Backups, look_at_cluster
 from simulation.backups.stores import MemorySpool

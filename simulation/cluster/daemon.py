@@ -46,7 +46,6 @@ from e2d.interfaces import (
     IEtcdPeers,
     IGossipRing,
 )
-from e2d.jobs import JobRunner
 from e2d.model import ChildFailed, ChildState, NodeName, Serving, Starting
 from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.changes.recording import Recorder
@@ -55,6 +54,7 @@ from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.duties import SnapshotDuties
 from e2d.snapshots.store_check import StoreCheck
+from e2d.support.jobs import JobRunner
 from simulation.cluster.backups import Backups, make_backups
 from simulation.cluster.calls import DaemonClient, DaemonPeers
 from simulation.cluster.defragmenter import FakeDefragmenter

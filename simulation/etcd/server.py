@@ -32,7 +32,7 @@ from e2d.model import (
     Starting,
     Stopping,
 )
-from e2d.services import Backoff
+from e2d.support.services import Backoff
 from simulation.etcd.process import FakeProcess
 
 if TYPE_CHECKING:

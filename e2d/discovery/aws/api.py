@@ -27,8 +27,8 @@ from e2d.discovery.aws.settings import find_endpoint
 from e2d.discovery.context import ProviderContext
 from e2d.discovery.http import Session
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
-from e2d.services import Backoff
-from e2d.web import Reply
+from e2d.support.services import Backoff
+from e2d.support.web import Reply
 
 _T = TypeVar("_T")
 

@@ -26,7 +26,7 @@ from twisted.internet.defer import TimeoutError as TimedOut
 from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
-from e2d.processes import BlockingProcess
+from e2d.support.processes import BlockingProcess
 
 WAIT_SECONDS = 15.0
 """Half of what a lookup may take. What comes later serves the next lookup."""

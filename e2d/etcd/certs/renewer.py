@@ -20,9 +20,9 @@ from e2d.etcd.certs.pem_files import (
     locked,
     read_certificates,
 )
-from e2d.files import RunInPool
 from e2d.pki.issuing import Authority
-from e2d.services import Repeater
+from e2d.support.files import RunInPool
+from e2d.support.services import Repeater
 
 MAX_INTERVAL_SECONDS = 60.0
 

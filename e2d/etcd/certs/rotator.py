@@ -21,7 +21,6 @@ from e2d.cluster.trust.reloading import reload_warnings
 from e2d.cluster.trust.rotation import Rotation, rotation_of
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
 from e2d.etcd.certs.pem_files import CertificateError, locked
-from e2d.files import RunInPool
 from e2d.interfaces import (
     ClusterChangeRefused,
     ILoop,
@@ -30,9 +29,10 @@ from e2d.interfaces import (
 )
 from e2d.model import Absent, ChildFailed, ChildState, HoldsMember, Serving
 from e2d.model.trust import CAFile, RotationOrder, Stage, TrustedCAs, TrustReport
-from e2d.services import Repeater
 from e2d.status.report import RotationReport
 from e2d.status.warnings import StatusWarning, coded
+from e2d.support.files import RunInPool
+from e2d.support.services import Repeater
 
 _T = TypeVar("_T")
 

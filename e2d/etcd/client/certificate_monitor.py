@@ -12,8 +12,8 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from e2d.config.configuration import Configuration
-from e2d.files import RunInPool
 from e2d.model import CertificateExpiry, CertificateFinding
+from e2d.support.files import RunInPool
 
 EXAMINATION_INTERVAL = timedelta(minutes=1)
 """Certificates expire without a change of their files."""

@@ -26,13 +26,13 @@ from twisted.internet.endpoints import connectProtocol
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from e2d.connections import REQUEST_ERRORS, error_text, is_cancellation
 from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.scrape import endpoint_of, tls_options
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdError, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
 from e2d.rpc.methods import Metadata, Method
+from e2d.support.connections import REQUEST_ERRORS, error_text, is_cancellation
 
 WINDOW_BYTES = 512 * 1024
 """So much of each stream may be received before it is read."""

@@ -55,18 +55,18 @@ from twisted.web.client import (
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
-from e2d.connections import (
+from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.client.tls import ClientTLS
+from e2d.interfaces import IDaemonReactor
+from e2d.model import Address
+from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
+from e2d.support.connections import (
     REQUEST_ERRORS,
     LimitedConnection,
     connect_limited,
     error_text,
     is_cancellation,
 )
-from e2d.etcd.client.errors import UnreadableMetrics
-from e2d.etcd.client.tls import ClientTLS
-from e2d.interfaces import IDaemonReactor
-from e2d.model import Address
-from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
 
 LIMIT_BYTES = 4 * 1024 * 1024
 """The most bytes that are received. Etcd's metrics usually have 160 KiB."""

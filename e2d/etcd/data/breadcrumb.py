@@ -28,8 +28,8 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from e2d.fields import Fields, integer, string
-from e2d.files import hand_over, make_directory, read_file, write_file
 from e2d.model import ClusterID, MemberID, NodeID, NodeName
+from e2d.support.files import hand_over, make_directory, read_file, write_file
 
 _LIMIT_BYTES = 4096
 

@@ -55,7 +55,6 @@ from e2d.etcd.data.restored import (
 )
 from e2d.etcd.data.swap import check_can_set_aside, finish_swap, set_aside
 from e2d.fields import string
-from e2d.files import RunInPool, remove_file
 from e2d.interfaces import DataDirectoryError, IEtcdDataDirectory
 from e2d.model import (
     BootstrapRecord,
@@ -74,6 +73,7 @@ from e2d.model import (
     RestoreProposal,
     Unreadable,
 )
+from e2d.support.files import RunInPool, remove_file
 
 _log = Logger()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 
-from e2d.files import explain_error
 from e2d.interfaces import DataDirectoryError
+from e2d.support.files import explain_error
 
 _MINIMUM_FREE_BYTES = 64 * 1024
 """More than the last log lines of an etcd that crashes, with the traces of Go."""

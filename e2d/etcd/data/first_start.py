@@ -36,7 +36,6 @@ from e2d.etcd.data.records import (
 )
 from e2d.etcd.data.swap import finish_swap, set_aside
 from e2d.etcd.data.wal import newest_log_file
-from e2d.files import make_directory, read_file, sync_directory, write_file
 from e2d.interfaces import DataDirectoryError
 from e2d.model import (
     BootstrapProposal,
@@ -50,6 +49,7 @@ from e2d.model import (
     NodeID,
     format_id,
 )
+from e2d.support.files import make_directory, read_file, sync_directory, write_file
 
 _MARK_BYTES = 4096
 

@@ -7,8 +7,8 @@ import os
 import stat
 
 from e2d.etcd.data.disk import disk_error
-from e2d.files import make_directory
 from e2d.interfaces import DataDirectoryError
+from e2d.support.files import make_directory
 
 _PRIVATE = 0o700
 _PID_BYTES = 20

@@ -23,8 +23,8 @@ from e2d.archive.bbolt import BboltError
 from e2d.etcd.data.database import members_in_database, open_unused_database
 from e2d.etcd.data.membership import newest_snapshot_membership
 from e2d.etcd.data.wal import HEAD_BYTES, WalError, WalHead, newest_log_file, read_head
-from e2d.files import read_file
 from e2d.model import EtcdMember, EtcdRole, MemberID
+from e2d.support.files import read_file
 
 START_MARK = "e2d-founding"
 """

@@ -47,8 +47,8 @@ from e2d.etcd.data.wal import (
     read_blocks,
     read_record_at,
 )
-from e2d.files import read_file
 from e2d.model import EtcdMember, EtcdRole, MemberID
+from e2d.support.files import read_file
 
 _MAXIMUM_MEMBERS = 1000
 

@@ -13,8 +13,14 @@ from attrs import define, field
 
 from e2d.etcd.data.disk import disk_error
 from e2d.fields import Fields, InvalidDocument, parse_json
-from e2d.files import RunInPool, make_directory, read_file, remove_file, write_file
 from e2d.interfaces import DataDirectoryError
+from e2d.support.files import (
+    RunInPool,
+    make_directory,
+    read_file,
+    remove_file,
+    write_file,
+)
 
 _LIMIT_BYTES = 64 * 1024
 """A record is a few names and numbers: a longer file is not one."""

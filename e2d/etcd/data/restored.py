@@ -27,9 +27,9 @@ from e2d.etcd.data.records import (
 )
 from e2d.etcd.data.swap import finish_swap, set_aside
 from e2d.etcd.data.wal import WalError
-from e2d.files import remove_file, sync_directory
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Joining, MemberID, RecoveryRecord, RestoreProposal
+from e2d.support.files import remove_file, sync_directory
 
 _RECOVERY = "recovery"
 _RESTORING = "restoring"

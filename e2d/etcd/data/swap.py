@@ -24,8 +24,8 @@ from e2d.etcd.data.record_store import (
     write_record,
 )
 from e2d.fields import typed
-from e2d.files import make_directory, sync_directory
 from e2d.interfaces import DataDirectoryError
+from e2d.support.files import make_directory, sync_directory
 
 MAXIMUM_ASIDE = 8
 """

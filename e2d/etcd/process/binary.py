@@ -17,7 +17,7 @@ from e2d.etcd.process.command_line import inherited_environment
 from e2d.etcd.process.versions import NotEtcd, parse_version
 from e2d.interfaces import IDaemonReactor
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
-from e2d.programs import ProgramRun
+from e2d.support.programs import ProgramRun
 
 _TIMEOUT_SECONDS = 10.0
 

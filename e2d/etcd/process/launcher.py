@@ -54,7 +54,6 @@ from e2d.etcd.process.upgrades import (
     upgrade_problem,
 )
 from e2d.etcd.process.versions import line_of, version_refusal, version_warnings
-from e2d.files import RunInPool
 from e2d.interfaces import DataDirectoryError, IDaemonReactor
 from e2d.model import (
     AddressDrift,
@@ -66,6 +65,7 @@ from e2d.model import (
     ProblemKind,
 )
 from e2d.model.trust import TrustedCAs
+from e2d.support.files import RunInPool
 
 _RECORD = "launch"
 

@@ -64,7 +64,7 @@ from e2d.model import (
     Starting,
     Stopping,
 )
-from e2d.services import Backoff
+from e2d.support.services import Backoff
 
 _LATE_SECONDS = 2.0
 """A timer that fires later than this shows that e2d itself did not run."""

@@ -29,8 +29,8 @@ from twisted.logger import Logger
 from twisted.logger import LogLevel as Severity
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, LogLine, parse_line
-from e2d.files import RunInPool, spare_bytes
-from e2d.services import Repeater
+from e2d.support.files import RunInPool, spare_bytes
+from e2d.support.services import Repeater
 
 FILE_LIMIT_BYTES = 16 * 1024 * 1024
 """A larger log is moved to ``etcd.log.1``: weeks of errors, hours of debug."""

@@ -54,7 +54,6 @@ from e2d.etcd.process.log_lines import LogLine
 from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.upgrades import PeerEtcd
 from e2d.etcd.process.versions import version_warnings
-from e2d.files import RunInPool
 from e2d.interfaces import IDaemonReactor, IEtcdServer
 from e2d.model import (
     Absent,
@@ -70,7 +69,8 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.trust import TrustedCAs
-from e2d.services import Backoff
+from e2d.support.files import RunInPool
+from e2d.support.services import Backoff
 
 _LINES_KEPT = 200
 _LOG_READ_SECONDS = 2.0

@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, parse_line
 from e2d.interfaces import IDaemonReactor, JobFailed
-from e2d.programs import ClosesPipes
+from e2d.support.programs import ClosesPipes
 
 LOW_PRIORITY_ENVIRONMENT = {"GOMAXPROCS": "1", "GOMEMLIMIT": "256MiB"}
 """One core, and a soft limit above which Go collects garbage eagerly."""

@@ -29,7 +29,6 @@ from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
 from e2d.etcd.scratch.server import ScratchServer
 from e2d.etcd.scratch.survivor import copy_survivor
 from e2d.etcd.scratch.trial import try_out
-from e2d.files import RunInPool, explain_error
 from e2d.interfaces import (
     SCRATCH_MEMBER,
     FirstMember,
@@ -39,6 +38,7 @@ from e2d.interfaces import (
     ReportProgress,
 )
 from e2d.model import EtcdVersion, JobProgress, RestoredData, SurvivorSource
+from e2d.support.files import RunInPool, explain_error
 
 ADDED_REVISIONS = 1_000_000_000
 """

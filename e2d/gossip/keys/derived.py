@@ -8,10 +8,10 @@ from contextlib import suppress
 from attrs import define, field
 
 from e2d.config.sections.gossip import Gossip
-from e2d.files import RunInPool
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.keyring import KeyOperationRefused, KeyringStore
 from e2d.interfaces import KeyChangeRefused
+from e2d.support.files import RunInPool
 
 
 @define(eq=False, kw_only=True)

@@ -25,7 +25,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d import shell
-from e2d.files import (
+from e2d.gossip.keys.messages import KeyOperation, KeyRequest
+from e2d.model import KeyChange, KeyName, NodeKeys, name_key
+from e2d.support.files import (
     RunInPool,
     explain_error,
     make_directory,
@@ -33,8 +35,6 @@ from e2d.files import (
     set_aside,
     write_file,
 )
-from e2d.gossip.keys.messages import KeyOperation, KeyRequest
-from e2d.model import KeyChange, KeyName, NodeKeys, name_key
 from e2d.swim.encryption import KEY_BYTES, Keyring
 
 MAX_KEYS = 16

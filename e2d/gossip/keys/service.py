@@ -51,7 +51,7 @@ from e2d.model import (
     NodeName,
     name_key,
 )
-from e2d.services import Repeater
+from e2d.support.services import Repeater
 
 _T = TypeVar("_T")
 

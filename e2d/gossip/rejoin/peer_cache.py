@@ -34,7 +34,9 @@ from twisted.logger import Logger
 
 from e2d import fields as check
 from e2d.fields import Fields, InvalidDocument, Mismatch
-from e2d.files import (
+from e2d.gossip.addresses import address_of, peer_address
+from e2d.model import Address, NodeName
+from e2d.support.files import (
     RunInPool,
     explain_error,
     make_directory,
@@ -42,8 +44,6 @@ from e2d.files import (
     set_aside,
     write_file,
 )
-from e2d.gossip.addresses import address_of, peer_address
-from e2d.model import Address, NodeName
 
 MAX_PEERS = 256
 """More nodes than any ring of e2d has; the file stays small."""

@@ -28,7 +28,7 @@ from e2d.gossip.rejoin.resolver import NameResolver
 from e2d.gossip.rejoin.scheduler import KnownAddresses, RejoinRound, RejoinScheduler
 from e2d.gossip.service import GossipService
 from e2d.model import Address, GossipMember, GossipState
-from e2d.services import Repeater
+from e2d.support.services import Repeater
 from e2d.swim.messages import PeerAddress
 
 GOSSIP_POLL_SECONDS = 0.2

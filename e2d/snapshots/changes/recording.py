@@ -36,13 +36,13 @@ from e2d.archive.segments import (
     fingerprint,
     public_hash,
 )
-from e2d.files import RunInPool
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes, has_hole
-from e2d.services import for_each
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.keys import SnapshotKeys
+from e2d.support.files import RunInPool
+from e2d.support.services import for_each
 
 MAX_BACKLOG = 100_000
 """Revisions. For each 10,000, etcd reads all that are left, under a lock that writes

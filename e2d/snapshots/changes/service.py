@@ -42,10 +42,8 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.files import NoRoom, RunInPool, explain_error
 from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
-from e2d.services import Repeater
 from e2d.snapshots.changes.recording import (
     MAX_BACKLOG,
     SEGMENT_BYTES,
@@ -61,6 +59,8 @@ from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import NotReady, SnapshotTaker
 from e2d.status.report import ChangeLogReport
+from e2d.support.files import NoRoom, RunInPool, explain_error
+from e2d.support.services import Repeater
 
 MAX_SPOOL_BYTES = 256 * 1024 * 1024
 """While the store fails. A burst that the store is too slow for may take more."""

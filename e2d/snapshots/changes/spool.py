@@ -22,7 +22,7 @@ from attrs import evolve, field, frozen
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.segments import HELD_BYTES, PIECE_BYTES, Header, Segment, read_segments
-from e2d.files import NoRoom, require_room, spare_bytes
+from e2d.support.files import NoRoom, require_room, spare_bytes
 
 MARGIN_BYTES = 64 * 1024 * 1024
 """The spool stops so far before it would have to give way: one more WAL file fits."""

@@ -35,13 +35,13 @@ from e2d.interfaces import (
     ReportProgress,
     SnapshotFailed,
 )
-from e2d.jobs import STOP_SECONDS, JobRunner
 from e2d.model import JobKind, JobProgress
-from e2d.services import Repeater
 from e2d.snapshots.drill.room import DrillSkipped
-from e2d.snapshots.repeats import problem_kind
 from e2d.snapshots.service import SnapshotService
 from e2d.status.report import DrillReport
+from e2d.support.jobs import STOP_SECONDS, JobRunner
+from e2d.support.repeats import problem_kind
+from e2d.support.services import Repeater
 
 if TYPE_CHECKING:
     from e2d.snapshots.drill.trial import Drill, DrillResult

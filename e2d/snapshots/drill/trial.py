@@ -18,8 +18,6 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import decode_manifest, mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
 from e2d.cluster.wording import duration_text
-from e2d.compacting import shrink
-from e2d.files import RunInPool, explain_error
 from e2d.interfaces import (
     IEtcdClient,
     IEtcdTools,
@@ -29,7 +27,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import JobProgress, Revision, SnapshotSource
-from e2d.services import Repeater
+from e2d.operations.compacting import shrink
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
@@ -44,6 +42,8 @@ from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.key_hash import compare_keys, compare_replayed
 from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.page_checking import check_pages
+from e2d.support.files import RunInPool, explain_error
+from e2d.support.services import Repeater
 
 _T = TypeVar("_T")
 

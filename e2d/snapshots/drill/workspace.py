@@ -15,8 +15,8 @@ from threading import Lock
 
 from attrs import define, field
 
-from e2d.files import explain_error, make_directory
 from e2d.snapshots.drill.room import DrillSkipped
+from e2d.support.files import explain_error, make_directory
 
 
 @define(eq=False)

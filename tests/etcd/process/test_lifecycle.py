@@ -20,7 +20,7 @@ from e2d.etcd.process.lifecycle import (
 )
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import Absent, AddressDrift, EtcdStatus, Serving, Starting, Stopping
-from e2d.services import Backoff
+from e2d.support.services import Backoff
 
 
 @define(eq=False)

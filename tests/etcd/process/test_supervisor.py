@@ -29,7 +29,7 @@ from e2d.model import (
     Serving,
     Starting,
 )
-from e2d.services import Backoff
+from e2d.support.services import Backoff
 from simulation.network.reactor import MemoryDaemonReactor, MemoryProcess
 from tests.etcd.process.test_upgrades import ALONE, three
 from tests.etcd.samples import START, endpoint, settings, status

@@ -26,7 +26,7 @@ from e2d.discovery.providers import make_provider
 from e2d.discovery.testing import DiscoveryContract
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance
-from e2d.services import Backoff
+from e2d.support.services import Backoff
 from simulation.certificates import TestAuthority
 from tests.discovery.aws.test_answers import PAGE
 from tests.harness.aws import POLICY, REGION, TAGS, Answer, Asked, Cloud, error, now

@@ -19,7 +19,7 @@ from e2d.discovery.service import LOOKUP_TIMEOUT_SECONDS, look_up
 from e2d.discovery.testing import FIRST, DiscoveryContract
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.model import Address, Instance, InstanceState
-from e2d.web import MAX_BODY_BYTES
+from e2d.support.web import MAX_BODY_BYTES
 from tests.docs.pages import DOCS, blocks
 from tests.harness.discovery_sources import (
     TOKEN,

@@ -3,7 +3,7 @@
 import os
 from contextlib import closing
 
-from e2d.files import spare_bytes
+from e2d.support.files import spare_bytes
 from tests.harness.clusters import long
 from tests.harness.disks import mount_disk, small_disk
 from tests.harness.lines import on_newest_line

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d import files
 from e2d.archive.errors import ArchiveError
 from e2d.archive.refusals import LogBroken
 from e2d.archive.rows import split_row
@@ -19,6 +18,7 @@ from e2d.snapshots.changes.backlog import BacklogLimit
 from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.rekeying import Rekeyer
+from e2d.support import files
 from tests.archive.test_replay import NOW
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing

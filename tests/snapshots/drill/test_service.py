@@ -23,13 +23,13 @@ from e2d.cluster.etcd_keys import (
     encode_lineage,
 )
 from e2d.interfaces import JobFailed, StoreError
-from e2d.jobs import JobRunner
 from e2d.model import EtcdStatus, JobKind
 from e2d.snapshots.drill.room import Room
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.trial import Drill
 from e2d.snapshots.drill.workspace import Workspace, remove_leftovers
 from e2d.snapshots.keys import SnapshotKeys
+from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 from tests.snapshots.test_service import DAY, SavingCase

@@ -36,16 +36,16 @@ from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
 from e2d import __version__
-from e2d.connections import (
+from e2d.interfaces import IDaemonReactor
+from e2d.pki.certificates import certificates_in
+from e2d.support.connections import (
     REQUEST_ERRORS,
     LimitedConnection,
     connect_limited,
     error_text,
     is_cancellation,
 )
-from e2d.files import RunInPool
-from e2d.interfaces import IDaemonReactor
-from e2d.pki.certificates import certificates_in
+from e2d.support.files import RunInPool
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 """EC2 describes an instance in about 8 kB, and a thousand in one page."""

@@ -1,4 +1,4 @@
-"""Tests of `e2d.services`."""
+"""Tests of `e2d.support.services`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.services import (
+from e2d.support.services import (
     Backoff,
     DelayedStart,
     OrderedServices,

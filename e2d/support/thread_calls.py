@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
-from e2d.files import RunInPool
+from e2d.support.files import RunInPool
 
 _T = TypeVar("_T")
 

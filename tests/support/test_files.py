@@ -1,4 +1,4 @@
-"""Tests of `e2d.files`; what it writes is tested with what is made of it."""
+"""Tests of `e2d.support.files`; what it writes is tested with what is made of it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.files import read_file
+from e2d.support.files import read_file
 
 
 class ReadFileTests(SynchronousTestCase):

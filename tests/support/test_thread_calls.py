@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.thread_calls`."""
+"""Tests of `e2d.support.thread_calls`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.snapshots.thread_calls import ThreadCalls
+from e2d.support.thread_calls import ThreadCalls
 
 
 class ThreadCallsTests(SynchronousTestCase):

@@ -17,7 +17,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from e2d.interfaces import IDaemonReactor
-from e2d.processes import FLUSH_SECONDS
+from e2d.support.processes import FLUSH_SECONDS
 
 MAX_OUTPUT_BYTES = 1024 * 1024
 """For discovery, a kilobyte for each of the most machines that are read."""

@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import JobFailed
-from e2d.jobs import STOP_SECONDS, JobRunner
 from e2d.model import JobKind, JobProgress
+from e2d.support.jobs import STOP_SECONDS, JobRunner
 
 
 class JobRunnerTests(SynchronousTestCase):

@@ -1,0 +1,1 @@
+"""Changes to etcd that several adaptors make, through any client."""

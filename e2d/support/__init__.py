@@ -1,0 +1,1 @@
+"""What the adaptors are built from: services, jobs, files, programs and HTTP."""
