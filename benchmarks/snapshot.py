@@ -38,7 +38,7 @@ from e2d.cli.terminal import run_with_reactor
 from e2d.config import HostFacts, read_configuration
 from e2d.config.configuration import Configuration
 from e2d.interfaces import IDaemonReactor
-from e2d.snapshots.keys import load_keys
+from e2d.snapshots.encryption_keys import load_keys
 from e2d.tap.backups import make_taker
 from e2d.tap.etcd import make_client
 from e2d.tap.stores import make_store

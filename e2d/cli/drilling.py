@@ -16,8 +16,8 @@ from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress
 from e2d.snapshots.drill.room import DrillSkipped
 from e2d.snapshots.drill.trial import DrillResult
+from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.keys import load_keys
 from e2d.status.text import printable
 from e2d.tap.drills import drill_directory, make_drill
 from e2d.tap.etcd import wall_clock

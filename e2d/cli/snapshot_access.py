@@ -26,8 +26,8 @@ from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.config import ConfigurationError, needs
 from e2d.interfaces import SnapshotFailed, StoreError
 from e2d.snapshots.contents import answer
+from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys, load_keys
 from e2d.status.text import printable
 
 if TYPE_CHECKING:

@@ -50,17 +50,17 @@ from e2d.cli.terminal import (
 from e2d.config import needs
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.contents import answer, contents_of
-from e2d.snapshots.documents import revision_of
+from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.keys import load_keys
-from e2d.snapshots.listing import all_catalogues, catalogue_in
+from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
+from e2d.snapshots.stores.objects import revision_of
 from e2d.status.text import format_count, printable
 from e2d.support.files import require_room_beside
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.model import Revision
-    from e2d.snapshots.maintenance import Pruning
+    from e2d.snapshots.pruning import Pruning
     from e2d.snapshots.taking import TakenSnapshot
     from e2d.tap.threads import SnapshotThreads
 

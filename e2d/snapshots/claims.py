@@ -38,8 +38,8 @@ from e2d.model import (
     RestoreProposal,
     SnapshotSource,
 )
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.objects import read_document
 
 FORMAT = 1
 

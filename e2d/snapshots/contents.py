@@ -16,11 +16,11 @@ from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import SnapshotName
 from e2d.archive.segments import Mark
 from e2d.interfaces import ISnapshotStore, ObjectMissing
-from e2d.snapshots.changes.reading import LogReader, list_log, reaching
 from e2d.snapshots.claims import read_restore
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import heartbeat_in, listed_as, snapshots_in
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, list_log, reaching
+from e2d.snapshots.stores.listing import heartbeat_in, listed_as, snapshots_in
+from e2d.snapshots.stores.objects import read_document
 
 _T = TypeVar("_T")
 

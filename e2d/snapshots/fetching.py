@@ -42,11 +42,16 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import ClusterID, Revision, SnapshotSource
-from e2d.snapshots.changes.reading import LogReader, append_checksum
 from e2d.snapshots.contents import answer, contents_of
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues, catalogue_in, heartbeat_in, outline_of
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, append_checksum
+from e2d.snapshots.stores.listing import (
+    all_catalogues,
+    catalogue_in,
+    heartbeat_in,
+    outline_of,
+)
+from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool, explain_error, remove_file, sync_directory
 
 _T = TypeVar("_T")

@@ -45,12 +45,12 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model.changes import Change
-from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.changes.recording import MAX_BACKLOG
 from e2d.snapshots.contents import answer, contents_of
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import catalogue_in, heartbeat_in
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, list_log
+from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
+from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool
 
 _BEFORE, _AFTER = 5, 20

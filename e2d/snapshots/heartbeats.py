@@ -27,9 +27,9 @@ from e2d.interfaces import (
 from e2d.model import MemberRef
 from e2d.snapshots.claims import mark_as_used
 from e2d.snapshots.cluster_state import ClusterState
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.generations import GenerationCheck
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.stalls import StallWatch
+from e2d.snapshots.stores.stalls import StallWatch
 from e2d.snapshots.taking import NotReady
 from e2d.support.files import RunInPool
 from e2d.support.repeats import RepeatFilter

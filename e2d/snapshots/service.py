@@ -25,7 +25,7 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.snapshots.cluster_state import ClusterState
-from e2d.snapshots.maintenance import Pruner, PruningTrouble
+from e2d.snapshots.pruning import Pruner, PruningTrouble
 from e2d.snapshots.taking import (
     NotFound,
     NotReady,

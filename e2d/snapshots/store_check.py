@@ -15,7 +15,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
 
 CHECK_SECONDS = 10.0

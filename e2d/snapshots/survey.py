@@ -41,10 +41,10 @@ from e2d.model import (
 )
 from e2d.snapshots.claims import decode_founding_claim, decode_restore_claim
 from e2d.snapshots.contents import answer
-from e2d.snapshots.documents import read_document
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import Outline, outline_of
+from e2d.snapshots.stores.listing import Outline, outline_of
+from e2d.snapshots.stores.objects import read_document
 
 Heartbeats = Mapping[ClusterFolder, bytes | None]
 """Each cluster's heartbeat as it is stored; None if it has none."""

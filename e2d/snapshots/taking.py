@@ -72,13 +72,13 @@ from e2d.interfaces import (
 from e2d.model import Revision, format_id
 from e2d.snapshots.cluster_state import ClusterState, UsersWatch, folder_of
 from e2d.snapshots.copying import StreamCopy
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.generations import GenerationCheck
 from e2d.snapshots.key_hash import hash_keys
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import catalogue_in, listed_as
-from e2d.snapshots.maintenance import remove_unfinished
-from e2d.snapshots.stalls import StallWatch, WatchedUpload
-from e2d.snapshots.store_wrappers import RateLimitedUpload
+from e2d.snapshots.pruning import remove_unfinished
+from e2d.snapshots.stores.listing import catalogue_in, listed_as
+from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
+from e2d.snapshots.stores.wrappers import RateLimitedUpload
 from e2d.snapshots.unlogged import UnloggedChanges
 from e2d.support.files import RunInPool
 
@@ -481,7 +481,7 @@ class SnapshotTaker:
         keys: SnapshotKeys,
         progress: Callable[[int], None],
     ) -> tuple[SnapshotPacker, tuple[WrappedKey, ...]]:
-        """See Note [Streams and a store that hangs] in `e2d.snapshots.stalls`."""
+        """See Note [Streams and a store that hangs] in `e2d.snapshots.stores.stalls`."""
         while True:
             data_key = self._nonce(KEY_BYTES)  # never the same for two streams
             wrapped = tuple(each.wrap(data_key) for each in keys.recipients)

@@ -24,11 +24,11 @@ from e2d.interfaces import (
     SnapshotFailed,
     StoreError,
 )
-from e2d.snapshots.changes.reading import LogReader, list_log
 from e2d.snapshots.cluster_state import ClusterState
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import snapshots_in
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, list_log
+from e2d.snapshots.stores.listing import snapshots_in
+from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool
 
 _OTHER_KEYS = "the keys for backups have changed, and no snapshot has the new ones yet"

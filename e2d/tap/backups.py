@@ -33,18 +33,18 @@ from e2d.snapshots.drill.room import free_room
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.workspace import remove_leftovers
 from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,
     heartbeat_interval,
 )
-from e2d.snapshots.keys import load_keys
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.pruning import Pruner
+from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
-from e2d.snapshots.work_directory import WorkDirectory
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
 from e2d.tap.backup_parts import BackupParts

@@ -11,7 +11,7 @@ from e2d.cluster.drills import DrillSchedule
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.drill.room import free_room
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.tap.restoring import make_tools
 from e2d.tap.threads import SnapshotThreads
 

@@ -23,7 +23,7 @@ from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.process.command_line import EtcdSettings, inherited_environment
 from e2d.interfaces import IDaemonReactor, IEtcdTools, IRestorer, ReportProgress
 from e2d.model import RestoredData, RestoreRequest
-from e2d.snapshots.work_directory import WorkDirectory
+from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.support.files import RunInPool
 from e2d.tap.threads import SnapshotThreads
 
@@ -72,8 +72,8 @@ class LazyRestorer:
 
     @contextmanager
     def _restorer(self) -> Iterator[IRestorer]:
-        from e2d.snapshots.keys import load_keys
-        from e2d.snapshots.restoring import Restorer
+        from e2d.snapshots.encryption_keys import load_keys
+        from e2d.snapshots.restore.restorer import Restorer
         from e2d.support.thread_calls import ThreadCalls
         from e2d.tap.stores import make_store
 

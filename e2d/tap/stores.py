@@ -10,9 +10,9 @@ from importlib import import_module
 from e2d.config.configuration import Configuration
 from e2d.config.sections.snapshot import other_scheme
 from e2d.interfaces import ISnapshotStore
-from e2d.snapshots.directory import DirectoryStore
 from e2d.snapshots.plugins import open_plugin
-from e2d.snapshots.store_wrappers import LazyStore
+from e2d.snapshots.stores.directory import DirectoryStore
+from e2d.snapshots.stores.wrappers import LazyStore
 from e2d.support.files import RunInPool
 
 
@@ -45,7 +45,7 @@ def make_store(
 
     def open_s3() -> ISnapshotStore:
         # Imported late, since that takes 25 MB and a quarter of a second.
-        from e2d.snapshots.s3 import open_s3_store
+        from e2d.snapshots.stores.s3 import open_s3_store
 
         return open_s3_store(url, configuration.snapshot, run_in_pool)
 
@@ -56,7 +56,7 @@ def load_library(url: str) -> None:
     """Load boto3 now, and not in the 3 seconds for which etcd waits for the store."""
     if not url.startswith("file://") and other_scheme(url) is None:
         with suppress(ImportError):  # the store's first use reports it
-            import_module("e2d.snapshots.s3")
+            import_module("e2d.snapshots.stores.s3")
 
 
 def _open_directory_store(

@@ -20,10 +20,10 @@ from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.rows import Selection
 from e2d.interfaces import EtcdRefused
 from e2d.model import SnapshotSource
-from e2d.snapshots.documents import revision_of
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import all_catalogues
+from e2d.snapshots.stores.listing import all_catalogues
+from e2d.snapshots.stores.objects import revision_of
 from e2d.undo.comparison import PastRow
 from e2d.undo.scratch import UndoError
 from simulation.backups.etcd import LifeClient

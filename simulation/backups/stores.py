@@ -19,7 +19,7 @@ from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Header, Segment
 from e2d.interfaces import IUpload, StoreError
 from e2d.snapshots.changes.spool import Spooled
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["Bucket", "MemorySpool", "StoreConnection", "keys_of"]

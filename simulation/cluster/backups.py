@@ -20,13 +20,13 @@ from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
 from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.heartbeats import (
     HeartbeatService,
     HeartbeatWriter,
     heartbeat_interval,
 )
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker

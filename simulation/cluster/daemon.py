@@ -47,12 +47,12 @@ from e2d.interfaces import (
     IGossipRing,
 )
 from e2d.model import ChildFailed, ChildState, NodeName, Serving, Starting
-from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.log_reading import LogReader
 from e2d.snapshots.store_check import StoreCheck
 from e2d.support.jobs import JobRunner
 from simulation.cluster.backups import Backups, make_backups

@@ -18,8 +18,8 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.replay import Replay, _varint
 from e2d.archive.segments import Mark, Position, Records, SegmentWriter, fingerprint
 from e2d.model.changes import Change
-from e2d.snapshots.changes.reading import LogBroken, LogReader, name_of
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogBroken, LogReader, name_of
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.samples import DATABASE, REVISION
 from tests.archive.test_bbolt_writer import appended, rows_of

@@ -20,7 +20,7 @@ _COPIED = (
     _HISTORY,
     _HISTORIES,
     _RETENTION,
-    *modules_in("snapshots", "keys", "changes.spool"),
+    *modules_in("snapshots", "encryption_keys", "changes.spool"),
     *modules_in("undo", "scratch"),
 )
 

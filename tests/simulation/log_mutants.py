@@ -11,7 +11,7 @@ __all__ = ["LOG_MUTANTS"]
 
 _CHAIN = "archive.change_log"
 _HISTORY = "archive.history"
-_READING = "snapshots.changes.reading"
+_READING = "snapshots.log_reading"
 _SERVICE = "snapshots.changes.service"
 _UPKEEP = "snapshots.changes.upkeep"
 _SURVEY = "snapshots.survey"

@@ -21,8 +21,8 @@ from e2d.archive.recipients import (
 from e2d.archive.signatures import sign_replacement
 from e2d.model import GIVEN_FILE, RestoreClaim, SnapshotSource
 from e2d.snapshots.claims import StoreClaims, decode_restore_claim
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.work_directory import WorkDirectory
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.restore.work_directory import WorkDirectory
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
 from tests.cluster.restores import PROPOSAL

@@ -19,14 +19,14 @@ from e2d.archive.manifest import decode_manifest, encode_manifest
 from e2d.archive.names import SnapshotName
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, StoreError
-from e2d.snapshots.directory import DirectoryStore
+from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys, load_keys
-from e2d.snapshots.listing import catalogue_in
 from e2d.snapshots.rekeying import Rekeyer
+from e2d.snapshots.stores.directory import DirectoryStore
+from e2d.snapshots.stores.listing import catalogue_in
 from tests.archive.samples import DATABASE, SNAPSHOT
 from tests.snapshots.released import REVISIONS, unpack
-from tests.snapshots.test_directory import at_once
+from tests.snapshots.stores.test_directory import at_once
 
 T = TypeVar("T")
 

@@ -16,8 +16,8 @@ from e2d.archive.manifest import (
 from e2d.archive.names import ClusterFolder
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase, _scrypt
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.rekeying import Rekeyer
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.snapshots.changes.logged import Logging, result

@@ -17,8 +17,8 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import EtcdVersion
-from e2d.snapshots.listing import named_by_heartbeat
 from e2d.snapshots.service import WATCH_SECONDS
+from e2d.snapshots.stores.listing import named_by_heartbeat
 from tests.snapshots.saved import INTERVAL, OURS, Saving
 
 DAY = 24 * 3600.0

@@ -13,7 +13,7 @@ from e2d.status.warnings import WarningCode
 from e2d.tap.backup_parts import BackupParts
 from tests.convergence.one_node import OneNode
 from tests.snapshots.saved import INTERVAL, Saving
-from tests.snapshots.test_maintenance import Troubled, objects_of
+from tests.snapshots.test_pruning import Troubled, objects_of
 from tests.snapshots.test_service import DAY, SavingCase
 
 FULL = StoreError("the disk is full")

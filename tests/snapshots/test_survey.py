@@ -16,7 +16,7 @@ from e2d.snapshots.claims import (
     decode_founding_claim,
     decode_restore_claim,
 )
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.store_check import StoreCheck
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE

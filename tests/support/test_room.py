@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.process.log_file import LogFile
 from e2d.interfaces import StoreError
-from e2d.snapshots.directory import DirectoryStore
+from e2d.snapshots.stores.directory import DirectoryStore
 from e2d.support.files import NoRoom, require_room, spare_bytes
 from tests.etcd.on_disk import at_once
 from tests.harness.daemon import ROOT

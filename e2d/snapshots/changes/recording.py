@@ -40,7 +40,7 @@ from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
 from e2d.model.changes import Change, Changes, has_hole
 from e2d.snapshots.changes.spool import Spool, Spooled
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.support.files import RunInPool
 from e2d.support.services import for_each
 

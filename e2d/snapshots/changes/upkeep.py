@@ -35,11 +35,11 @@ from e2d.archive.retention import (
 )
 from e2d.archive.segments import Position, Segment
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, RemovalDenied
-from e2d.snapshots.changes.reading import LogReader, list_log, reaching
 from e2d.snapshots.contents import answer
-from e2d.snapshots.documents import revision_of
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import catalogue_in, snapshots_in
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, list_log, reaching
+from e2d.snapshots.stores.listing import catalogue_in, snapshots_in
+from e2d.snapshots.stores.objects import revision_of
 from e2d.support.files import RunInPool
 
 _PIECE_BYTES = 1024 * 1024

@@ -12,8 +12,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.changes.reading import name_of
 from e2d.snapshots.changes.spool import Spool, Spooled
+from e2d.snapshots.log_reading import name_of
 from e2d.support.files import RunInPool
 
 UPLOAD_BYTES = 8 * 1024 * 1024

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.changes.reading import list_log
+from e2d.snapshots.log_reading import list_log
 
 POLL_SECONDS = 0.25
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from e2d.snapshots.work_directory import LOG_BYTES
+from e2d.snapshots.restore.work_directory import LOG_BYTES
 from e2d.support.files import ETCD_RESERVE_BYTES
 
 _MIB = 1024 * 1024

@@ -29,7 +29,6 @@ from e2d.interfaces import (
 from e2d.model import JobProgress, Revision, SnapshotSource
 from e2d.operations.compacting import shrink
 from e2d.snapshots.cluster_state import ClusterState
-from e2d.snapshots.documents import read_document
 from e2d.snapshots.drill.room import (
     RESERVE,
     DrillSkipped,
@@ -38,10 +37,11 @@ from e2d.snapshots.drill.room import (
     room_to_restore,
 )
 from e2d.snapshots.drill.workspace import Workspace
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.key_hash import compare_keys, compare_replayed
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.page_checking import check_pages
+from e2d.snapshots.restore.page_checking import check_pages
+from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.services import Repeater
 
@@ -274,7 +274,7 @@ class Drill:
             await self._run_in_pool(workspace.close)
 
     async def _try_out(self, client: IEtcdClient, backup: Backup) -> str | None:
-        """See Note [Replayed history] in `e2d.snapshots.restoring`."""
+        """See Note [Replayed history] in `e2d.snapshots.restore.restorer`."""
         too_large = await self._tools.try_out(client)
         if too_large is None or backup.up_to is None:
             return too_large

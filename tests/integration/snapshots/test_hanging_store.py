@@ -17,7 +17,7 @@ from twisted.internet import reactor  # noqa: TID251 - real threads
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import TestCase
 
-from e2d.snapshots.s3_client import MultipartUpload
+from e2d.snapshots.stores.s3_client import MultipartUpload
 from e2d.tap.threads import StoreThreads
 from tests.harness.clusters import long
 from tests.harness.daemon import DaemonTestCase

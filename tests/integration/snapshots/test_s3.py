@@ -13,16 +13,16 @@ from twisted.trial.unittest import SkipTest, TestCase
 
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
-from e2d.snapshots import listing
-from e2d.snapshots.s3 import open_s3_store
-from e2d.snapshots.s3_client import S3Timeouts
+from e2d.snapshots.stores import listing
+from e2d.snapshots.stores.s3 import open_s3_store
+from e2d.snapshots.stores.s3_client import S3Timeouts
 from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
 from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
-from tests.snapshots.contract import StoreContract
 from tests.snapshots.crowded import old_backup
+from tests.snapshots.stores.contract import StoreContract
 
 
 class S3TestCase(TestCase):

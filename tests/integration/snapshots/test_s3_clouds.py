@@ -18,8 +18,8 @@ from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import StoreError
-from e2d.snapshots.s3_client import S3Location, S3Timeouts, connect
-from e2d.snapshots.s3_session import open_session
+from e2d.snapshots.stores.s3_client import S3Location, S3Timeouts, connect
+from e2d.snapshots.stores.s3_session import open_session
 from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
@@ -38,7 +38,7 @@ from tests.harness.s3_proxy import (
 from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.harness.watching import until
 from tests.integration.snapshots.test_s3 import S3TestCase
-from tests.snapshots.contract import StoreContract
+from tests.snapshots.stores.contract import StoreContract
 
 KEY_ID = CREDENTIALS["AWS_ACCESS_KEY_ID"]
 SECRET = CREDENTIALS["AWS_SECRET_ACCESS_KEY"]

@@ -9,7 +9,7 @@ from typing import Any
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.s3_client import S3Timeouts
+from e2d.snapshots.stores.s3_client import S3Timeouts
 from simulation.contracts.driving import driven
 from tests.harness.s3_proxy import (
     FaultyProxy,
@@ -22,7 +22,7 @@ from tests.harness.s3_proxy import (
     spoil,
 )
 from tests.integration.snapshots.test_s3 import S3TestCase
-from tests.snapshots.contract import whole
+from tests.snapshots.stores.contract import whole
 
 FOLDER = ClusterFolder(lineage="11ea9e0000000000", generation=1, cluster_id=1)
 PARTS = [b"x" * 6_000_000, b"y" * 6_000_000]

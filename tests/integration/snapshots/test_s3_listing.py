@@ -12,16 +12,16 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.maintenance import Pruner
-from e2d.snapshots.s3 import open_s3_store
-from e2d.snapshots.s3_client import S3Timeouts
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.pruning import Pruner
+from e2d.snapshots.stores.s3 import open_s3_store
+from e2d.snapshots.stores.s3_client import S3Timeouts
 from e2d.snapshots.survey import StoreSurvey
 from tests.config.loading import loaded
 from tests.harness.s3_server import CREDENTIALS
-from tests.snapshots import test_listing
 from tests.snapshots.crowded import CrowdedStore
 from tests.snapshots.saved import at_once
+from tests.snapshots.stores import test_listing
 
 
 class Bucket(ThreadingHTTPServer):

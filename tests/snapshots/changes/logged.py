@@ -12,8 +12,8 @@ from e2d.snapshots.changes import service
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.spool import Spool
 from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
 from e2d.snapshots.survey import StoreSurvey
 from tests.snapshots.saved import Saving, at_once
 

@@ -15,8 +15,8 @@ from e2d.cluster.etcd_keys import LastSnapshot, encode_snapshot
 from e2d.interfaces import EtcdRefused, StoreError
 from e2d.snapshots.changes import service
 from e2d.snapshots.changes.backlog import BacklogLimit
-from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.log_reading import LogReader
 from e2d.snapshots.rekeying import Rekeyer
 from e2d.support import files
 from tests.archive.test_replay import NOW

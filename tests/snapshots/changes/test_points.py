@@ -16,14 +16,14 @@ from e2d.archive.retention import KEPT_SPANS, RetentionPolicy
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import RestoreClaim, SnapshotSource
 from e2d.model.changes import Changes
-from e2d.snapshots.changes.reading import LogReader
 from e2d.snapshots.changes.upkeep import log_bases
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import catalogue_in
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.log_reading import LogReader
+from e2d.snapshots.pruning import Pruner
+from e2d.snapshots.stores.listing import catalogue_in
 from tests.cluster.restores import PROPOSAL
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing

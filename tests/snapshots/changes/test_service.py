@@ -14,9 +14,9 @@ from e2d.archive.recipients import Secret
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import RemovalDenied, StoreError
 from e2d.snapshots.changes.upkeep import log_bases
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.rekeying import Rekeyer
 from tests.simulation.changed import load_changed
 from tests.simulation.trying import LONG

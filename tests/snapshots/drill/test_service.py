@@ -28,7 +28,7 @@ from e2d.snapshots.drill.room import Room
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.drill.trial import Drill
 from e2d.snapshots.drill.workspace import Workspace, remove_leftovers
-from e2d.snapshots.keys import SnapshotKeys
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.directory`."""
+"""Tests of `e2d.snapshots.stores.directory`."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
-from e2d.snapshots.directory import DirectoryStore
-from tests.snapshots.contract import StoreContract
+from e2d.snapshots.stores.directory import DirectoryStore
+from tests.snapshots.stores.contract import StoreContract
 
 T = TypeVar("T")
 

@@ -12,10 +12,10 @@ from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import heartbeat_path
 from e2d.archive.retention import RetentionPolicy, expired_snapshots
 from e2d.interfaces import ObjectPage, RemovalDenied, StoreError
-from e2d.snapshots.maintenance import Pruner
+from e2d.snapshots.pruning import Pruner
 from tests.archive.test_retention import FOLDER
 from tests.snapshots.crowded import CrowdedStore, old_backup
-from tests.snapshots.test_listing import ShortPages
+from tests.snapshots.stores.test_listing import ShortPages
 
 TWO = RetentionPolicy(last=2, hourly=0, daily=0, weekly=0)
 

@@ -55,10 +55,10 @@ from e2d.model import (
     format_id,
 )
 from e2d.operations.compacting import shrink
+from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.page_checking import check_pages
-from e2d.snapshots.work_directory import WorkDirectory
+from e2d.snapshots.restore.page_checking import check_pages
+from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.support.files import remove_file
 from e2d.support.thread_calls import ThreadCalls
 

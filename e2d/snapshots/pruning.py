@@ -23,8 +23,8 @@ from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.retention import RetentionPolicy, abandoned_uploads, expired_snapshots
 from e2d.interfaces import ISnapshotStore, ObjectMissing, RemovalDenied, StoreError
-from e2d.snapshots.documents import read_document
-from e2d.snapshots.listing import backups_after, named_by_heartbeat
+from e2d.snapshots.stores.listing import backups_after, named_by_heartbeat
+from e2d.snapshots.stores.objects import read_document
 
 _MAX_FAILURES = 3
 """Failures after which the rest of a page waits for the next time."""

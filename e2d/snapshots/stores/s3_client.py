@@ -20,7 +20,7 @@ from zope.interface import implementer
 
 from e2d.config.sections.snapshot import S3Options, Snapshots
 from e2d.interfaces import IUpload, ObjectMissing, StoreError
-from e2d.snapshots.s3_session import open_session
+from e2d.snapshots.stores.s3_session import open_session
 
 Client: TypeAlias = Any
 """Untyped, because ``boto3`` makes the classes of its clients at run time."""

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.store_wrappers`."""
+"""Tests of `e2d.snapshots.stores.wrappers`."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from zope.interface.verify import verifyObject
 
 from e2d.config import HostFacts, load
 from e2d.interfaces import ISnapshotStore, IUpload, StoreError
-from e2d.snapshots.directory import DirectoryStore
-from e2d.snapshots.store_wrappers import LazyStore, RateLimitedUpload
+from e2d.snapshots.stores.directory import DirectoryStore
+from e2d.snapshots.stores.wrappers import LazyStore, RateLimitedUpload
 from e2d.tap.stores import make_store
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.snapshots.contract import StoreContract
-from tests.snapshots.test_directory import at_once
+from tests.snapshots.stores.contract import StoreContract
+from tests.snapshots.stores.test_directory import at_once
 
 
 class LazyStoreTests(StoreContract, SynchronousTestCase):

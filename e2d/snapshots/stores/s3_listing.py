@@ -7,7 +7,7 @@ from http import HTTPStatus
 from botocore.exceptions import ClientError
 
 from e2d.interfaces import ObjectPage, StoredObject, StoreError
-from e2d.snapshots.s3_client import Client, S3Location
+from e2d.snapshots.stores.s3_client import Client, S3Location
 
 _REFUSED = {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND}
 

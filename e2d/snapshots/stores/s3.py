@@ -46,8 +46,8 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
-from e2d.snapshots.listing import all_objects
-from e2d.snapshots.s3_client import (
+from e2d.snapshots.stores.listing import all_objects
+from e2d.snapshots.stores.s3_client import (
     Client,
     MultipartUpload,
     S3Location,
@@ -56,9 +56,9 @@ from e2d.snapshots.s3_client import (
     content_md5,
     part_bytes,
 )
-from e2d.snapshots.s3_listing import list_page, location_in_use
-from e2d.snapshots.s3_notices import BucketNotices
-from e2d.snapshots.thread_reading import read_in_pool
+from e2d.snapshots.stores.s3_listing import list_page, location_in_use
+from e2d.snapshots.stores.s3_notices import BucketNotices
+from e2d.snapshots.stores.thread_reading import read_in_pool
 from e2d.support.files import RunInPool
 
 _MISSING = {"NoSuchKey", "404", "NotFound"}

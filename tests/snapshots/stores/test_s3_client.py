@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.s3_client`, which send nothing."""
+"""Tests of `e2d.snapshots.stores.s3_client`, which send nothing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from urllib3 import HTTPResponse
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.problems import ConfigurationError
-from e2d.snapshots.s3_client import S3Location, S3Timeouts, connect
+from e2d.snapshots.stores.s3_client import S3Location, S3Timeouts, connect
 from tests.config.loading import loaded
 
 SPACE = "https://nyc3.digitaloceanspaces.com/backups/etcd/"

@@ -21,8 +21,8 @@ from e2d.archive.refusals import LogBroken
 from e2d.archive.replay import Replay
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
-from e2d.snapshots.keys import SnapshotKeys
-from e2d.snapshots.listing import PAGE
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.stores.listing import PAGE
 
 MAX_LISTED = 200_000
 """Two days of objects that were never merged, which take about 60 MB."""

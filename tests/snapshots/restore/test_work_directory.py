@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.work_directory`."""
+"""Tests of `e2d.snapshots.restore.work_directory`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from e2d.interfaces import JobFailed
-from e2d.snapshots.work_directory import WorkDirectory
+from e2d.snapshots.restore.work_directory import WorkDirectory
 
 
 class WorkDirectoryTests(SynchronousTestCase):

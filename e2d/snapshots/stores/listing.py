@@ -28,7 +28,7 @@ from e2d.archive.names import (
     skippable_prefix,
 )
 from e2d.interfaces import ISnapshotStore, ObjectMissing, ObjectPage, StoredObject
-from e2d.snapshots.documents import read_document
+from e2d.snapshots.stores.objects import read_document
 
 PAGE = 1000
 """The most that S3 lists at once (``MaxKeys`` in its reference of ListObjectsV2)."""

@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.keys`."""
+"""Tests of `e2d.snapshots.encryption_keys`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from e2d.cluster.recovery.choosing import log_advice
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
 from e2d.shell import restore
-from e2d.snapshots.keys import SnapshotKeys, load_keys
+from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
 from tests.archive.test_sealing import CURVE, RSA
 from tests.pki.samples import ca_key
 

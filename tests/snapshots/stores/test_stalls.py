@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.stalls`, through the services that wait for a store."""
+"""Tests of `e2d.snapshots.stores.stalls`, through the services that wait for a store."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from twisted.logger import LogLevel
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import StoreError
-from e2d.snapshots.s3_client import MultipartUpload
-from e2d.snapshots.stalls import StallWatch, WatchedUpload
+from e2d.snapshots.stores.s3_client import MultipartUpload
+from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
 from tests.snapshots.saved import INTERVAL
 from tests.snapshots.test_service import DAY, SavingCase
 

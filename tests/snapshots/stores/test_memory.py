@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.snapshot_store import MemorySnapshotStore
-from tests.snapshots.contract import StoreContract
+from tests.snapshots.stores.contract import StoreContract
 
 
 class MemoryStoreTests(StoreContract, SynchronousTestCase):

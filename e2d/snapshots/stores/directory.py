@@ -25,9 +25,9 @@ from e2d.interfaces import (
     StoredObject,
     StoreError,
 )
-from e2d.snapshots.directory_names import TEMPORARY_SUFFIX, DirectoryNames
-from e2d.snapshots.listing import all_objects
-from e2d.snapshots.thread_reading import read_in_pool
+from e2d.snapshots.stores.directory_names import TEMPORARY_SUFFIX, DirectoryNames
+from e2d.snapshots.stores.listing import all_objects
+from e2d.snapshots.stores.thread_reading import read_in_pool
 from e2d.support.files import (
     RunInPool,
     explain_error,
@@ -66,7 +66,7 @@ class DirectoryStore:
     :param data_directory: its owner gets what root writes; see `hand_over`.
     :param for_ticks: whether a new listing may use names from an earlier one. Such a
         store must not choose a backup to restore: see Note [Large directories] in
-        `e2d.snapshots.directory_names`.
+        `e2d.snapshots.stores.directory_names`.
     """
 
     url: str

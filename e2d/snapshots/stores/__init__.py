@@ -1,0 +1,1 @@
+"""Stores of objects, and how they are listed. They never talk to etcd."""
