@@ -14,9 +14,9 @@ from twisted.logger import LogLevel
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.control import _restart
-from e2d.cli.daemon_client import DaemonClient
+from e2d.cli.daemon.client import DaemonClient
+from e2d.cli.daemon.following import NoProgress
 from e2d.cli.defrag import _defragment
-from e2d.cli.following import NoProgress
 from e2d.cli.rolling_restart import restart_all
 from e2d.cluster.drills import drill_view
 from e2d.cluster.recovery.steps import CompareKeys, StartJob

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 import e2d.shell
 from e2d.archive.errors import KeyMissing
 from e2d.archive.refusals import Choice, Refusal
+from e2d.cli.backups.recover import recover
 from e2d.cli.program import COMMANDS
-from e2d.cli.recover import recover
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
 from e2d.cluster.recovery.choosing import log_advice

@@ -17,7 +17,7 @@ def main() -> None:
     """Run ``e2d``, and exit with the code of its command."""
     # At its exit Python would search all modules for garbage, for a tenth of a second.
     atexit.register(gc.freeze)
-    from e2d.cli.streams import replace_standard_streams
+    from e2d.cli.standard_streams import replace_standard_streams
 
     replace_standard_streams()
     from e2d.cli.program import program

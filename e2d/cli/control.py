@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d.cli.daemon_access import (
+from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
     ask_daemon,
@@ -17,7 +17,7 @@ from e2d.cli.daemon_access import (
     save_snapshot_first,
     socket_candidates,
 )
-from e2d.cli.following import Pending, follow_order, poll_status
+from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import restart_all
 from e2d.cli.terminal import Failed, confirm, for_same_daemon, print_json, understood
 from e2d.cli.times import parse_time
@@ -28,7 +28,7 @@ from e2d.status.sentences import pause_end
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
+    from e2d.cli.daemon.client import DaemonClient
 
 
 SERVE_TIMEOUT_SECONDS = 60.0

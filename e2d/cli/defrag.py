@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d.cli.daemon_access import (
+from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
     daemon_options,
@@ -23,7 +23,7 @@ from e2d.cluster.restarts.preview import DefragPreview, MemberDefrag
 from e2d.status.text import format_size, printable
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
+    from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 

@@ -10,12 +10,12 @@ import click
 from attrs import evolve
 
 from e2d.cli.config import file_or_packaged, json_option, load_quietly
-from e2d.cli.daemon_access import (
+from e2d.cli.daemon.access import (
     DaemonLocation,
     configured_candidates,
     socket_candidates,
 )
-from e2d.cli.socket_candidate import SocketCandidate
+from e2d.cli.daemon.socket_candidate import SocketCandidate
 from e2d.cli.terminal import (
     Failed,
     Unreachable,
@@ -114,7 +114,7 @@ async def _daemon_status(
     reactor: IDaemonReactor, path: str | None, given: Configuration | None
 ) -> Status:
     """:raises Unreachable: no daemon of the configuration's cluster answers."""
-    from e2d.cli.daemon_client import find_daemon
+    from e2d.cli.daemon.client import find_daemon
 
     candidates = _candidates(path, given)
     _daemon, sent = await find_daemon(reactor, candidates, has_socket_option=False)

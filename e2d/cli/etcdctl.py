@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from e2d.cli.config import load_quietly
-from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.config import ConfigurationError
 from e2d.config.needs import ENDPOINTS

@@ -9,13 +9,13 @@ from collections.abc import Mapping
 import click
 from attrs import frozen
 
-from e2d.cli.daemon_access import (
+from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
     daemon_options,
 )
-from e2d.cli.following import Interrupted
-from e2d.cli.ring_table import member_lines
+from e2d.cli.daemon.following import Interrupted
+from e2d.cli.status.ring_table import member_lines
 from e2d.cli.terminal import (
     WrongUsage,
     confirm,

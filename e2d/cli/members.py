@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d.cli.daemon_access import (
+from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
     daemon_options,
@@ -25,7 +25,7 @@ from e2d.cli.terminal import (
 from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
+    from e2d.cli.daemon.client import DaemonClient
     from e2d.status.json_form import Document
 
 

@@ -35,12 +35,14 @@ class Command:
 COMMANDS: Mapping[str, Command] = {
     "run": Command("e2d.cli.run", "run", "Run the daemon in the foreground."),
     "status": Command(
-        "e2d.cli.status",
+        "e2d.cli.status.commands",
         "status",
         "Show whether the cluster is healthy and, if not, what to do.",
     ),
     "why": Command(
-        "e2d.cli.status", "why", "Show the last decisions and the reasons for them."
+        "e2d.cli.status.commands",
+        "why",
+        "Show the last decisions and the reasons for them.",
     ),
     "explain": Command(
         "e2d.cli.explain", "explain", "Explain a code from the status or the log."
@@ -56,15 +58,15 @@ COMMANDS: Mapping[str, Command] = {
         "e2d.cli.members", "scale", "Change how many members the cluster has."
     ),
     "snapshot": Command(
-        "e2d.cli.snapshots", "snapshot", "Take and restore snapshots of etcd."
+        "e2d.cli.backups.commands", "snapshot", "Take and restore snapshots of etcd."
     ),
     "keys": Command(
-        "e2d.cli.keys",
+        "e2d.cli.keys.commands",
         "keys",
         "Undo a wrong delete, or see which keys fill the database.",
     ),
     "recover": Command(
-        "e2d.cli.recover",
+        "e2d.cli.backups.recover",
         "recover",
         "Recover a cluster that has lost its quorum for good.",
     ),
@@ -87,7 +89,9 @@ COMMANDS: Mapping[str, Command] = {
         "e2d.cli.control", "pause", "Keep e2d from making changes for a while."
     ),
     "resume": Command("e2d.cli.control", "resume", "End a pause."),
-    "certs": Command("e2d.cli.certs", "certs", "Make, show and rotate certificates."),
+    "certs": Command(
+        "e2d.cli.certs.commands", "certs", "Make, show and rotate certificates."
+    ),
     "config": Command("e2d.cli.config", "config", "Check and show configurations."),
     "version": Command("e2d.cli.version", "version", "Show versions."),
     "completion": Command(

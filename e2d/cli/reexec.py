@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d.cli.daemon_access import DaemonLocation, ask_daemon, daemon_options
-from e2d.cli.following import Pending, follow_order, poll_status
+from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.terminal import understood
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
+    from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 

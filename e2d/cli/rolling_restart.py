@@ -10,13 +10,19 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d.cli.daemon_access import save_snapshot_first
-from e2d.cli.following import NoProgress, Pending, Progress, follow_order, poll_status
+from e2d.cli.daemon.access import save_snapshot_first
+from e2d.cli.daemon.following import (
+    NoProgress,
+    Pending,
+    Progress,
+    follow_order,
+    poll_status,
+)
 from e2d.cli.terminal import Failed
 from e2d.cluster.wording import duration_text
 
 if TYPE_CHECKING:
-    from e2d.cli.daemon_client import DaemonClient
+    from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
     from e2d.status.json_form import Document
 

@@ -13,10 +13,10 @@ from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli import config as commands
-from e2d.cli.certs import certs
+from e2d.cli.backups.access import configuration_or_packaged
+from e2d.cli.backups.commands import snapshot
+from e2d.cli.certs.commands import certs
 from e2d.cli.config import config
-from e2d.cli.snapshot_access import configuration_or_packaged
-from e2d.cli.snapshots import snapshot
 from e2d.cli.terminal import WrongUsage
 from e2d.config import needs
 from simulation.certificates import TestAuthority

@@ -10,7 +10,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.control import judge_restart, resumed_text
-from e2d.cli.following import Pending
+from e2d.cli.daemon.following import Pending
 from e2d.status.document import Paused, Status, status_of
 from e2d.status.report import Report
 from simulation.fake_daemon import failed_report, serving_report, starting_report

@@ -14,9 +14,9 @@ from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import tap
-from e2d.cli.daemon_access import DaemonLocation, socket_candidates
+from e2d.cli.daemon.access import DaemonLocation, socket_candidates
+from e2d.cli.daemon.socket_candidate import SocketCandidate
 from e2d.cli.program import COMMANDS, program
-from e2d.cli.socket_candidate import SocketCandidate
 from e2d.cli.terminal import WrongUsage
 
 

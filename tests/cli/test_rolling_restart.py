@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.rolling_restart import DEFRAG, follow_restarts, order_and_follow
 from e2d.status.document import Status, status_of
-from tests.cli.test_following import ShowingDaemon
+from tests.cli.daemon.test_following import ShowingDaemon
 from tests.status.test_document import full_report
 
 

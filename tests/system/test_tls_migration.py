@@ -11,7 +11,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 
-from e2d.cli.tls_migration import migration_document
+from e2d.cli.certs.tls_migration import migration_document
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from tests.harness.cluster_node import Node

@@ -1,0 +1,1 @@
+"""``e2d snapshot`` and ``e2d recover``, and how commands reach the backups."""

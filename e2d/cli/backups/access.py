@@ -1,0 +1,254 @@
+"""Gives the commands of ``e2d snapshot`` their configuration, store and backup."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+import click
+from attrs import evolve
+
+from e2d import shell
+from e2d.archive.catalogue import catalogue_of
+from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.history import History
+from e2d.archive.names import SnapshotName
+from e2d.archive.refusals import Choice, Refusal
+from e2d.cli.backups.opening import KeyOptions
+from e2d.cli.backups.points import Wanted, point_lines
+from e2d.cli.config import file_or_packaged, load, service_file
+from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.config import ConfigurationError, needs
+from e2d.interfaces import SnapshotFailed, StoreError
+from e2d.snapshots.contents import answer
+from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.status.text import printable
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+    from e2d.config.loading import Loaded
+    from e2d.interfaces import IDaemonReactor, ISnapshotStore
+    from e2d.tap.threads import SnapshotThreads
+
+
+_T = TypeVar("_T")
+
+SNAPSHOT_ALONE = None
+"""In place of a point: the newest snapshot without the change log."""
+
+
+def with_backup(
+    version: str | None,
+    configuration: Configuration,
+    opening: KeyOptions,
+    work: Callable[[SnapshotThreads, SnapshotFetcher, Backup], Awaitable[_T]],
+    wanted: Wanted | None,
+) -> tuple[Backup, _T]:
+    """
+    Choose a backup, and run a coroutine with it.
+
+    :param wanted: the point. With a version, a revision that its log reaches.
+    """
+    path = None if version is None or not os.path.isfile(version) else version
+
+    if path is not None and wanted and wanted.at:
+        raise WrongUsage(
+            f"{printable(path)} is a file, and has no change log: leave out --revision"
+        )
+
+    async def run(pool: SnapshotThreads, store: ISnapshotStore) -> tuple[Backup, _T]:
+        keys, fetcher = await make_fetcher(
+            configuration, opening, pool, store, only_to_open=True
+        )
+        for missing in keys.missing:
+            click.echo(f"warning: {printable(missing)}", err=True)
+        if version is None and wanted is not None:
+            backup, point = await fetcher.choose_point(wanted.at, wanted.generation)
+            if point is not None and (wanted.at or wanted.generation or backup.up_to):
+                click.echo("\n".join(point_lines(point, wanted.at)), err=True)
+        elif path is None:
+            named = await fetcher.choose(version)
+            backup = await _with_its_log(fetcher, named, wanted) if wanted else named
+        else:
+            backup = await fetcher.choose_file(os.path.basename(path))
+        if backup.warning:
+            click.echo(backup.warning, err=True)
+        return backup, await work(pool, fetcher, backup)
+
+    return with_store(configuration, run, path)
+
+
+def _require_generation(backup: Backup, generation: int | None) -> None:
+    if generation not in (None, backup.folder and backup.folder.generation):
+        raise WrongUsage(
+            f"{backup.title} is not of generation {generation}: leave out --generation"
+        )
+
+
+async def _with_its_log(
+    fetcher: SnapshotFetcher, backup: Backup, wanted: Wanted
+) -> Backup:
+    """Continue a named snapshot to a revision, or say that this is possible."""
+    _require_generation(backup, wanted.generation)
+    manifest = backup.manifest
+    name = None if manifest is None else SnapshotName.parse(manifest.name)
+    if name is None or manifest is None:
+        if wanted.at:
+            raise WrongUsage(f"{backup.title} has no change log: leave out --revision")
+        return backup
+    history = History(name.folder, fetcher.contents(catalogue_of(())))
+    try:
+        point = await answer(partial(history.from_snapshot, name))
+    except StoreError:
+        if wanted.at:
+            raise
+        return backup
+    end = point.revision
+    if isinstance(wanted.at, int):
+        if wanted.at > end:
+            raise Failed(f"the change log after {backup.title} ends at revision {end}")
+        return await fetcher.up_to(evolve(point, revision=wanted.at))
+    if end > manifest.revision + 1:  # the record of the snapshot is a revision
+        click.echo(
+            f"{backup.title} has revision {manifest.revision}. The change log continues"
+            f" it: for the later changes too, add --revision {end}.",
+            err=True,
+        )
+    return backup
+
+
+async def make_fetcher(
+    configuration: Configuration,
+    opening: KeyOptions,
+    pool: SnapshotThreads,
+    store: ISnapshotStore,
+    *,
+    only_to_open: bool = False,
+) -> tuple[SnapshotKeys, SnapshotFetcher]:
+    """Read the configured keys and those of ``--key``, and make a fetcher with them."""
+    others, unsigned = opening
+    keys: SnapshotKeys = await pool.run(
+        lambda: load_keys(
+            configuration, secrets.token_bytes, others, only_to_open=only_to_open
+        )
+    )
+    return keys, SnapshotFetcher(store, keys, unsigned, run_in_pool=pool.run)
+
+
+def with_store(
+    configuration: Configuration,
+    work: Callable[[SnapshotThreads, ISnapshotStore], Awaitable[_T]],
+    path: str | None = None,
+) -> _T:
+    """
+    Run a coroutine with the configured store.
+
+    :param path: a file to use instead of the store.
+    """
+    url = configuration.snapshot.file
+    if url is None and path is None:
+        raise WrongUsage(
+            "snapshot.file is not set, so there is no snapshot store; give the "
+            "daemon's configuration with -c FILE"
+        )
+
+    async def run(reactor: IDaemonReactor) -> _T:
+        from e2d.tap.stores import make_store, store_of_file
+        from e2d.tap.threads import SnapshotThreads
+
+        pool = SnapshotThreads(reactor)
+        pool.threads.start()
+        try:
+            with store_errors():
+                if path is not None:
+                    return await work(pool, store_of_file(path, pool.run))
+                return await work(pool, make_store(configuration, pool.run))
+        finally:
+            pool.stop()
+
+    return run_with_reactor(run)
+
+
+@contextmanager
+def store_errors() -> Iterator[None]:
+    """Turn the errors of stores and backups into lines."""
+    try:
+        yield
+    except KeyMissing as error:
+        raise Failed(f"{error.reason}; {error.advice('e2d', *sys.argv[1:])}") from None
+    except Refusal as error:
+        usable = Refusal(error.reason, list(filter(_can_take, error.choices)))
+        raise Failed(usable.with_advice(_command_for)) from None
+    except (ArchiveError, StoreError, SnapshotFailed) as error:
+        raise Failed(str(error)) from None
+
+
+def _can_take(choice: Choice) -> bool:
+    """Whether this command has the parameters for a choice."""
+    known = click.get_current_context().params
+    needed = ("version", "revision", "generation")
+    return all(each in known for each in needed if getattr(choice, each) is not None)
+
+
+def _command_for(choice: Choice) -> str:
+    """This command, with a choice in place of the state that it was asked for."""
+    replaced = {"--generation"} if choice.version or choice.generation else set()
+    if choice.version or choice.revision:
+        replaced |= {"--revision", "--time"}
+    words, rest = [], iter(sys.argv[1:])
+    for word in rest:
+        if word == "--":
+            words += [word, *rest]
+        elif word in replaced:
+            next(rest, None)
+        elif word.partition("=")[0] not in replaced:
+            words.append(word)
+    return shell.command("e2d", *words, adding=choice.arguments)
+
+
+def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:
+    """As `load_for`, without what is known of the file."""
+    return load_for(path, needed).configuration
+
+
+def configuration_or_packaged(
+    path: str | None, needed: needs.Needs, version: str | None = None
+) -> Configuration:
+    """
+    As `configuration_for`, and by default the packaged service's configuration.
+
+    :param version: a file needs no store, so it can do without that default.
+    """
+    try:
+        return configuration_for(file_or_packaged(path), needed)
+    except WrongUsage:
+        if path is not None or not os.path.isfile(version or ""):
+            raise
+        return configuration_for(None, needed)
+
+
+def settings_to_open(
+    path: str | None, needed: needs.Needs, version: str | None, opening: KeyOptions
+) -> tuple[Configuration, KeyOptions]:
+    """The service's keys help to open a file, which may be of any cluster."""
+    if path is None and os.path.isfile(version or "") and service_file():
+        opening = (opening[0], True)
+    return configuration_or_packaged(path, needed, version), opening
+
+
+def load_for(path: str | None, needed: needs.Needs) -> Loaded:
+    """
+    Read the configuration, and check the parts that a command needs.
+
+    :raises WrongUsage: they are not valid.
+    """
+    try:
+        return load(path, needed)
+    except ConfigurationError as error:
+        raise WrongUsage(str(error)) from None

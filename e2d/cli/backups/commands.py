@@ -1,0 +1,459 @@
+"""
+``e2d snapshot``: takes, lists, checks and fetches backups.
+
+These commands do not need the daemon, but only the configuration and the store. So a
+backup can be fetched on a machine on which nothing else is left.
+"""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+from itertools import groupby
+from typing import TYPE_CHECKING, Any
+
+import click
+from attrs import evolve
+
+from e2d.archive.catalogue import Catalogue
+from e2d.archive.errors import KeyMissing
+from e2d.archive.histories import Histories
+from e2d.cli.backups.access import (
+    SNAPSHOT_ALONE,
+    configuration_for,
+    configuration_or_packaged,
+    load_for,
+    make_fetcher,
+    settings_to_open,
+    with_backup,
+    with_store,
+)
+from e2d.cli.backups.opening import KeyOptions, key_options
+from e2d.cli.backups.output import (
+    manifest_document,
+    manifest_lines,
+    print_catalogues,
+    print_catalogues_as_json,
+    progress_bar,
+    snapshot_document,
+)
+from e2d.cli.backups.points import Wanted, point_options
+from e2d.cli.backups.recover import RecoveryOptions, recovery_options
+from e2d.cli.config import json_option
+from e2d.cli.terminal import (
+    WrongUsage,
+    confirm_with_reactor,
+    print_json,
+    print_lines,
+    require_terminal,
+)
+from e2d.config import needs
+from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.encryption_keys import load_keys
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
+from e2d.snapshots.stores.objects import revision_of
+from e2d.status.text import format_count, printable
+from e2d.support.files import require_room_beside
+
+if TYPE_CHECKING:
+    from e2d.config.configuration import Configuration
+    from e2d.model import Revision
+    from e2d.snapshots.pruning import Pruning
+    from e2d.snapshots.taking import TakenSnapshot
+    from e2d.tap.threads import SnapshotThreads
+
+
+_MAX_PRUNED = 10_000
+"""About how many snapshots of a cluster one ``prune`` removes."""
+
+_FORKED = (
+    "two clusters of lineage {} have written to the snapshot store side by side, so all"
+    " their snapshots stay: choose one as e2d explain E2D-H26 describes"
+)
+
+_config = click.option(
+    "-c",
+    "--config",
+    metavar="FILE",
+    type=click.Path(readable=False),
+    help="The configuration file that names the snapshot store. Default: "
+    "./config.yaml, else the packaged service's file. The packaged file is not the "
+    "default for restore, prune and rekey, or if one of Go e2d's "
+    "environment variables is set.",
+)
+_version = click.argument("version", required=False)
+
+
+@click.group()
+def snapshot() -> None:
+    """
+    Take and restore snapshots of etcd.
+
+    VERSION is a version as e2d snapshot list shows it, or the path of a file that was
+    copied from a store or written by etcdctl or Go e2d. The default is the newest
+    snapshot, with all later changes that the change log has.
+    """
+
+
+@snapshot.command()
+@_config
+@json_option
+def save(config: str | None, *, as_json: bool) -> None:
+    """Take a snapshot of this node's etcd now, even if nothing changed."""
+    configuration = configuration_or_packaged(config, needs.SAVE)
+
+    async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
+        from e2d.tap.backups import make_taker
+        from e2d.tap.etcd import make_client
+
+        client = make_client(configuration, pool)
+        try:
+            taker = make_taker(configuration, client, store, pool)
+            state = await taker.read_state()
+            with progress_bar("saving", state.status.db_size_bytes) as progress:
+                return await taker.take(state, progress)
+        finally:
+            await client.close()
+
+    taken = with_store(configuration, take)
+    if as_json:
+        print_json(snapshot_document(taken.name, taken.manifest.stored_bytes))
+        return
+    click.echo(f"snapshot {taken.name.version} of revision {taken.manifest.revision}")
+
+
+@snapshot.command("list")
+@_config
+@json_option
+def list_snapshots(config: str | None, *, as_json: bool) -> None:
+    """List the snapshots in the store, the newest last."""
+
+    async def look(_pool: SnapshotThreads, store: ISnapshotStore) -> None:
+        original = await store.original() is not None
+        show = print_catalogues_as_json if as_json else print_catalogues
+        await show(
+            all_catalogues(store), partial(revision_of, store), original=original
+        )
+
+    with_store(configuration_or_packaged(config, needs.LIST), look)
+
+
+@snapshot.command()
+@_version
+@_config
+@json_option
+@key_options
+def show(
+    version: str | None, config: str | None, *, as_json: bool, opening: KeyOptions
+) -> None:
+    """Show the manifest of a snapshot."""
+    configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
+    backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
+    if backup.manifest is None:
+        raise click.ClickException(
+            f"{backup.title} has no manifest to show; use e2d snapshot verify to "
+            "check the snapshot itself"
+        )
+    if as_json:
+        print_json(manifest_document(backup))
+        return
+    print_lines(manifest_lines(backup))
+
+
+@snapshot.command()
+@_version
+@_config
+@click.option(
+    "--drill",
+    is_flag=True,
+    help="Also restore it into a scratch directory, and run etcd on it.",
+)
+@json_option
+@key_options
+@point_options
+def verify(
+    version: str | None,
+    config: str | None,
+    *,
+    drill: bool,
+    as_json: bool,
+    opening: KeyOptions,
+    wanted: Wanted,
+) -> None:
+    """
+    Read a whole snapshot, and check everything that can be checked.
+
+    Use --open-with to test whether a key that is kept elsewhere decrypts it alone.
+    """
+
+    async def check(
+        pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+    ) -> Revision:
+        if files := opening[0]:
+            given = partial(load_keys, configuration, os.urandom, files, alone=True)
+            fetcher = evolve(fetcher, keys=await pool.run(given))
+        if not drill:
+            return await _verify(fetcher, backup, None if files else configuration)
+        from e2d.cli.backups.drilling import drill_by_hand
+
+        result = await drill_by_hand(configuration, files, pool, fetcher, backup)
+        drilled.update(drilled=True, not_compared=result.not_compared)
+        return result.revision
+
+    needed = needs.DRILL if drill else needs.OPEN
+    configuration, opening = settings_to_open(config, needed, version, opening)
+    drilled: dict[str, object] = {}
+    backup, revision = with_backup(version, configuration, opening, check, wanted)
+    if as_json:
+        found = {"revision": revision, "whole": True, "signed": backup.signed}
+        print_json({"version": backup.title, **found, **drilled})
+        return
+    text = f"{printable(backup.title)}: whole, revision {revision}"
+    if drill:
+        why = drilled["not_compared"]
+        text += "; the test restore passed, "
+        text += f"keys not compared: {why}" if why else "with the same keys"
+    if not backup.signed:
+        text += (
+            "; it is not signed by a key of this node, so tampering would not be "
+            "noticed"
+        )
+    if opening[0] and backup.manifest is not None and not backup.manifest.keys:
+        text += "; it is not encrypted, so no key was tried"
+    click.echo(text)
+
+
+@snapshot.command()
+@_version
+@click.option(
+    "--output",
+    required=True,
+    metavar="FILE",
+    type=click.Path(readable=False),
+    help="Where to write it.",
+)
+@_config
+@json_option
+@key_options
+@point_options
+def fetch(
+    version: str | None,
+    output: str,
+    config: str | None,
+    *,
+    as_json: bool,
+    opening: KeyOptions,
+    wanted: Wanted,
+) -> None:
+    """
+    Write a snapshot to a file, for etcdutl snapshot restore.
+
+    The snapshot is checked on the way. The file only appears once it is complete.
+    """
+
+    async def get(
+        _pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+    ) -> Revision:
+        def grown(done: int) -> None:
+            require_room_beside(configuration.data_dir, directory, max(0, size - done))
+            progress(done)
+
+        size, directory = _snapshot_bytes(backup), os.path.dirname(output) or os.curdir
+        with progress_bar("fetching", size) as progress:
+            return await fetcher.fetch(backup, output, grown)
+
+    configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
+    backup, revision = with_backup(version, configuration, opening, get, wanted)
+    if as_json:
+        print_json({"version": backup.title, "revision": revision, "output": output})
+        return
+    click.echo(f"{printable(output)}: {printable(backup.title)}, revision {revision}")
+
+
+@snapshot.command()
+@_version
+@_config
+@recovery_options
+@key_options
+@point_options
+def restore(
+    version: str | None,
+    config: str | None,
+    *,
+    options: RecoveryOptions,
+    opening: KeyOptions,
+    wanted: Wanted,
+) -> None:
+    """
+    Make a new cluster from a snapshot, on this node.
+
+    The other nodes join it. A cluster that still runs is stopped once the snapshot is
+    ready, and its data is set aside. Without a daemon, the data directory must be
+    empty. The command shows what would be lost, and asks. Ctrl-C cancels the restore,
+    unless the new cluster is already committed.
+    """
+    from e2d.cli.backups.origin import describe_users, find_origin
+    from e2d.cli.backups.restoring import RestoreByHand
+
+    loaded = load_for(config, needs.EVERYTHING)
+
+    async def make(
+        pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
+    ) -> dict[str, Any]:
+        name = None if backup.manifest is None else backup.manifest.cluster_name
+        if version is None and name not in (None, loaded.configuration.cluster_name):
+            raise click.ClickException(
+                f"the newest snapshot belongs to another cluster, {name!a}; to "
+                f"restore it anyway, give its version ({backup.title})"
+            )
+        fetcher.check_opens(backup)
+        path = version if backup.copied else None
+        origin = await find_origin(loaded.configuration, pool, fetcher, backup, path)
+        return await RestoreByHand(
+            reactor=pool.reactor,
+            loaded=loaded,
+            fetcher=fetcher,
+            backup=backup,
+            origin=origin,
+            users=await describe_users(loaded.configuration, pool, fetcher, backup),
+            fetches_itself=backup.copied or any(opening),
+            options=options,
+        ).run(config)
+
+    options.show(with_backup(version, loaded.configuration, opening, make, wanted)[1])
+
+
+@snapshot.command()
+@_config
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@json_option
+def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
+    """
+    Remove the snapshots that snapshot.retention does not keep.
+
+    The rules apply to each cluster in the store separately. The daemon does the same
+    for its own cluster after each snapshot. Nothing is removed of a cluster and its
+    copy if both have written to the store side by side.
+    """
+    configuration = configuration_for(config, needs.PRUNE)
+
+    async def clear(_pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
+        from e2d.tap.backups import make_pruner
+
+        catalogue, pruner = await catalogue_in(store), make_pruner(configuration, store)
+        forked = await _forked_lineages(store, catalogue)
+        folders = (each for each in catalogue.folders if each.lineage not in forked)
+        newest = filter(None, map(catalogue.newest_in, folders))
+        found = [await pruner.expired(each, _MAX_PRUNED) for each in newest]
+        due = sorted(name for each in found for name in each.removed)
+        if due and not yes:
+            what = format_count(len(due), "snapshot")
+            clusters = len({name.folder for name in due})
+            if clusters > 1:
+                what = f"{what} of {clusters} clusters"
+            require_terminal(f"{what} would be removed for good")
+            confirm_with_reactor(f"Remove {what} for good?")
+        pruning = await pruner.remove(due)
+        pruning.errors += [error for each in found for error in each.errors]
+        pruning.errors += [StoreError(_FORKED.format(each)) for each in forked]
+        pruning.is_finished = all(each.is_finished for each in found)
+        return pruning
+
+    pruning = with_store(configuration, clear)
+    removed = f"removed {format_count(len(pruning.removed), 'snapshot')}"
+    if pruning.problem is not None:
+        raise click.ClickException(printable(f"{pruning.problem} ({removed})"))
+    if as_json:
+        versions = [each.version for each in pruning.removed]
+        print_json({"removed": versions, "finished": pruning.is_finished})
+        return
+    click.echo(
+        removed
+        if pruning.is_finished
+        else f"{removed}; run the command again to remove more"
+    )
+
+
+@snapshot.command()
+@_config
+@json_option
+@key_options
+def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
+    """
+    Let the keys that are configured now decrypt all snapshots.
+
+    Give the old keys or passphrases with --key. The snapshots are not uploaded again:
+    only their manifests change. The objects of the change log are.
+    """
+    configuration = configuration_for(config, needs.REKEY)
+    if not configuration.snapshot.encryption:
+        raise WrongUsage(
+            "snapshot.encryption is off, so there are no keys to change to; switch "
+            "it on first"
+        )
+
+    async def change(
+        pool: SnapshotThreads, store: ISnapshotStore
+    ) -> tuple[list[str], list[str]]:
+        from twisted.internet.task import deferLater
+
+        from e2d.cli.backups.session import progress
+        from e2d.snapshots.rekeying import Rekeyer
+        from e2d.tap.etcd import wall_clock
+
+        async def wait(seconds: float) -> None:
+            click.echo(f"checking for {seconds:.0f} s whether a cluster runs", err=True)
+            await deferLater(pool.reactor, seconds)
+
+        keys, fetcher = await make_fetcher(configuration, opening, pool, store)
+        rekeyer = Rekeyer(store, fetcher, keys, opening[1], configuration.data_dir)
+        click.echo("changing the keys of all snapshots and change logs", err=True)
+        changed, problems = await rekeyer.rekey_all(progress)
+        return changed, problems + await rekeyer.sign_records(wall_clock(), wait)
+
+    changed, problems = with_store(configuration, change)
+    if as_json:
+        print_json({"changed": changed, "problems": problems})
+    else:
+        click.echo(f"changed {format_count(len(changed), 'snapshot')}")
+    if problems:
+        stay = "was not changed" if len(problems) == 1 else "were not changed"
+        message = f"{format_count(len(problems), 'object')} {stay}: {problems[0]}"
+        raise click.ClickException(printable(message))
+
+
+async def _forked_lineages(store: ISnapshotStore, catalogue: Catalogue) -> list[str]:
+    forked = []
+    for lineage, own in groupby(catalogue.snapshots, lambda e: e.name.folder.lineage):
+        contents = contents_of(store, evolve(catalogue, snapshots=tuple(own)))
+        if await answer(Histories(contents).rivals):
+            forked.append(lineage)
+    return forked
+
+
+async def _verify(
+    fetcher: SnapshotFetcher, backup: Backup, using: Configuration | None
+) -> Revision:
+    """:param using: if its keys are used, which ``--key`` would replace."""
+    fetcher.check_opens(backup)
+    try:
+        with progress_bar("verifying", _snapshot_bytes(backup)) as progress:
+            return await fetcher.verify(backup, progress)
+    except KeyMissing as error:  # of the log; the snapshot still needs its own key
+        if using is not None:
+            section = using.snapshot
+            own = (using.ca_key, *section.key_files, section.passphrase_file)
+            error.key_files = [each for each in own if each and os.path.isfile(each)]
+        raise
+
+
+async def _no_work(
+    _pool: SnapshotThreads, _fetcher: SnapshotFetcher, _backup: Backup
+) -> None:
+    """Do nothing: ``with_backup`` has read the manifest already."""
+
+
+def _snapshot_bytes(backup: Backup) -> int:
+    return 0 if backup.manifest is None else backup.manifest.snapshot_bytes

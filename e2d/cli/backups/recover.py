@@ -1,0 +1,292 @@
+"""``e2d recover``, and what it shares with ``e2d snapshot restore``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any
+
+import click
+from attrs import frozen
+
+from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.following import (
+    Pending,
+    Progress,
+    await_answer,
+    follow_order,
+    poll_status,
+)
+from e2d.cli.terminal import (
+    Failed,
+    Unreachable,
+    WrongUsage,
+    confirm_with_reactor,
+    for_same_daemon,
+    print_json,
+    require_terminal,
+    understood,
+)
+from e2d.status.sentences import job_row
+from e2d.status.text import printable, with_config
+
+if TYPE_CHECKING:
+    from e2d.cli.daemon.client import DaemonClient
+    from e2d.status.document import Status
+    from e2d.status.json_form import Document
+
+
+_POLL_SECONDS = 0.25
+
+_WITHDRAWAL_POLLS = 60
+"""A second each. The restorer hears of a stop within seconds, unless it is cut off."""
+
+_ADVICE = "e2d recover --stop stops it, and e2d status shows its progress"
+
+
+@frozen(kw_only=True)
+class RecoveryOptions:
+    """The options of the commands that restore."""
+
+    gone: tuple[str, ...]
+    now: bool
+    dry_run: bool
+    yes: bool
+    as_json: bool
+
+    @property
+    def body(self) -> Document:
+        """Their part of a request."""
+        return {"gone": list(self.gone), "now": self.now}
+
+    def confirm(self, preview: Document, config: str) -> bool:
+        """
+        Show a preview, with this configuration file in its commands, and ask.
+
+        :return: False for a dry run.
+        :raises click.ClickException: the command would be refused.
+        """
+        if self.dry_run and self.as_json:
+            return False
+        for line in preview["preview"]:
+            advice = for_same_daemon(with_config(line, config))
+            click.echo(printable(advice), err=not self.dry_run)
+        if preview["refusal"] is not None:
+            raise Failed(preview["refusal"])
+        if not (self.dry_run or self.yes):
+            require_terminal("this command cannot be undone")
+            confirm_with_reactor("Go on?")
+        return not self.dry_run
+
+    def show(self, outcome: Document) -> None:
+        """Print what came of a command."""
+        if self.as_json:
+            print_json(outcome)
+        elif "message" in outcome:
+            click.echo(printable(outcome["message"]))
+
+
+def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add these options; the command gets them as ``options``."""
+
+    @click.option(
+        "--gone",
+        metavar="NAME,...",
+        multiple=True,
+        help="Unreachable voters that will never run again. Can be repeated.",
+    )
+    @click.option(
+        "--now",
+        is_flag=True,
+        help="Treat all unreachable voters as gone, and do not first watch the old"
+        " cluster's heartbeat, unless it has written to the store since the quorum was"
+        " lost.",
+    )
+    @click.option("--dry-run", is_flag=True, help="Only show what would be lost.")
+    @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+    @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+    @wraps(command)
+    def called(gone: Sequence[str], **others: object) -> object:
+        names = (name.strip() for each in gone for name in each.split(","))
+        flags = {
+            key: bool(others.pop(key)) for key in ("now", "dry_run", "yes", "as_json")
+        }
+        options = RecoveryOptions(gone=tuple(filter(None, names)), **flags)
+        return command(options=options, **others)
+
+    return called
+
+
+@click.command()
+@click.option(
+    "--keep",
+    metavar="CLUSTER|NODE",
+    help="If a restored cluster and the old one both exist, keep this one and stop"
+    " the other. Use its data even if a backup is newer. No data is deleted.",
+)
+@click.option("--stop", is_flag=True, help="Stop a restore that is not committed yet.")
+@recovery_options
+@daemon_options
+def recover(
+    where: DaemonLocation, *, keep: str | None, stop: bool, options: RecoveryOptions
+) -> None:
+    """
+    Bring a cluster back that has lost its quorum for good.
+
+    The new cluster is made from the newest Raft log of any node, or from the newest
+    snapshot and the change log after it, whichever is newer. Old data is set aside, not
+    deleted. The command shows what would be lost, asks for confirmation, and waits
+    until the cluster serves. Ctrl-C withdraws the order, unless the new cluster is
+    committed already.
+    """
+    if stop and (keep is not None or options.now or options.gone):
+        raise WrongUsage("--stop cannot be combined with --keep, --now or --gone")
+    body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
+
+    async def give(daemon: DaemonClient) -> Document:
+        config = (await daemon.status()).node.config
+        try:
+            preview = await daemon.recover("recover/preview", body)
+        except Failed as refusal:
+            raise Failed(with_config(refusal.message, config)) from None
+        harmless = stop and not options.dry_run
+        if not harmless and not options.confirm(preview, config):
+            return preview
+        return await order_recovery(daemon, body, preview)
+
+    options.show(ask_daemon(where, give))
+
+
+_TAKEN = {
+    "stop": "stopped: nothing is restored until you run e2d recover again, or until"
+    " quorum has returned",
+    "keep": "the other cluster stops; its nodes join the one that you kept if they are"
+    " in the same gossip ring",
+    "serve": "e2d restarts etcd and opens it to clients",
+}
+
+
+_OUTCOMES = {
+    "withdrawn": "the order is withdrawn, and nothing was restored; a cluster with a"
+    " quorum keeps its data, and one without waits for your next command",
+    "committed": "too late to withdraw the order: the restored cluster is committed,"
+    " and replaces the old one, whose data is set aside; see e2d status",
+    "replaced": f"a later command has replaced this order, and goes on; {_ADVICE}",
+}
+
+
+async def order_recovery(
+    daemon: DaemonClient,
+    body: Document,
+    preview: Document,
+    discard: Callable[[], None] = lambda: None,
+) -> Document:
+    """
+    Give a command, and show how it goes until the cluster serves or needs a person.
+
+    :param preview: of the same body; the person has confirmed it.
+    :param discard: called if the order is not taken, or is withdrawn.
+    :raises click.ClickException: it was refused, given up or interrupted.
+    """
+    request = {**body, "premise": preview["premise"]}
+    if preview["action"] in _TAKEN:
+        taken = await await_answer(
+            daemon.reactor, daemon.recover("recover", request), advice="see e2d status"
+        )
+        return {**taken, "message": _TAKEN[preview["action"]]}
+    earlier = (await daemon.status()).recovery.order_id
+
+    async def give() -> Document:
+        try:
+            return await daemon.recover("recover", request)
+        except click.ClickException:
+            discard()
+            raise
+
+    return await follow_order(
+        daemon.reactor,
+        give(),
+        partial(_follow, daemon),
+        withdraw=partial(_withdraw, daemon, earlier, discard),
+        advice=_ADVICE,
+    )
+
+
+async def _withdraw(
+    daemon: DaemonClient,
+    earlier: str | None,
+    discard: Callable[[], None],
+    taken: Document,
+) -> str:
+    """:param earlier: the id of the order that was under way before this command."""
+    from twisted.internet.task import deferLater
+
+    if taken["order_id"] == earlier:
+        return f"the restore was ordered before this command, and goes on; {_ADVICE}"
+    click.echo("withdrawing the order; Ctrl-C again exits at once", err=True)
+    for _ in range(_WITHDRAWAL_POLLS):
+        outcome = str(await daemon.withdraw_recovery(taken))
+        if outcome == "withdrawn":
+            discard()
+        if outcome in _OUTCOMES:
+            return _OUTCOMES[outcome]
+        await deferLater(daemon.reactor, 1.0)
+    return (
+        "the order is stopped here, but the restoring node has not confirmed that"
+        " and may have committed the restore; run e2d status on that node"
+    )
+
+
+async def _follow(daemon: DaemonClient, taken: Document) -> Document:
+    order, reasons, jobs = understood(_Order, taken), Progress(), Progress()
+
+    def judge(status: Status) -> Document | Pending:
+        if (outcome := _outcome(status, order)) is not None:
+            return {**taken, **outcome}
+        if status.recovery.waits_for or not status.jobs:
+            reasons.tell(status.recovery.waits_for or status.plan.reason)
+        if status.jobs:
+            jobs.tell(job_row(status.jobs[0]))
+        return Pending()
+
+    try:
+        return await poll_status(daemon, judge, every=_POLL_SECONDS)
+    except Unreachable as error:
+        stands = f"e2d has saved the order and may still carry it out; {_ADVICE}"
+        raise Unreachable(f"{error.message}. {stands}") from None
+
+
+@frozen
+class _Order:
+    order_id: str
+    after_generation: int
+
+
+def _outcome(status: Status, order: _Order) -> Document | None:
+    recovery, plan = status.recovery, status.plan
+    generation = recovery.committed or 0
+    if generation <= order.after_generation:
+        if recovery.order_id == order.order_id:
+            return None
+        why = recovery.problem or "another order replaced this one; see e2d status"
+        raise Failed(f"nothing was restored: {with_config(why, status.node.config)}")
+    done = f"restored as generation {generation}"
+    if status.ready and recovery.generation == generation:
+        alarms = {each.alarm for each in status.cluster.alarms or ()}
+        message = f"{done}: {_READS_ONLY if 'NOSPACE' in alarms else 'etcd serves'}"
+        return {"generation": generation, "ready": True, "message": message}
+    alone = plan.code == "E2D-W25" and plan.remedy is not None
+    if not (alone or plan.kind == "halt" or plan.code in _LASTING):
+        return None
+    why = "; ".join(filter(None, (plan.reason, plan.remedy)))
+    message = f"{done}, but etcd does not serve here yet: {why}"
+    return {"generation": generation, "ready": False, "message": message}
+
+
+_READS_ONLY = (
+    "etcd serves reads, but refuses writes because the data is at its quota;"
+    " see e2d explain E2D-W12"
+)
+
+_LASTING = ("E2D-W07", "E2D-W11", "E2D-W21", "E2D-W30")
+"""Paused, denied, a spare, a certificate: none of these ends by itself."""

@@ -1,0 +1,229 @@
+"""
+What ``e2d snapshot restore`` does with a backup: through the daemon, or without one.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import click
+from attrs import evolve, frozen
+
+from twisted.internet.defer import CancelledError
+
+from e2d.api.documents import preview_document
+from e2d.cli.backups.origin import Origin
+from e2d.cli.backups.output import progress_bar
+from e2d.cli.backups.recover import RecoveryOptions, order_recovery
+from e2d.cli.daemon.access import DaemonLocation, save_snapshot_first, socket_candidates
+from e2d.cli.daemon.client import DaemonClient, find_daemon
+from e2d.cli.daemon.following import Progress, follow_order
+from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
+from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
+from e2d.etcd.data.examination import DirectoryExaminer
+from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
+from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
+from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.restore.work_directory import WorkDirectory
+from e2d.status.document import Status
+from e2d.status.json_form import Document
+from e2d.status.node_status import describe_data
+from e2d.status.text import printable, with_config
+from e2d.support.files import explain_error
+from e2d.tap.offline import OfflineNode, offline_node
+
+if TYPE_CHECKING:
+    from e2d.config.loading import Loaded
+    from e2d.interfaces import IDaemonReactor
+
+
+SERVICE_STATE_DIRECTORIES = ("/var/lib/e2d-host", "/var/lib/e2d")
+"""
+``$STATE_DIRECTORY``, which a shell does not have: that of the packaged unit, and that
+of a unit with ``StateDirectory=e2d``.
+"""
+
+
+@frozen(kw_only=True)
+class RestoreByHand:
+    """
+    One run of the command.
+
+    :param users: lines for the preview, on users, roles and authentication.
+    :param fetches_itself: whether it needs a file or keys that the daemon doesn't have.
+    """
+
+    _reactor: IDaemonReactor
+    _loaded: Loaded
+    _fetcher: SnapshotFetcher
+    _backup: Backup
+    _origin: Origin
+    _users: list[str]
+    _fetches_itself: bool
+    _options: RecoveryOptions
+
+    async def run(self, config: str | None) -> Document:
+        """
+        Restore, and return the outcome.
+
+        :param config: the configuration file, by which the daemon is found.
+        """
+        daemon = await self._find_daemon(config)
+        click.echo(printable(self._origin.text), err=True)
+        try:
+            outcome = await (self._through(daemon) if daemon else self._offline())
+        except (ClusterChangeRefused, DataDirectoryError, JobFailed) as error:
+            why = with_config(str(error), os.path.abspath(self._loaded.source))
+            raise Failed(why) from None
+        except OSError as error:
+            why = explain_error(error, self._work.data_directory, "restore into it")
+            raise Failed(why) from None
+        return {"version": self._backup.title, **self._origin.document, **outcome}
+
+    @property
+    def _work(self) -> WorkDirectory:
+        return WorkDirectory(os.path.abspath(self._loaded.configuration.data_dir))
+
+    @property
+    def _source(self) -> SnapshotSource:
+        if self._fetches_itself:
+            return SnapshotSource(GIVEN_FILE)
+        return self._backup.source
+
+    @property
+    def _lineage(self) -> str | None:
+        return None if self._backup.folder is None else self._backup.folder.lineage
+
+    async def _find_daemon(self, config: str | None) -> DaemonClient | None:
+        try:
+            candidates = socket_candidates(DaemonLocation(config, None))
+            daemon, status = await find_daemon(self._reactor, candidates)
+        except (Unreachable, WrongUsage):  # none, or several of other directories
+            return None
+        data_dir = understood(Status, status).node.data_dir
+        return daemon if data_dir == self._work.data_directory else None
+
+    async def _fetch(self, preview: Document, *, beside_etcd: bool = False) -> None:
+        if not self._fetches_itself:
+            return
+        path, manifest = self._work.given_snapshot, self._backup.manifest
+        work = evolve(self._work, beside_etcd=beside_etcd)
+        work.remove_given()
+        total = None if manifest is None else manifest.snapshot_bytes
+        with progress_bar("fetching", total or 0) as bar:
+
+            def grown(done: int) -> None:
+                work.require_space_to_fetch(done, total)
+                bar(done)
+
+            await self._fetcher.fetch(self._backup, path, grown)
+        self._work.give_to_owner(path)
+        replaced = [ClusterID(int(each, 16)) for each in preview.get("replaces", ())]
+        self._work.put_signatures(self._fetcher.sign_replacement(replaced))
+
+    async def _through(self, daemon: DaemonClient) -> Document:
+        status = await daemon.status()
+        store = None if status.snapshots is None else status.snapshots.store
+        if (
+            not self._fetches_itself
+            and store != self._loaded.configuration.snapshot.file
+        ):
+            # The configuration has changed since the daemon read it.
+            return await evolve(self, fetches_itself=True)._through(daemon)  # noqa: SLF001 - of the same class
+        body = {**self._options.body, "snapshot": self._source.name}
+        body |= {} if self._lineage is None else {"lineage": self._lineage}
+        preview = await daemon.recover("recover/preview", body)
+        preview["preview"] += self._users
+        if not self._options.confirm(preview, os.path.abspath(self._loaded.source)):
+            return preview
+        await self._fetch(preview, beside_etcd=status.ready)
+        discard = self._work.remove_given
+        try:
+            if (await daemon.status()).ready:
+                await save_snapshot_first(daemon)
+        except (click.ClickException, CancelledError):
+            discard()
+            raise
+        return await order_recovery(daemon, body, preview, discard)
+
+    async def _offline(self) -> Document:
+        work = self._work
+        _require_no_data(work.data_directory)
+        with work.locked():
+            pass  # it makes the directories, for their owner
+        try:
+            async with offline_node(self._reactor, self._loaded) as node:
+                return await self._on(node)
+        finally:
+            with suppress(OSError):
+                for each in os.scandir(os.path.dirname(work.path)):
+                    work.give_to_owner(each.path)
+
+    async def _on(self, node: OfflineNode) -> Document:
+        command = RecoveryCommand(
+            by=f"uid {os.geteuid()}",
+            snapshot=self._source,
+            lineage=self._lineage,
+            gone=self._options.gone,
+            now=self._options.now,
+        )
+        preview = await node.orders.preview(command)
+        shown = preview_document(preview)
+        shown["preview"] += self._users
+        if not self._options.confirm(shown, os.path.abspath(self._loaded.source)):
+            return shown
+        await self._fetch(shown)
+        tell = Progress().tell
+
+        async def follow(taken: RecoveryPreview) -> Document:
+            generation = await node.carry_out(tell)
+            return {
+                **preview_document(taken),
+                "generation": generation,
+                "ready": False,
+                "message": self._restored(generation),
+            }
+
+        async def withdraw(_taken: RecoveryPreview) -> str:
+            generation = await node.take_back(tell)
+            if generation is None:
+                return "the order is withdrawn, and nothing was restored"
+            return f"too late to withdraw the order: {self._restored(generation)}"
+
+        return await follow_order(
+            self._reactor,
+            node.orders.order(command, preview.premise),
+            follow,
+            withdraw=withdraw,
+            advice="when you start e2d here, e2d recover --stop stops it",
+        )
+
+    def _restored(self, generation: int) -> str:
+        return (
+            f"restored as generation {generation} in {self._work.data_directory}: start"
+            " e2d on this node, and on the other nodes with empty data directories"
+        )
+
+
+def _require_no_data(directory: str) -> None:
+    """:raises ClusterChangeRefused: there is data, or may be."""
+    of_service = next(filter(os.path.isdir, SERVICE_STATE_DIRECTORIES), None)
+    data = DirectoryExaminer(
+        path=directory,
+        state_directory=os.environ.get("STATE_DIRECTORY", of_service),
+        peer_url=None,
+    ).examine(0.0)
+    if isinstance(data, Empty | Lost):
+        return
+    remedy = (
+        "start e2d and run this command again, so that e2d can stop the other members"
+        " first"
+    )
+    if isinstance(data, Missing):
+        remedy = (
+            "mount the data directory's disk; if the data is gone for good, remove that"
+            " file"
+        )
+    raise ClusterChangeRefused(f"{directory}: {describe_data(data)}; {remedy}")

@@ -1,0 +1,154 @@
+"""Connects the commands of `e2d.cli.keys.undo` to this node's etcd, and to the store."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager
+from datetime import datetime
+
+import click
+from attrs import frozen
+
+from twisted.internet.interfaces import IReactorTime
+
+from e2d.archive.rows import Selection
+from e2d.cli.backups.access import make_fetcher, store_errors
+from e2d.cli.backups.opening import KeyOptions
+from e2d.cli.backups.output import progress_bar
+from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.key_access import with_etcd
+from e2d.cli.terminal import Failed, WrongUsage
+from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
+from e2d.config import needs
+from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.records import read_identity
+from e2d.interfaces import EtcdUnavailable
+from e2d.status.text import printable
+from e2d.tap.etcd import peers_of
+from e2d.tap.stores import make_store
+from e2d.tap.threads import SnapshotThreads
+from e2d.undo.comparison import Comparison
+from e2d.undo.past import Comparer, Past
+from e2d.undo.putting_back import Quota
+from e2d.undo.scratch import UndoError, scratch_directory
+from e2d.undo.sources import Backups, ServingCluster, look_at_cluster
+
+
+def progress(
+    label: str, total: int, unit: str
+) -> AbstractContextManager[Callable[[int], None]]:
+    """See `e2d.undo.sources.Progress`."""
+    if not unit:
+        return progress_bar(label, total)
+    return progress_bar(label, total, lambda number: f"{number:,} {unit}")
+
+
+@frozen(kw_only=True)
+class Session:
+    """
+    What a command works with.
+
+    :param cluster: None if it does not serve, and the command can do without.
+    :param backups: None if no store is configured.
+    """
+
+    clock: IReactorTime
+    client: EtcdClient
+    cluster: ServingCluster | None
+    backups: Backups | None
+    quota: Quota
+
+    def require_known(self, generation: int | None) -> None:
+        """:raises WrongUsage: only backups could have it, and there are none."""
+        if self.backups is None and not self.serves(generation):
+            raise WrongUsage(
+                f"the cluster is not of generation {generation}, and there are no"
+                " backups, since snapshot.file is not set"
+            )
+
+    def serves(self, generation: int | None) -> bool:
+        """Whether the cluster is of the generation that was asked for, if any."""
+        cluster = self.cluster
+        return cluster is not None and generation in (None, cluster.generation)
+
+    async def compare(
+        self, selection: Selection, wanted: int | datetime, generation: int | None
+    ) -> tuple[Comparison, Past]:
+        """Compare keys with what they were."""
+        assert self.cluster is not None
+        self.require_known(generation)
+        comparison = Comparison()
+        comparer = Comparer(
+            cluster=self.cluster,
+            backups=self.backups,
+            selection=selection,
+            comparison=comparison,
+        )
+        return comparison, await comparer.compare_with(wanted, generation)
+
+
+def with_session(
+    path: str | None,
+    opening: KeyOptions,
+    work: Callable[[Session], Awaitable[None]],
+    *,
+    needs_cluster: bool = True,
+) -> None:
+    """Run a coroutine, and turn its errors into lines."""
+    configuration = load_or_refuse(file_or_packaged(path), needs.UNDO).configuration
+    on_disk = read_identity(f"{configuration.data_dir}/e2d")
+    has_store = configuration.snapshot.file is not None
+
+    async def run(pool: SnapshotThreads, client: EtcdClient) -> None:
+        cluster = backups = None
+        try:
+            cluster = await look_at_cluster(pool.reactor, client, progress, on_disk)
+        except EtcdUnavailable as error:
+            if needs_cluster or not has_store:
+                raise
+            click.echo(
+                f"warning: only the backups are read: {printable(error)}", err=True
+            )
+        if has_store:
+            store = make_store(configuration, pool.run)
+            _, fetcher = await make_fetcher(
+                configuration, opening, pool, store, only_to_open=True
+            )
+            backups = Backups(
+                clock=pool.reactor,
+                store=store,
+                fetcher=fetcher,
+                progress=progress,
+                cluster=cluster,
+            )
+        quota = configuration.etcd.quota_backend_bytes or DEFAULT_QUOTA_BYTES
+        peers = peers_of(configuration)(pool.reactor, pool.threads)
+        session = Session(
+            clock=pool.reactor,
+            client=client,
+            cluster=cluster,
+            backups=backups,
+            quota=Quota(pool.reactor, client, peers, quota),
+        )
+        try:
+            await work(session)
+        finally:
+            await peers.close()
+
+    with_etcd(configuration, lambda pool, client: _explained(run(pool, client)))
+
+
+async def _explained(work: Awaitable[None]) -> None:
+    try:
+        with store_errors():
+            await work
+    except UndoError as error:
+        raise Failed(str(error)) from None
+    except BrokenPipeError:
+        raise
+    except (sqlite3.OperationalError, OSError) as error:
+        raise Failed(
+            f"cannot write the output, or a temporary file in {scratch_directory()}:"
+            f" {error}; to use another directory, set TMPDIR"
+        ) from None

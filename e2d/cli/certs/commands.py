@@ -1,0 +1,476 @@
+"""``e2d certs init``, ``generate`` and ``show``, which need no daemon."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from glob import glob
+from typing import Any
+
+import click
+from attrs import evolve
+from cryptography import x509
+
+from e2d import config
+from e2d.cli.certs.ca_rotation import rotate
+from e2d.cli.certs.tls_migration import migration
+from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.terminal import WrongUsage, print_json
+from e2d.cli.text import paragraph
+from e2d.config.configuration import Configuration
+from e2d.config.needs import CA, CERTIFICATES, Needs
+from e2d.etcd.certs.leaves import Leaf, leaves_of
+from e2d.etcd.certs.pem_files import (
+    CertificateError,
+    load_authority,
+    locked,
+    read_certificates,
+    read_key,
+    replace_files,
+)
+from e2d.pki.authorities import ca_id
+from e2d.pki.certificates import EXTENSION_ERRORS, names_of
+from e2d.pki.issuing import (
+    Authority,
+    alt_name,
+    certificate_pem,
+    common_name,
+    extend_authority,
+    fingerprint,
+    make_authority,
+)
+from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, belongs_to, key_pem, key_type_of
+from e2d.pki.renewal import USAGE_WORDS, usages_of
+from e2d.status.text import format_days_left, format_time, printable
+
+_DAYS = click.IntRange(1, 36500)
+
+_directory_option = click.option(
+    "--cert-dir",
+    metavar="DIR",
+    type=click.Path(readable=False),
+    help="The directory with the certificates. Default: the current one.",
+)
+_config_option = click.option(
+    "-c",
+    "--config",
+    "path",
+    metavar="FILE",
+    type=click.Path(readable=False),
+    help="Take the file paths and host names from this configuration instead.",
+)
+_key_option = click.option(
+    "--key-type",
+    type=click.Choice(list(KEY_TYPES)),
+    metavar="TYPE",
+    help=f"The type of key, one of {', '.join(KEY_TYPES)}. Default:"
+    f" {DEFAULT_KEY_TYPE}.",
+)
+
+
+@click.group()
+def certs() -> None:
+    """Create, show and rotate certificates."""
+
+
+certs.add_command(migration)
+certs.add_command(rotate)
+
+
+def _now() -> datetime:
+    return datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
+
+
+@contextmanager
+def _issuing(ca_cert: str) -> Iterator[None]:
+    try:
+        with locked(ca_cert):
+            yield
+    except CertificateError as error:
+        raise click.ClickException(printable(error)) from None
+
+
+def _configuration(
+    path: str | None, directory: str | None, needs: Needs = CERTIFICATES
+) -> Configuration:
+    """The configuration in a file, or one on loopback with the files of a directory."""
+    if path is None:
+        ca, key = (os.path.join(directory or "", name) for name in ("ca.crt", "ca.key"))
+        host = config.HostFacts(host_ip="127.0.0.1")
+        plain = config.load("{}", source="", host=host).configuration
+        return evolve(plain, ca_cert=ca, ca_key=key, certs=plain.certs.next_to(ca))
+    if directory is not None:
+        raise WrongUsage("give either -c or --cert-dir, not both")
+    configuration = load_or_refuse(path, needs).configuration
+    if not configuration.tls:
+        raise WrongUsage(f"{path} has no caCert; add it, or give --cert-dir")
+    return configuration
+
+
+def _ca_files(configuration: Configuration) -> tuple[str, str]:
+    if configuration.ca_cert is None or configuration.ca_key is None:
+        raise WrongUsage(
+            "the configuration has no caKey; use --cert-dir with the directory that"
+            " contains ca.key"
+        )
+    return configuration.ca_cert, configuration.ca_key
+
+
+def _report(path: str, certificate: x509.Certificate) -> None:
+    names = ", ".join(names_of(certificate)) or certificate.subject.rfc4514_string()
+    end = format_time(certificate.not_valid_after_utc)
+    click.echo(printable(f"wrote {path}: {names}; valid until {end}"))
+
+
+# -- init -------------------------------------------------------------------------
+
+
+@certs.command()
+@_directory_option
+@_config_option
+@_key_option
+@click.option(
+    "--days",
+    type=_DAYS,
+    default=3650,
+    show_default=True,
+    metavar="N",
+    help="How many days the CA is valid.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Replace an existing CA; copies of its files are kept.",
+)
+@click.option(
+    "--renew", is_flag=True, help="Extend the CA's validity, keeping its key."
+)
+def init(
+    *,
+    cert_dir: str | None,
+    path: str | None,
+    key_type: str | None,
+    days: int,
+    force: bool,
+    renew: bool,
+) -> None:
+    """
+    Create a CA: ca.crt and ca.key.
+
+    Create one CA for the whole cluster. Keep a copy of ca.key elsewhere: it is needed
+    to decrypt the cluster's backups. Go e2d needs --key-type rsa2048.
+    """
+    if renew and (force or key_type):
+        raise WrongUsage(
+            "--renew keeps the CA's key, so it cannot be used with --force or"
+            " --key-type"
+        )
+    cert_path, key_path = _ca_files(_configuration(path, cert_dir, CA))
+    if os.path.realpath(cert_path) == os.path.realpath(key_path):
+        raise WrongUsage(
+            f"caCert and caKey are both {cert_path}, so the key would be overwritten;"
+            " use a separate file for the key"
+        )
+    with suppress(OSError):  # for the lock; writing says what is wrong
+        os.makedirs(os.path.dirname(cert_path), 0o755)
+    with _issuing(cert_path):
+        if renew:
+            _renew_ca(cert_path, key_path, timedelta(days))
+            return
+        existing = [each for each in (key_path, cert_path) if os.path.lexists(each)]
+        if existing and not force:
+            raise CertificateError(
+                f"{existing[0]} already exists, and a cluster and its backups may"
+                " depend on it; choose another --cert-dir, or replace it with --force"
+            )
+        key = KEY_TYPES[key_type or DEFAULT_KEY_TYPE]()
+        certificate = make_authority(key, timedelta(days), _now()).certificate
+        _keep_copies(existing)
+        replace_files({key_path: key_pem(key), cert_path: certificate_pem(certificate)})
+    _report(f"{cert_path} and {key_path}", certificate)
+
+
+def _keep_copies(paths: Sequence[str]) -> None:
+    suffix = f".aside-{_now():%Y%m%d}-{secrets.token_hex(4)}"
+    for path in paths:
+        try:
+            os.link(path, path + suffix, follow_symlinks=False)
+        except OSError as error:
+            raise CertificateError(
+                f"cannot keep a copy of {path}: {error.strerror}; move the file away"
+                " and try again"
+            ) from None
+        _report_copies([path + suffix])
+
+
+def _report_copies(paths: Sequence[str]) -> None:
+    for path in paths:
+        click.echo(printable(f"the old file is kept as {path}"))
+
+
+def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
+    certificates, key = read_certificates(cert_path), read_key(key_path)
+    own = [each for each in certificates if belongs_to(key, each)]
+    if not own or own[0].issuer != own[0].subject:
+        raise CertificateError(
+            f"{cert_path} cannot be renewed, because it contains no certificate that"
+            f" is self-signed with {key_path}; ask its issuer for a new one"
+        )
+    renewed = extend_authority(Authority(own[0], key), lifetime, _now())
+    others = [each for each in certificates if each not in own]
+    _keep_copies([cert_path])
+    replace_files({cert_path: b"".join(map(certificate_pem, [renewed, *others]))})
+    _report(cert_path, renewed)
+
+
+# -- generate ---------------------------------------------------------------------
+
+
+@certs.command()
+@click.argument("kind", type=click.Choice(["all", "server", "peer", "client"]))
+@_directory_option
+@_config_option
+@click.option(
+    "--alt-names",
+    metavar="A,B",
+    multiple=True,
+    help="Additional DNS names and IP addresses for the certificates.",
+)
+@click.option(
+    "--out-dir",
+    metavar="DIR",
+    type=click.Path(readable=False),
+    help="Issue for another host: write the files and a copy of ca.crt to DIR, and"
+    " leave out this host's names.",
+)
+@click.option(
+    "--client-cn",
+    metavar="USER",
+    help="The client certificate's common name, which is its etcd user; empty for"
+    " none.",
+)
+@click.option(
+    "--json-gateway",
+    is_flag=True,
+    help="Make server.crt usable by etcd's JSON gateway, as certs.jsonGateway does.",
+)
+@_key_option
+@click.option(
+    "--days",
+    type=_DAYS,
+    metavar="N",
+    help="How many days the certificates are valid. Default: certs.lifetime, a year.",
+)
+def generate(
+    kind: str,
+    *,
+    cert_dir: str | None,
+    path: str | None,
+    out_dir: str | None,
+    key_type: str | None,
+    **options: Any,  # noqa: ANN401 - see `_with_options`
+) -> None:
+    """
+    Issue certificates with new keys.
+
+    The server and peer certificates name this host, all its addresses, loopback, and
+    --alt-names. A certificate that is replaced keeps its names, its user and its key
+    type; remove its file first to drop those. Copies of the old files are kept. A
+    running etcd uses the new files at once.
+    """
+    from e2d.discovery.host import available_addresses
+
+    configuration = _with_options(_configuration(path, cert_dir), **options)
+    cert_path, key_path = _ca_files(configuration)
+    if not os.path.lexists(cert_path):
+        raise click.ClickException(
+            printable(
+                f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
+                " create a CA with e2d certs init"
+            )
+        )
+    if out_dir is not None and path is not None:
+        raise WrongUsage("--out-dir cannot be used with -c; use it with --cert-dir")
+    with _issuing(cert_path):
+        authority = load_authority(cert_path, key_path, _now())
+        if out_dir is not None:
+            configuration = _with_options(_configuration(None, out_dir), **options)
+            if kind != "client":
+                _warn_without_names(configuration)
+            _copy_ca(cert_path, configuration)
+        leaves = leaves_of(configuration, None if out_dir else available_addresses())
+        chosen = {
+            each.files: each
+            for each in leaves
+            if kind in {"all", each.needs.kind.value}
+        }
+        for leaf in chosen.values():
+            _generate(leaf, authority, key_type)
+
+
+def _generate(leaf: Leaf, authority: Authority, key_type: str | None) -> None:
+    types = (key_type or "", *map(key_type_of, leaf.chain()[:1]), DEFAULT_KEY_TYPE)
+    key = next(KEY_TYPES[each] for each in types if each in KEY_TYPES)()
+    _report_copies(leaf.issue(authority, _now(), key))
+    _report(leaf.files.cert, read_certificates(leaf.files.cert)[0])
+    for each in leaf.needs.names:
+        if not authority.may_certify(each):
+            click.echo(
+                f"warning: the CA may not certify {each.value}, so the certificate"
+                " does not include that name",
+                err=True,
+            )
+
+
+# The original's short name.
+certs.add_command(
+    click.Command(
+        "gen", callback=generate.callback, params=generate.params, hidden=True
+    )
+)
+
+
+def _warn_without_names(other_host: Configuration) -> None:
+    if not (
+        other_host.certs.alt_names or os.path.exists(other_host.certs.peer_cert or "")
+    ):
+        click.echo(
+            "warning: without --alt-names the certificates are valid for loopback"
+            " addresses only",
+            err=True,
+        )
+
+
+def _copy_ca(source: str, destination: Configuration) -> None:
+    cert_path, key_path = _ca_files(destination)
+    if os.path.lexists(key_path):
+        raise CertificateError(
+            f"{key_path} exists; choose an --out-dir that does not contain a CA's key"
+        )
+    ours = read_certificates(source)
+    theirs = read_certificates(cert_path) if os.path.lexists(cert_path) else ours
+    if set(map(ca_id, ours)).isdisjoint(map(ca_id, theirs)):
+        raise CertificateError(
+            f"{cert_path} belongs to another CA; choose another --out-dir"
+        )
+    if os.path.lexists(cert_path):
+        if theirs == ours:
+            return
+        _keep_copies([cert_path])
+    replace_files({cert_path: b"".join(map(certificate_pem, ours))})
+
+
+def _with_options(
+    configuration: Configuration,
+    *,
+    alt_names: Sequence[str],
+    client_cn: str | None,
+    json_gateway: bool,
+    days: int | None,
+) -> Configuration:
+    names = " ".join(alt_names).replace(",", " ").split()
+    try:
+        for each in names:
+            alt_name(each)
+    except ValueError as error:
+        raise WrongUsage(f"--alt-names: {error}") from None
+    try:
+        if client_cn:
+            common_name(client_cn)
+    except ValueError:
+        raise WrongUsage("--client-cn: give a name of at most 64 bytes") from None
+    old = configuration.certs
+    new = evolve(
+        old,
+        alt_names=(*old.alt_names, *names),
+        client_common_name=old.client_common_name if client_cn is None else client_cn,
+        json_gateway=json_gateway or old.json_gateway,
+        lifetime=old.lifetime if days is None else timedelta(days).total_seconds(),
+    )
+    return evolve(configuration, certs=new)
+
+
+# -- show -------------------------------------------------------------------------
+
+
+@certs.command()
+@_directory_option
+@_config_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def show(*, cert_dir: str | None, path: str | None, as_json: bool) -> None:
+    """
+    Show the names and the expiry of certificates, and what is wrong with them.
+
+    The exit code is 1 if one of them would be refused now.
+    """
+    from e2d.etcd.client.certificates import certificate_paths, examine_certificates
+
+    if cert_dir is None and not glob("*.crt"):
+        path = file_or_packaged(path)
+    configuration, now = _configuration(path, cert_dir), _now()
+    if path is None:
+        configuration = evolve(configuration, required_cluster_size=3)
+    paths = certificate_paths(configuration)
+    # A directory may hold the CA alone, or the files of a client.
+    absent = [
+        each
+        for kind, each in paths.items()
+        if kind != "ca" and path is None and not os.path.lexists(each)
+    ]
+    problems = [
+        each
+        for each in examine_certificates(configuration, now)
+        if each.path not in absent
+    ]
+    shown = [
+        each for kind, file in paths.items() for each in _documents(kind, file, now)
+    ]
+    if as_json:
+        print_json({"certificates": shown, "problems": list(map(str, problems))})
+    else:
+        for document in shown:
+            click.echo("\n".join(_lines(document)))
+        for each in problems:
+            click.echo(
+                printable(f"{'error' if each.stops else 'warning'}: {each}"), err=True
+            )
+    if any(each.stops for each in problems):
+        raise click.exceptions.Exit(1)
+
+
+def _documents(kind: str, path: str, now: datetime) -> Iterator[dict[str, Any]]:
+    """What a file holds, as far as it can be read: the rest is among the problems."""
+    with suppress(CertificateError, *EXTENSION_ERRORS):
+        for each in read_certificates(path)[: None if kind == "ca" else 1]:
+            usages = () if kind == "ca" else usages_of(each)
+            yield {
+                "kind": kind,
+                "path": path,
+                "subject": each.subject.rfc4514_string(),
+                "issuer": each.issuer.rfc4514_string(),
+                "names": list(names_of(each)),
+                "usages": [USAGE_WORDS.get(use, use.dotted_string) for use in usages],
+                "key_type": key_type_of(each),
+                "sha256": fingerprint(each),
+                "expires_at": f"{each.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}",
+                "days_left": (each.not_valid_after_utc - now) / timedelta(days=1),
+            }
+
+
+def _lines(document: dict[str, Any]) -> Iterator[str]:
+    yield printable(document["path"])
+    left = format_days_left(document["days_left"])
+    rows = {
+        "subject": f"{document['subject']}, key type {document['key_type']}",
+        "issuer": document["issuer"],
+        "names": ", ".join(document["names"]),
+        "used as": " and ".join(document["usages"]),
+        "expires": f"{document['expires_at']}: {left}",
+        "sha256": document["sha256"],
+    }
+    for label, text in rows.items():
+        if text:
+            yield from paragraph(f"  {label}", printable(text), 11)

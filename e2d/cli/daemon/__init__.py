@@ -1,0 +1,1 @@
+"""How commands find the running daemon, and talk to it."""

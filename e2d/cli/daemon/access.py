@@ -1,0 +1,225 @@
+"""
+Finds the control sockets at which the daemon may listen, and asks it there.
+
+This module loads quickly. It leaves HTTP, and so Twisted, to `e2d.cli.daemon.client`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import wraps
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+from attrs import evolve, frozen
+
+from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.terminal import WrongUsage, run_with_reactor
+from e2d.status.text import printable
+
+if TYPE_CHECKING:
+    from e2d.cli.daemon.client import DaemonClient
+    from e2d.interfaces import IDaemonReactor
+
+
+F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
+
+
+@frozen
+class DaemonLocation:
+    """
+    What the command line says about the daemon's location.
+
+    :param config: the daemon's configuration file; None for the default one.
+    :param socket: the path of the control socket; None if it has to be found.
+    """
+
+    config: str | None
+    socket: str | None
+
+
+def daemon_options(command: F) -> F:
+    """Add ``-c`` and ``--socket``; the command gets them as a `DaemonLocation`."""
+
+    @wraps(command)
+    def called(config: str | None, socket: str | None, **others: object) -> object:
+        return command(DaemonLocation(config, socket), **others)
+
+    # The option that is added last comes first in the help.
+    decorated: Any = called
+    decorated = click.option(
+        "--socket",
+        metavar="PATH",
+        type=click.Path(readable=False),
+        help="The daemon's control socket.",
+    )(decorated)
+    return click.option(  # type: ignore[no-any-return]
+        "-c",
+        "--config",
+        metavar="FILE",
+        type=click.Path(readable=False),
+        help="The daemon's configuration file, to find its socket.",
+    )(decorated)
+
+
+def ask_daemon(
+    where: DaemonLocation, question: Callable[[DaemonClient], Awaitable[T]]
+) -> T:
+    """
+    Find the daemon, and run a coroutine with it.
+
+    :param question: called with the daemon.
+    :raises click.ClickException: no daemon answers, or it refuses.
+    """
+    return ask_at(socket_candidates(where), question)
+
+
+def ask_at(
+    candidates: Sequence[SocketCandidate],
+    question: Callable[[DaemonClient], Awaitable[T]],
+) -> T:
+    """The same as `ask_daemon`, for a command that has read the configuration."""
+
+    async def find_and_ask(reactor: IDaemonReactor) -> T:
+        from e2d.cli.daemon.client import find_daemon
+
+        daemon, _status = await find_daemon(reactor, candidates)
+        return await question(daemon)
+
+    return run_with_reactor(find_and_ask)
+
+
+def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:
+    """
+    List where the daemon may listen, the likeliest path first.
+
+    :raises WrongUsage: the configuration can't be read.
+    """
+    given = where.socket or where.config
+    asked_for = None if given is None else os.path.abspath(given)
+    return [evolve(each, asked_for=asked_for) for each in _candidates(where)]
+
+
+def _candidates(where: DaemonLocation) -> list[SocketCandidate]:
+    if where.socket is not None:
+        return [SocketCandidate(path=where.socket)]
+    from e2d.cli.config import service_file
+
+    found = configured_candidates(where.config, *_read_locations(where.config))
+    if where.config is None and (packaged := service_file()):
+        with suppress(WrongUsage):  # the usual socket needs no file
+            if path := _read_locations(packaged)[1]:
+                found.append(SocketCandidate(path=path))
+    return found
+
+
+def configured_candidates(
+    config: str | None, data_dir: str, configured: str | None
+) -> list[SocketCandidate]:
+    """
+    The same as `socket_candidates`, for a command that has read the configuration.
+
+    :param config: the file that ``-c`` names.
+    :param data_dir: absolute.
+    :param configured: ``api.socket``.
+    """
+    if configured is not None:
+        return [SocketCandidate(path=configured)]
+    from e2d.api.listen_addresses import PACKAGED_SOCKET
+    from e2d.config.loading import DEFAULT_FILE
+
+    runtime = os.environ.get("RUNTIME_DIRECTORY")
+    found = [SocketCandidate(path=_socket_below(runtime))] if runtime else []
+    found.extend(_default_candidates(data_dir))
+    # If there is a configuration, the command must not reach another daemon.
+    configured_here = config is not None or os.path.exists(DEFAULT_FILE)
+    expected = data_dir if configured_here else None
+    found.append(SocketCandidate(path=PACKAGED_SOCKET, data_dir=expected))
+    known = {each.path for each in found}
+    found.extend(
+        SocketCandidate(path=path, data_dir=expected, linked=True)
+        for path in _linked_sockets()
+        if path not in known
+    )
+    return found
+
+
+def _linked_sockets() -> Sequence[str]:
+    from e2d.api.control_socket import link_directories, linked_sockets
+
+    uid = os.geteuid()
+    runtime = os.environ.get("XDG_RUNTIME_DIR")
+    return linked_sockets(link_directories(uid, runtime), uid)
+
+
+def _socket_below(runtime: str) -> str:
+    return os.path.join(runtime.split(":", 1)[0], "e2d.sock")
+
+
+def _default_candidates(data_dir: str) -> list[SocketCandidate]:
+    from e2d.api.listen_addresses import default_socket_locations
+
+    try:
+        uid = os.stat(data_dir).st_uid
+    except OSError:
+        uid = os.geteuid()
+    user_runtime = f"/run/user/{uid}"
+    places = default_socket_locations(
+        data_dir=data_dir,
+        uid=uid,
+        user_runtime=user_runtime if os.path.isdir(user_runtime) else None,
+    )
+    return [
+        SocketCandidate(
+            path=place.path,
+            private_directory=place.own_directory if place.shared else None,
+            owner=uid,
+        )
+        for place in places
+    ]
+
+
+def _read_locations(config: str | None) -> tuple[str, str | None]:
+    """Read the absolute path of the data directory, and ``api.socket``."""
+    from e2d.cli.config import load
+    from e2d.config.needs import DAEMON
+    from e2d.config.problems import ConfigurationError
+
+    try:
+        # The default file may belong to another program.
+        loaded = load(config, evolve(DAEMON, strict=config is None))
+    except ConfigurationError as error:
+        first = error.problems[0]
+        more = len(error.problems) - 1
+        others = f" (and {more} more: see e2d config check)" if more else ""
+        hint = (
+            "if the daemon uses another file, give -c FILE or --socket PATH"
+            if config is None
+            else "to reach the daemon without this file, omit -c or give --socket PATH"
+        )
+        raise WrongUsage(f"{first}{others}; {hint}") from None
+    configuration = loaded.configuration
+    return os.path.abspath(configuration.data_dir), configuration.api.socket
+
+
+async def save_snapshot_first(daemon: DaemonClient) -> None:
+    """
+    Save changes since the last snapshot, before a command that is risky.
+
+    If that fails or takes too long, print a warning and return. Do nothing if the
+    daemon has no store for snapshots.
+    """
+    from e2d.cli.daemon.client import SAVE_TIMEOUT_SECONDS
+
+    if not (await daemon.status()).snapshots:
+        return
+    most = f"this takes {SAVE_TIMEOUT_SECONDS:.0f} s at most"
+    click.echo(f"saving the changes since the last snapshot first; {most}", err=True)
+    try:
+        await daemon.save_changes()
+    except click.ClickException as error:
+        reason = printable(error.message)
+        click.echo(f"warning: continuing without a new snapshot: {reason}", err=True)

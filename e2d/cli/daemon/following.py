@@ -1,0 +1,208 @@
+"""
+Gives the daemon an order, follows it in the status, and handles an interrupt.
+
+Note [An interrupt]
+
+SIGINT, SIGTERM and SIGHUP cancel a command (`e2d.cli.terminal.run_with_reactor`). The
+daemon carries out a request even if its client is gone, so a request that was sent is
+not cancelled: its answer is awaited. Then the order is withdrawn if that is possible.
+Otherwise the command says that the order goes on, and how to stop it. Each request has
+its time limit, and a second interrupt ends the wait.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from typing import IO, TYPE_CHECKING, Any, Protocol, TypeVar
+
+import click
+from attrs import define, frozen
+
+from e2d.cli.terminal import Failed, Unreachable
+from e2d.status.text import printable
+
+if TYPE_CHECKING:
+    from e2d.interfaces import IDaemonReactor
+    from e2d.status.document import Status
+
+
+_T = TypeVar("_T")
+_R = TypeVar("_R")
+
+
+class Interrupted(click.ClickException):
+    """The command was interrupted; the message says what has become of its order."""
+
+    def show(self, file: IO[Any] | None = None) -> None:
+        """Print the message."""
+        click.echo(f"Interrupted: {printable(self.message)}", file, err=True)
+
+
+class NoProgress(Failed):
+    """`poll_status` has reached its time limit."""
+
+
+@frozen
+class Pending:
+    """An order is not carried out yet; why not is for the error at the time limit."""
+
+    waits_for: str = ""
+
+
+@define
+class Progress:
+    """Prints what is going on, unless only its durations and sizes have changed."""
+
+    _last: str = ""
+
+    def tell(self, text: str) -> None:
+        """Print a line, if it is news."""
+        words = re.sub(r"[\d.]+ (?:[dhms]|[kMGT]?B)\b ?", "", text)
+        if words != self._last:
+            click.echo(printable(text), err=True)
+        self._last = words
+
+
+class _Daemon(Protocol):
+    """What polling needs of `e2d.cli.daemon.client.DaemonClient`."""
+
+    @property
+    def reactor(self) -> IDaemonReactor: ...
+
+    async def status(self) -> Status: ...
+
+
+async def poll_status(
+    daemon: _Daemon,
+    judge: Callable[[Status], _R | Pending],
+    *,
+    every: float,
+    limit: float = math.inf,
+    too_long: str = "",
+    daemon_may_restart: bool = False,
+    news: Callable[[Status], Iterable[str]] = lambda _status: (),
+) -> _R:
+    """
+    Read the status until an order is carried out.
+
+    :param judge: returns the result, or `Pending`; raises if the order has failed.
+    :param every: seconds before each reading.
+    :param limit: seconds without progress until the command gives up.
+    :param too_long: the error then; ``{}`` stands for `Pending.waits_for`.
+    :param daemon_may_restart: whether to wait for a daemon that does not answer.
+    :param news: what has happened. Each line is printed once, and counts as progress.
+    :raises NoProgress: the limit was reached.
+    :raises Unreachable: the daemon does not answer, and may not restart.
+    """
+    from twisted.internet.task import deferLater
+
+    reactor = daemon.reactor
+    since, shown = reactor.seconds(), set()
+    while True:
+        await deferLater(reactor, every)
+        state: _R | Pending = Pending("e2d on this node does not answer")
+        with suppress(Unreachable) if daemon_may_restart else nullcontext():
+            status = await daemon.status()
+            for line in news(status):
+                if line not in shown:
+                    shown.add(line)
+                    since = reactor.seconds()
+                    click.echo(printable(line), err=True)
+            state = judge(status)
+        if not isinstance(state, Pending):
+            return state
+        if reactor.seconds() - since > limit:
+            raise NoProgress(too_long.format(state.waits_for))
+
+
+async def follow_order(
+    reactor: IDaemonReactor,
+    give: Coroutine[Any, Any, _T],
+    follow: Callable[[_T], Awaitable[_R]],
+    *,
+    advice: str,
+    withdraw: Callable[[_T], Awaitable[str | None]] | None = None,
+) -> _R:
+    """
+    Give an order, and follow it; see Note [An interrupt].
+
+    :param give: sends the order, and returns the daemon's answer.
+    :param follow: called with that answer; returns when the order is carried out.
+    :param advice: how to follow or stop an order that goes on.
+    :param withdraw: called with that answer after an interrupt. It returns what has
+        become of the order, or None if it goes on.
+    :raises Interrupted: the command was interrupted.
+    """
+    from twisted.internet.defer import CancelledError
+
+    with _delaying_exit(reactor):
+        answer, interrupted = await _answer_of(give, advice)
+        if not interrupted:
+            try:
+                return await follow(answer)
+            except CancelledError:
+                pass
+        try:
+            outcome = None if withdraw is None else await withdraw(answer)
+        except CancelledError:
+            outcome = f"the order may still be carried out; {advice}"
+        except click.ClickException as error:
+            outcome = (
+                f"the order could not be withdrawn ({error.message}) and may still be"
+                f" carried out; {advice}"
+            )
+        raise Interrupted(
+            outcome or f"the daemon still carries out the order; {advice}"
+        )
+
+
+async def await_answer(
+    reactor: IDaemonReactor, request: Coroutine[Any, Any, _T], *, advice: str
+) -> _T:
+    """
+    Send a request that cannot be withdrawn. One interrupt does not end the command.
+
+    :param advice: how to find out whether it was carried out.
+    :raises Interrupted: the command was interrupted, and got no answer.
+    """
+    with _delaying_exit(reactor):
+        answer, interrupted = await _answer_of(request, advice)
+    if interrupted:
+        click.echo("too late to interrupt: the daemon accepted the request", err=True)
+    return answer
+
+
+async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T, bool]:
+    """The answer to a request, and whether the command was interrupted meanwhile."""
+    from twisted.internet.defer import CancelledError, Deferred
+
+    from e2d.support.services import shielded
+
+    asking = Deferred.fromCoroutine(request)
+    try:
+        return await shielded(asking), False
+    except CancelledError:
+        click.echo("waiting for the daemon; Ctrl-C again exits at once", err=True)
+    try:
+        return await asking, True
+    except (CancelledError, Unreachable):
+        raise Interrupted(
+            f"the daemon has not answered, and may still carry out the order; {advice}"
+        ) from None
+
+
+@contextmanager
+def _delaying_exit(reactor: IDaemonReactor) -> Iterator[None]:
+    """Keep the reactor running until a ``with`` block has ended."""
+    from twisted.internet.defer import Deferred
+
+    ended: Deferred[None] = Deferred()
+    reactor.addSystemEventTrigger("before", "shutdown", lambda: ended)
+    try:
+        yield
+    finally:
+        # Not at once: the command first has to pass its result on.
+        reactor.callLater(0, ended.callback, None)

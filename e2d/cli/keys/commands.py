@@ -1,0 +1,136 @@
+"""
+``e2d keys``: looks at the keys in etcd, and puts them back.
+
+These commands do not need the daemon. They reach this node's etcd with the address,
+the certificates and the login of the configuration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any
+
+import click
+from attrs import asdict
+
+from e2d.cli.config import file_option, file_or_packaged, json_option, load_or_refuse
+from e2d.cli.key_access import key_of, with_etcd, word
+from e2d.cli.keys.undo import diff, history, restore
+from e2d.cli.terminal import print_json
+from e2d.cluster.maintenance.prefixes import (
+    PrefixCounter,
+    Usage,
+    escape_key,
+)
+from e2d.config import needs
+from e2d.status.text import format_size
+
+if TYPE_CHECKING:
+    from e2d.etcd.key_scan import Counted
+    from e2d.interfaces import IDaemonReactor, IEtcdClient
+
+
+@click.group(commands=[history, diff, restore])
+def keys() -> None:
+    r"""
+    Undo a wrong delete, or see which keys fill the database.
+
+    In keys and prefixes, \xNN stands for any byte. A prefix can be passed to --prefix
+    as it is printed.
+    """
+
+
+@keys.command()
+@click.option("--prefix", default="", metavar="P", help="Only the keys below P.")
+@click.option(
+    "--depth",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Group by N parts after the prefix, each of which ends with a slash. "
+    "Default: a prefix with most of the bytes is split further.",
+)
+@file_option
+@json_option
+def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> None:
+    """
+    Show the largest prefixes, and which have new keys.
+
+    A size is that of the keys and their current values, without history. New keys were
+    created in the last tenth of all revisions. This reads every key from this node's
+    etcd in small requests. It works without quorum, and when the database is full.
+    """
+    below = key_of("--prefix", prefix)
+    counted = with_etcd(
+        load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration,
+        lambda pool, client: _count(pool.reactor, client, below, depth),
+    )
+    if as_json:
+        print_json(top_document(below, counted))
+    else:
+        click.echo("\n".join(top_lines(below, counted)))
+
+
+async def _count(
+    reactor: IDaemonReactor, client: IEtcdClient, prefix: bytes, depth: int | None
+) -> Counted:
+    from e2d.cli.backups.output import progress_bar
+    from e2d.etcd.key_scan import KeyScan, count_keys
+
+    show: Callable[[int], None] | None = None
+    with ExitStack() as stack:
+
+        def progress(done: int, total: int) -> None:
+            nonlocal show
+            if show is None:
+                bar = progress_bar("reading", total, "{:,} keys".format)
+                show = stack.enter_context(bar)
+            show(done)
+
+        scan = KeyScan(reactor, client, prefix)
+        return await count_keys(scan, PrefixCounter(prefix, depth), progress)
+
+
+def top_document(prefix: bytes, counted: Counted) -> dict[str, Any]:
+    """The result of ``e2d keys top`` as JSON."""
+    found = counted.top
+    return {
+        "prefix": escape_key(prefix),
+        "depth": found.depth,
+        "revision": counted.revision,
+        "new_after_revision": counted.new_after,
+        "largest": [
+            {"prefix": escape_key(name), **asdict(usage)}
+            for name, usage in found.largest
+        ],
+        "others": {
+            "prefixes": found.prefixes - len(found.largest),
+            **asdict(found.others),
+        },
+        "total": {"prefixes": found.prefixes, **asdict(found.total)},
+    }
+
+
+def top_lines(prefix: bytes, counted: Counted) -> Iterator[str]:
+    """The result of ``e2d keys top`` as a table."""
+    found = counted.top
+    if not found.largest:
+        yield f"no key begins with {word(prefix)}" if prefix else "etcd has no keys"
+        return
+    yield f"{'SIZE':>9} {'KEYS':>10} {'NEW SIZE':>9} {'NEW KEYS':>10}  PREFIX"
+    for name, usage in found.largest:
+        yield _row(usage, word(name))
+    if found.prefixes > len(found.largest):
+        yield _row(found.others, f"({found.prefixes - len(found.largest):,} more)")
+    yield _row(found.total, "(total)")
+    yield (
+        f"Depth {found.depth}, at revision {counted.revision}. New keys were created"
+        f" after revision {counted.new_after}."
+    )
+
+
+def _row(usage: Usage, label: str) -> str:
+    return (
+        f"{format_size(usage.size_bytes):>9} {usage.keys:>10,}"
+        f" {format_size(usage.new_bytes):>9} {usage.new_keys:>10,}  {label}"
+    )

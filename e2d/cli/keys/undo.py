@@ -1,0 +1,306 @@
+"""``e2d keys history``, ``diff`` and ``restore``: find a mistake, and undo it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from datetime import UTC, datetime
+from functools import wraps
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from e2d import shell
+from e2d.cli.backups.opening import KeyOptions, key_options
+from e2d.cli.backups.points import (
+    Wanted,
+    generation_option,
+    parse_moment,
+    point_options,
+)
+from e2d.cli.config import file_option, json_option
+from e2d.cli.key_access import key_of
+from e2d.cli.terminal import Failed, WrongUsage, confirm_with_reactor, require_terminal
+from e2d.cluster.maintenance.prefixes import escape_key
+
+if TYPE_CHECKING:
+    from e2d.archive.rows import Selection
+    from e2d.cli.backups.session import Session
+    from e2d.undo.past import Past
+
+DEFAULT_SINCE = "1h ago"
+
+_key = click.argument("name", metavar="[KEY]", required=False)
+_prefix = click.option("--prefix", metavar="P", help="All keys that begin with P.")
+_values = click.option(
+    "--values", is_flag=True, help="Also show values, which may be secrets."
+)
+
+
+def _selection(key: str | None, prefix: str | None) -> Selection:
+    from e2d.archive.rows import Selection
+
+    if (key is None) == (prefix is None):
+        raise WrongUsage("give either a KEY or --prefix P; --prefix '' is all keys")
+    if prefix is not None:
+        return Selection(key_of("--prefix", prefix), is_prefix=True)
+    if not key:
+        raise WrongUsage("KEY is empty; for all keys, give --prefix ''")
+    return Selection(key_of("KEY", key), is_prefix=False)
+
+
+def _command(
+    selection: Selection, path: str | None, opening: KeyOptions, name: str, *more: str
+) -> str:
+    """Another of these commands for the same keys and backups, as it can be pasted."""
+    key, (key_files, unsigned) = escape_key(selection.key), opening
+    options = [
+        *more,
+        *([] if path is None else ["-c", path]),
+        *(word for each in key_files for word in ("--key", each)),
+        *["--unsigned"] * unsigned,
+    ]
+    if selection.is_prefix:
+        return shell.command("e2d keys", name, "--prefix", key, *options)
+    words = ["--", key] if key.startswith("-") else [key]
+    return shell.command("e2d keys", name, *words, adding=options)
+
+
+def _at(revision: int, generation: int | None) -> list[str]:
+    """The options for a revision."""
+    of = [] if generation is None else ["--generation", str(generation)]
+    return ["--revision", str(revision), *of]
+
+
+def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(command)
+    def called(wanted: Wanted, **others: object) -> object:
+        if wanted.at is None:
+            raise WrongUsage(
+                "give --revision N or --time T; e2d keys history shows both"
+            )
+        return command(wanted=wanted.at, generation=wanted.generation, **others)
+
+    return point_options(called)
+
+
+@click.command()
+@_key
+@_prefix
+@click.option(
+    "--since",
+    metavar="T",
+    help="A time, such as '10m ago' or '2026-03-01 14:03:20', or a revision. Default:"
+    f" '{DEFAULT_SINCE}'; without backups, all that etcd has.",
+)
+@click.option(
+    "--limit",
+    type=click.IntRange(0, 1_000_000),
+    default=30,
+    show_default=True,
+    metavar="N",
+    help="Show the last N changes. The largest deletes are always shown.",
+)
+@generation_option
+@_values
+@file_option
+@key_options
+@json_option
+def history(
+    *,
+    name: str | None,
+    prefix: str | None,
+    since: str | None,
+    limit: int,
+    generation: int | None,
+    values: bool,
+    path: str | None,
+    opening: KeyOptions,
+    as_json: bool,
+) -> None:
+    """
+    Show when keys were put and deleted.
+
+    The changes are read from etcd as far as it has them, and else from the backups.
+    Times come from the backups. This also works while etcd is down.
+    """
+    from e2d.cli.backups.session import with_session
+    from e2d.cli.keys.undo_output import print_history
+    from e2d.undo.history import History
+    from e2d.undo.history_reading import HistoryReader
+
+    selection, given = _selection(name, prefix), _since(since or DEFAULT_SINCE)
+    if values and selection.is_prefix:
+        raise WrongUsage("--values needs a KEY; for a prefix, see e2d keys diff")
+
+    async def read(session: Session) -> None:
+        if since and isinstance(given, datetime) and session.backups is None:
+            raise WrongUsage(
+                "only the backups know the times of revisions, and snapshot.file is not"
+                " set: give --since a revision, or leave it out"
+            )
+        readers = [await read_one(session, generation)]
+        readers += [await read_one(session, each) for each in readers[0].earlier]
+        print_history(
+            readers,
+            since=given if isinstance(given, datetime) else None,
+            limit=limit,
+            diff=lambda *at: _command(selection, path, opening, "diff", *_at(*at)),
+            as_json=as_json,
+        )
+
+    async def read_one(session: Session, number: int | None) -> HistoryReader:
+        session.require_known(number)
+        reader = HistoryReader(
+            history=History(selection, values=values),
+            cluster=session.cluster if session.serves(number) else None,
+            backups=session.backups,
+            wall_clock=_now,
+            generation=number,
+        )
+        await reader.read(given)
+        return reader
+
+    with_session(path, opening, read, needs_cluster=False)
+
+
+def _since(text: str) -> int | datetime:
+    if re.fullmatch("[0-9]{1,18}", text):
+        return int(text)
+    return parse_moment(text, _now(), "--since")
+
+
+def _now() -> datetime:
+    return datetime.now(UTC)  # noqa: TID251 - a command has no other clock
+
+
+@click.command()
+@_key
+@_prefix
+@_required_point
+@_values
+@file_option
+@key_options
+@json_option
+def diff(
+    *,
+    name: str | None,
+    prefix: str | None,
+    wanted: int | datetime,
+    generation: int | None,
+    values: bool,
+    path: str | None,
+    opening: KeyOptions,
+    as_json: bool,
+) -> None:
+    """
+    Show which keys were deleted, changed and added since a point.
+
+    The default is all keys. Their past is read from etcd while it has that revision,
+    and else from the backups.
+    """
+    from e2d.cli.backups.session import with_session
+    from e2d.cli.keys.undo_output import print_diff, print_diff_as_json, print_source
+
+    selection = _selection(name, "" if name is None and prefix is None else prefix)
+
+    async def show(session: Session) -> None:
+        comparison, past = await session.compare(selection, wanted, generation)
+        print_source(past, wanted)
+        (print_diff_as_json if as_json else print_diff)(comparison, past, values=values)
+
+    with_session(path, opening, show)
+
+
+@click.command()
+@_key
+@_prefix
+@_required_point
+@click.option(
+    "--overwrite",
+    is_flag=True,
+    help="Also undo changes, and delete keys that were added since.",
+)
+@click.option("--dry-run", is_flag=True, help="Only show what would be done.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@file_option
+@key_options
+@json_option
+def restore(
+    *,
+    name: str | None,
+    prefix: str | None,
+    wanted: int | datetime,
+    generation: int | None,
+    overwrite: bool,
+    dry_run: bool,
+    yes: bool,
+    path: str | None,
+    opening: KeyOptions,
+    as_json: bool,
+) -> None:
+    """
+    Put deleted keys back, while the cluster serves.
+
+    Keys that were changed or added since are left, unless --overwrite is given. A key
+    that somebody writes after the preview is always left. The command shows what it
+    would do, and asks. After an interrupt, run it again.
+    """
+    from e2d.cli.backups.session import progress, with_session
+    from e2d.cli.keys.undo_output import RestoreOutput, print_source
+    from e2d.undo.putting_back import Fate, Plan, Writer
+
+    selection = _selection(name, prefix)
+    if not (yes or dry_run):
+        require_terminal("this writes keys")
+
+    async def run(session: Session) -> None:
+        comparison, past = await session.compare(selection, wanted, generation)
+        plan, client = Plan(comparison, overwrite), session.client
+        tally, size = plan.preview()
+        assert session.cluster is not None
+        own = session.cluster.generation
+        was_restored = max(own, past.generation) > 1
+        at = _at(past.revision, past.generation if was_restored else None)
+        output = RestoreOutput(
+            past, _command(selection, path, opening, "diff", *at), as_json=as_json
+        )
+        print_source(past, wanted)
+        _require_exact(past, overwrite=overwrite)
+        output.preview(tally, selection, existed=comparison.has_past())
+        if tally.writes:
+            await session.quota.require(size)
+        if dry_run or not tally.writes:
+            output.unchanged(tally, dry_run=dry_run)
+            return
+        if not yes:
+            confirm_with_reactor("Go on?")
+            await session.quota.require(size)  # the answer may have taken long
+        before = await client.revision()
+        at = _at(before, own if was_restored else None)
+        output.begin(
+            before, _command(selection, path, opening, "restore", *at, "--overwrite")
+        )
+        writer = Writer(session.clock, client, session.quota)
+        try:
+            with progress("writing", tally.writes, "keys") as show:
+                await writer.run(plan, show)
+        except BaseException:
+            output.interrupted(writer.done, tally)
+            raise
+        output.done(writer.done)
+        if writer.done.counts[Fate.TOO_LARGE]:
+            raise Failed(
+                "etcd has refused keys as too large: raise max-request-bytes in"
+                " etcd.extraArgs, and run this again"
+            )
+
+    with_session(path, opening, run)
+
+
+def _require_exact(past: Past, *, overwrite: bool) -> None:
+    if overwrite and past.may_be_early:
+        raise Failed(
+            "--overwrite would undo writes from before that time, too: find the"
+            " revision with e2d keys history, and give --revision"
+        )

@@ -1,0 +1,70 @@
+"""Selects and renders the decisions of ``/decisions`` for ``e2d why``. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from e2d.cli.status.rendering import plan_text, steps_of
+from e2d.cli.text import Line, section
+from e2d.status.document import Status
+from e2d.status.json_form import to_json
+from e2d.status.report import Decision
+
+INDENT = 13
+
+OUTCOME_WORDS = {"nothing to do": "e2d made no change"}
+"""The value means that e2d had no step to take. An operator may have one."""
+
+
+def names_of(member: str, status: Status) -> set[str]:
+    """
+    A member's name or ID, and the IDs or names that go with it.
+
+    The gossip ring knows them too without quorum, and for a while after a removal.
+    Later a member is still found, since messages name it as ``name (id)``.
+    """
+    nodes = (status.gossip and status.gossip.members) or ()
+    pairs = [(each.name, each.member_id) for each in status.cluster.members or ()]
+    pairs += [(each.name, each.member_id) for each in nodes if each.member_id]
+    found = [pair for pair in pairs if member.lower() in map(str.lower, pair)]
+    return {member, *(word for pair in found for word in pair if word)}
+
+
+def mentions(decision: Decision, names: set[str]) -> bool:
+    """
+    Whether a decision has one of these names as a whole word.
+
+    Its observation is ignored, since that always lists all members.
+    """
+    plan, words = decision.plan, "|".join(map(re.escape, names))
+    text = "\n".join((plan.reason, plan.remedy or "", *plan.steps, decision.outcome))
+    return bool(re.search(rf"(?<![\w-])(?:{words})(?![\w-])", text, re.IGNORECASE))
+
+
+def decision_lines(decisions: Sequence[Decision]) -> list[Line]:
+    """Render the first decision with all its facts, the others with what changed."""
+    lines: list[Line] = []
+    before: tuple[str, ...] | None = None
+    for decision in decisions:
+        lines += [Line(""), *_decision(decision, before)]
+        before = decision.observation
+    return lines[1:]
+
+
+def _decision(decision: Decision, before: tuple[str, ...] | None) -> Iterator[Line]:
+    plan, facts = decision.plan, decision.observation
+    yield from section("", [f"{to_json(decision.at)} {plan_text(plan)}"], indent=0)
+    rows: dict[str, Sequence[str]] = {
+        "to do": [plan.remedy] if plan.remedy else [],
+        "see": [f"e2d explain {plan.code}"] if plan.code else [],
+        "steps": steps_of(plan),
+        "outcome": [OUTCOME_WORDS.get(decision.outcome, decision.outcome)],
+    }
+    if before is None:
+        rows["observed"] = facts
+    else:
+        rows["before"] = [each for each in before if each not in facts]
+        rows["now"] = [each for each in facts if each not in before]
+    for label, texts in rows.items():
+        yield from section(f"  {label}", texts, indent=INDENT)

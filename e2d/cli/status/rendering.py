@@ -1,0 +1,263 @@
+"""
+Renders ``/status`` as lines for people. Pure.
+
+The answer comes first: whether etcd serves and is healthy, what to do, the warnings and
+the age of the backup. Details that an operator seldom needs come last.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from e2d.cli.status.database_rows import database_rows
+from e2d.cli.status.member_table import member_rows
+from e2d.cli.status.ring_summary import ring_lines
+from e2d.cli.text import Line, Tone, section
+from e2d.cluster.wording import duration_text
+from e2d.status.document import Cluster, Drill, Snapshots, Status
+from e2d.status.headline import (
+    CHILD_WORDS,
+    headline,
+    health,
+)
+from e2d.status.report import (
+    EMPTY_DATA,
+    ChangeLogReport,
+    ChildReport,
+    PlanReport,
+)
+from e2d.status.sentences import (
+    LOOP_REMEDY,
+    TRANSIENT_STATES,
+    job_row,
+    loss_phrases,
+    member_remedies,
+    pause_rows,
+    recovery_rows,
+    restart_rows,
+)
+from e2d.status.text import format_count, format_days_left, format_size, with_config
+
+STALE_SECONDS = 30.0
+"""The status mentions the loop's last success if it was longer ago than this."""
+
+PLAN_WORDS = {"content": "idle", "wait": "waiting", "halt": "halted"}
+
+
+def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
+    """
+    Render a status.
+
+    :param verbose: whether to add paths, process IDs, peer URLs and Raft's numbers.
+    """
+    cluster, ring = status.cluster, status.gossip
+    return [
+        *_verdict(status),
+        *[
+            line
+            for warning in status.warnings
+            for line in section("warning", [warning], Tone.CAUTION)
+        ],
+        *section("paused", pause_rows(status), Tone.CAUTION),
+        Line(""),
+        *section("snapshots", _snapshots(status)),
+        *section("members", member_rows(cluster, verbose=verbose)),
+        *section("alarms", _alarms(cluster), Tone.BAD),
+        *section("recovery", recovery_rows(status)),
+        *section(
+            status.restart.task if status.restart else "",
+            restart_rows(status.restart),
+            Tone.CAUTION,
+        ),
+        *section("jobs", map(job_row, status.jobs)),
+        *section("stop", [_stop(status)]),
+        *section("gossip", [] if ring is None else ring_lines(ring)),
+        *section("certs", _certificates(status)),
+        *section("database", database_rows(status)),
+        *section("etcd", _etcd(status.etcd)),
+        *section("e2d", _loop(status)),
+        *section("node", [_node(status)]),
+        *section("data", [f"{status.node.data_dir}: {status.data}"]),
+        *section("details", _details(status) if verbose else []),
+    ]
+
+
+def plan_text(plan: PlanReport) -> str:
+    """The kind of a plan, its code and its reason."""
+    code = "" if plan.code is None else f" ({plan.code})"
+    return f"{PLAN_WORDS.get(plan.kind, plan.kind)}{code}: {plan.reason}"
+
+
+def steps_of(plan: PlanReport) -> tuple[str, ...]:
+    """The steps of a plan; none if it waits, since they only repeat its reason."""
+    return plan.steps if plan.kind == "acting" else ()
+
+
+# -- the verdict ------------------------------------------------------------------
+
+
+def _verdict(status: Status) -> Iterator[Line]:
+    text = with_config(headline(status), status.node.config)
+    yield from section("", [text], _tone(status), indent=0)
+    if status.loop.problem is not None:
+        yield from section("do:", [LOOP_REMEDY], Tone.BAD)
+    elif not status.ready or status.plan.code is not None:
+        yield from _remedy_lines(status)
+    else:
+        yield from section("do:", member_remedies(status.cluster), Tone.CAUTION)
+
+
+def _tone(status: Status) -> Tone:
+    if not status.ready:
+        soon = status.etcd.state in TRANSIENT_STATES and status.loop.problem is None
+        return Tone.CAUTION if soon else Tone.BAD
+    if status.plan.code is not None:
+        return Tone.BAD
+    well = health(status.cluster) == "healthy" and not status.warnings
+    return Tone.GOOD if well else Tone.CAUTION
+
+
+def _remedy_lines(status: Status) -> Iterator[Line]:
+    etcd, plan = status.etcd, status.plan
+    remedy = plan.remedy or etcd.remedy
+    if remedy is not None:
+        yield from section("do:", [with_config(remedy, status.node.config)], Tone.BAD)
+    if etcd.retry_in_seconds is not None:
+        wait = duration_text(etcd.retry_in_seconds)
+        yield from section("then:", [f"e2d tries to start etcd again in {wait}"])
+    elif plan.kind == "halt":
+        yield from section("then:", ["nothing happens until an operator acts"])
+    ends_soon = etcd.state in TRANSIENT_STATES and remedy is None
+    if plan.code is not None and not ends_soon:
+        yield from section("see:", [f"e2d explain {plan.code}"])
+
+
+# -- the sections -----------------------------------------------------------------
+
+
+def _snapshots(status: Status) -> list[str]:
+    snapshots = status.snapshots
+    if snapshots is None:
+        return ["this node takes none: snapshot.file is not set"]
+    newest = snapshots.newest
+    words = "none yet" if status.ready else "age not known on this node"
+    if not status.ready and (age := snapshots.stored_age_seconds) is not None:
+        words = f"the newest change in the store is {duration_text(age)} old"
+    elif newest is not None:
+        words = (
+            f"newest {duration_text(newest.age_seconds)} old, revision"
+            f" {newest.revision}, {format_size(newest.stored_bytes)}"
+        )
+    if snapshots.taking:
+        words += "; this node is taking one now"
+    failing = (
+        ["backups are FAILING: see the warning above"] if snapshots.problem else []
+    )
+    return [
+        *failing,
+        words,
+        *_changes(snapshots.changes),
+        *_drill(snapshots.drill),
+        *_total_loss(snapshots),
+    ]
+
+
+def _total_loss(snapshots: Snapshots) -> Iterator[str]:
+    if phrases := loss_phrases(snapshots):
+        yield "a total loss would cost {}; a restore would take {}".format(*phrases)
+    if snapshots.no_promise:
+        yield snapshots.no_promise
+
+
+def _changes(changes: ChangeLogReport | None) -> list[str]:
+    if changes is None:
+        return []
+    if changes.lag_seconds is None:
+        if not changes.writer:
+            return ["change log: no reachable node is writing it"]
+        return [f"change log: written by {changes.writer}"]
+    if changes.revision is None:
+        return ["change log: waiting for the snapshot store, or for the first snapshot"]
+    lag = duration_text(changes.lag_seconds)
+    return [f"change log: stored up to revision {changes.revision}, {lag} behind"]
+
+
+def _drill(drill: Drill | None) -> list[str]:
+    if drill is None:
+        return []
+    if drill.verified is None:
+        return ["none verified by a drill (a trial restore) yet"]
+    age = duration_text(drill.verified.age_seconds)
+    return [f"{drill.verified.version} verified by a drill (a trial restore) {age} ago"]
+
+
+def _alarms(cluster: Cluster) -> list[str]:
+    names = {each.member_id: each.name for each in cluster.members or ()}
+    return [
+        f"{each.alarm} on {names.get(each.member_id) or each.member_id}"
+        for each in cluster.alarms or ()
+    ]
+
+
+def _stop(status: Status) -> str:
+    if status.safe_to_stop:
+        return "safe to stop this node: the others keep quorum"
+    if status.data == EMPTY_DATA and status.etcd.state in ("absent", "failed"):
+        return "this node has no etcd data, so stopping it does not affect quorum"
+    if status.cluster.alarms:
+        return "not safe to stop this node: etcd raised an alarm"
+    return "not safe to stop this node: there may be no quorum without it"
+
+
+def _certificates(status: Status) -> list[str]:
+    kinds: dict[str, list[str]] = {}
+    for each in status.certificates:
+        kinds.setdefault(format_days_left(each.days_left), []).append(each.kind)
+    return [f"{', '.join(names)}: {left}" for left, names in kinds.items()]
+
+
+def _etcd(etcd: ChildReport) -> list[str]:
+    text = f"{etcd.version or 'version not known yet'}, "
+    text += CHILD_WORDS.get(etcd.state, etcd.state)
+    if etcd.for_seconds is not None:
+        text += f" for {duration_text(etcd.for_seconds)}"
+    if etcd.failures_in_a_row:
+        text += f", failed {format_count(etcd.failures_in_a_row, 'time')} in a row"
+    return [text, f"clients {etcd.client_url}, peers {etcd.peer_url}"]
+
+
+def _loop(status: Status) -> Iterator[str]:
+    plan, loop = status.plan, status.loop
+    if plan.code is None or loop.problem is not None:  # else the headline has it
+        yield plan_text(plan)
+    yield from (f"step: {step}" for step in steps_of(plan))
+    if loop.failures:
+        yield f"{loop.failures} of its {loop.turns} checks failed; see e2d's log"
+    age = loop.last_success_age_seconds
+    if age is not None and age >= STALE_SECONDS:
+        yield f"its last successful check was {duration_text(age)} ago"
+
+
+def _node(status: Status) -> str:
+    node = status.node
+    up = duration_text((status.at - node.started_at).total_seconds())
+    return (
+        f"{node.name or 'not named yet'} in cluster {node.cluster_name},"
+        f" e2d {node.e2d_version}, up {up}"
+    )
+
+
+def _details(status: Status) -> Iterator[str]:
+    node, etcd, member = status.node, status.etcd, status.cluster.member
+    yield f"configuration {node.config}"
+    yield f"control socket {node.socket}"
+    if status.snapshots is not None:
+        yield f"snapshot store {status.snapshots.store}"
+    wait = duration_text(status.plan.look_again_seconds)
+    yield f"e2d has pid {node.pid} and checks again in {wait}"
+    process = "is not running" if etcd.pid is None else f"has pid {etcd.pid}"
+    adopted = ", adopted from an earlier e2d" if etcd.adopted else ""
+    starts = format_count(etcd.starts, "time")
+    yield f"etcd {process}, started {starts} since e2d's start{adopted}"
+    if member is not None:
+        yield f"raft term {member.raft_term}, index {member.raft_index}"

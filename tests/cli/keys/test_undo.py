@@ -1,0 +1,219 @@
+"""The arguments and the output of ``e2d keys history``, ``diff`` and ``restore``."""
+
+import json
+import shlex
+from base64 import b64decode
+from contextlib import redirect_stderr, redirect_stdout
+from functools import partial
+from io import StringIO
+
+from click.testing import CliRunner
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.rows import Selection
+from e2d.cli.keys import undo
+from e2d.cli.keys.commands import keys
+from e2d.cli.keys.undo_output import (
+    RestoreOutput,
+    print_diff,
+    print_diff_as_json,
+    print_history,
+)
+from e2d.undo.history_reading import HistoryReader
+from e2d.undo.past import Past
+from e2d.undo.putting_back import Plan
+from tests.harness.pasting import parameters
+from tests.undo.samples import at, compared, delete, history_of, put
+
+EVERY_BYTE = bytes(range(256))
+KEY, VALUE = b"/a" + EVERY_BYTE, b"secret" + EVERY_BYTE
+PLAIN = r"\A[ -~\n]+\Z"
+
+
+def printed(function, *arguments, **options):
+    """The standard output of a function."""
+    with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()):
+        function(*arguments, **options)
+    return out.getvalue()
+
+
+class UsageTests(SynchronousTestCase):
+    """Wrong usage is refused before anything is read."""
+
+    def refused(self, line, words) -> None:
+        """It exits with 2, and says these words."""
+        done = CliRunner().invoke(keys, [*shlex.split(line), "-c", self.mktemp()])
+        self.assertEqual(done.exit_code, 2, done.output)
+        self.assertIn(words, done.output)
+
+    def test_keys(self) -> None:
+        """All keys are restored only if that is asked for."""
+        self.refused("restore --revision 5 --yes", "either a KEY or --prefix")
+        self.refused("restore '' --revision 5 --yes", "KEY is empty")
+        self.refused("diff a --prefix b --revision 5", "either a KEY or --prefix")
+        self.refused("history", "either a KEY or --prefix")
+        self.refused(r"history 'a\b'", "backslash")
+
+    def test_points(self) -> None:
+        """There is exactly one, and it is in the past."""
+        self.refused("diff a", "give --revision N or --time T")
+        self.refused("diff a --revision 5 --time '1m ago'", "only one of")
+        self.refused("diff a --revision 0", "--revision")
+        self.refused("restore a --time '2999-01-01 10:00' --yes", "future")
+
+    def test_since(self) -> None:
+        """It is a time, or a number that can be a revision."""
+        self.refused("history a --since soon", "--since")
+        self.refused(f"history a --since {'9' * 19}", "--since")
+        self.refused(f"history a --since {'0' * 20}{'9' * 20}", "--since")
+
+    def test_values_of_prefix(self) -> None:
+        """The history has only one value for each revision."""
+        self.refused("history --prefix a --values", "needs a KEY")
+
+    def test_no_terminal(self) -> None:
+        """A restore that cannot ask needs ``--yes``."""
+        self.refused("restore a --revision 5", "--yes")
+
+
+class AdviceTests(SynchronousTestCase):
+    """The commands that are printed."""
+
+    def test_pasted(self) -> None:
+        """They name the same keys, configuration and key files after a shell."""
+        for key in (KEY, b"-a", b"-a b", b"--", b"it's $HOME"):
+            for is_prefix in (False, True):
+                selection = Selection(key, is_prefix)
+                line = undo._command(selection, "my file", (("a key",), True), "diff")
+                given = parameters(line)
+                self.assertEqual(
+                    undo._selection(given["name"], given["prefix"]), selection
+                )
+                self.assertEqual(
+                    (given["path"], given["key"], given["unsigned"]),
+                    ("my file", ("a key",), True),
+                )
+
+
+class HistoryTests(SynchronousTestCase):
+    """`print_history`."""
+
+    def shown(self, history, span=(1, 1), *, since=None, limit=30, as_json=False):
+        """The output."""
+        reader = HistoryReader(
+            history=history, cluster=None, backups=None, wall_clock=0
+        )
+        reader.span = span
+        options = {"since": since, "limit": limit, "as_json": as_json}
+        return printed(print_history, [reader], diff="diff {}".format, **options)
+
+    def test_escaped(self) -> None:
+        """Keys and values have no control characters, and in JSON they are base64."""
+        history = history_of(put(2, KEY, VALUE), values=True)
+        self.assertRegex(self.shown(history), PLAIN)
+        self.assertIn(r"secret\x00\x01", self.shown(history))
+        (change,) = json.loads(self.shown(history, as_json=True))["changes"]
+        self.assertEqual(b64decode(change["first_key"]), KEY)
+        self.assertEqual(b64decode(change["value"]), VALUE)
+
+    def test_no_values(self) -> None:
+        """They are shown only on request."""
+        history = history_of(put(2, KEY, VALUE))
+        self.assertNotIn("secret", self.shown(history))
+        self.assertNotIn("value", self.shown(history, as_json=True))
+
+    def test_largest_delete(self) -> None:
+        """It is shown beyond the limit, with a command for the revision before it."""
+        deletes = (delete(5, b"/a%d" % number) for number in range(10))
+        history = history_of(*deletes, *(put(each, b"/a") for each in range(6, 10)))
+        self.assertRegex(
+            self.shown(history, limit=1),
+            r"\A! revision 5 +deleted 10 keys.*\n  revision 9 .*\n3 earlier.*\n"
+            r".*\n  diff 4\n",
+        )
+
+    def test_since(self) -> None:
+        """A change is left out only if it is known to be older."""
+        history = history_of(*(put(n, b"/a") for n in (2, 3, 4)), marks={2: 0, 3: 20})
+        found = json.loads(self.shown(history, since=at(10), as_json=True))
+        self.assertEqual([each["revision"] for each in found["changes"]], [3, 4])
+
+    def test_missing(self) -> None:
+        """A gap is named, and so is the leap of a restore."""
+        history = history_of()
+        history.cover((5, 10))
+        self.assertRegex(
+            self.shown(history, (1, 10**9 + 10)),
+            "Nothing is known of revisions 2 to 5.\n.*restored between revisions 10 ",
+        )
+
+
+class DiffTests(SynchronousTestCase):
+    """`print_diff` and `print_diff_as_json`."""
+
+    def shown(self, function, *, values):
+        """The output for a key of each kind."""
+        past = {KEY: VALUE, b"changed": b"", b"/.e2d/own": VALUE}
+        comparison = compared(past, {b"changed": VALUE, b"\nadded": VALUE})
+        return printed(function, comparison, Past(5, 1), values=values)
+
+    def test_escaped(self) -> None:
+        """A key or a value is one line without control characters."""
+        text = self.shown(print_diff, values=True)
+        self.assertRegex(text, PLAIN)
+        self.assertEqual(
+            [line.split()[0] for line in text.splitlines()],
+            ["deleted", "was:", "changed", "was:", "now:", "added", "now:", "Keys"],
+        )
+        self.assertIn("1 deleted, 1 changed, 1 added; 1 of e2d's own", text)
+
+    def test_json(self) -> None:
+        """Keys and values are base64."""
+        found = json.loads(self.shown(print_diff_as_json, values=True))
+        deleted, changed, _ = found["keys"]
+        self.assertEqual(
+            (b64decode(deleted["key"]), b64decode(deleted["was"]), deleted["now"]),
+            (KEY, VALUE, None),
+        )
+        self.assertEqual((changed["was"], b64decode(changed["now"])), ("", VALUE))
+        self.assertEqual(set(found["counts"].values()), {1})
+
+    def test_no_values(self) -> None:
+        """They are shown only on request."""
+        self.assertNotIn("secret", self.shown(print_diff, values=False))
+        found = json.loads(self.shown(print_diff_as_json, values=False))
+        self.assertEqual({*found["keys"][1]}, {"change", "key", "lease_gone"})
+
+
+class RestoreTests(SynchronousTestCase):
+    """`RestoreOutput`."""
+
+    def shown(self, *, as_json):
+        """All that a restore prints."""
+        past = {KEY + b"%d" % number: VALUE for number in range(7)}
+        tally, _ = Plan(compared(past, {KEY: VALUE}), overwrite=False).preview()
+        output = RestoreOutput(Past(5, 1), "the diff", as_json=as_json)
+        return (
+            printed(partial(output.preview, existed=True), tally, Selection(KEY, True))
+            + printed(output.begin, 9, "the undo")
+            + printed(output.done, tally)
+        )
+
+    def test_text(self) -> None:
+        """It names some keys and no value, and says that this is no transaction."""
+        text = self.shown(as_json=False)
+        self.assertRegex(text, PLAIN)
+        self.assertNotIn("secret", text)
+        self.assertRegex(
+            text,
+            "(?s)Put back 7 keys.*and 2 more.*Leave 1 key, added.*the diff"
+            ".*not all at once.*the undo.*Done: put back 7 keys",
+        )
+
+    def test_json(self) -> None:
+        """Standard output has only the document."""
+        found = json.loads(self.shown(as_json=True))
+        self.assertEqual((found["revision_before"], found["undo"]), (9, "the undo"))
+        self.assertEqual(found["counts"]["put_back"], 7)
+        self.assertEqual([*map(b64decode, found["keys"]["left_added"])], [KEY])
