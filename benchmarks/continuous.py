@@ -51,7 +51,7 @@ from e2d.cli.terminal import run_with_reactor
 from e2d.interfaces import IDaemonReactor
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.tap.stores import make_store
+from e2d.tap.backups.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 
 PARTS = ("replay", "processor", "peak", "memory", "bytes")

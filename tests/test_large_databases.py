@@ -18,7 +18,7 @@ from e2d.cli.daemon.client import DaemonClient
 from e2d.cli.daemon.following import NoProgress
 from e2d.cli.defrag import _defragment
 from e2d.cli.rolling_restart import restart_all
-from e2d.cluster.drills import drill_view
+from e2d.cluster.backups.drills import drill_view
 from e2d.cluster.recovery.steps import CompareKeys, StartJob
 from e2d.cluster.steps import RemovalReason
 from e2d.convergence.recovery_steps import RecoveryRunner

@@ -8,7 +8,7 @@ of the bucket ``key``, and carries out a scheduled compaction when it starts.
 
 from __future__ import annotations
 
-from e2d.archive.bbolt_writer import BboltWriter
+from e2d.archive.bbolt.writer import BboltWriter
 from e2d.archive.replay import REVISION_KEY
 
 

@@ -26,7 +26,7 @@ from collections.abc import Iterator, Mapping
 
 from attrs import define, field, frozen
 
-from e2d.archive.bbolt_layout import (
+from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
     BRANCH_PAGE,
     BUCKET,

@@ -16,7 +16,7 @@ from operator import itemgetter
 
 from attrs import define, field
 
-from e2d.archive.bbolt_writer import BboltWriter, Row, Tree
+from e2d.archive.bbolt.writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import split_row
 from e2d.archive.segments import Header, Records, Segment, fingerprint

@@ -8,7 +8,7 @@ from itertools import islice
 
 from attrs import frozen
 
-from e2d.archive.bbolt import BboltError, Database
+from e2d.archive.bbolt.reader import BboltError, Database
 from e2d.model.changes import Change
 
 _NUMBERS = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*")

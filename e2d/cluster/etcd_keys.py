@@ -171,7 +171,7 @@ class DrillRecord:
     :param problem: why a drill failed; None once another has passed.
     :param skipped: why the last drill was skipped; None if it was not.
     :param time_percent: how long the last restore that passed took, in percent of
-        `e2d.cluster.change_log.expected_restore_seconds`.
+        `e2d.cluster.backups.change_log.expected_restore_seconds`.
     """
 
     generation: int

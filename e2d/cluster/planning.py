@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from typing import assert_never
 
 from e2d.cluster.announcement import health_conditions
+from e2d.cluster.backups.change_log import backup_conditions
 from e2d.cluster.bootstrap.preconditions import listening_conditions
 from e2d.cluster.bootstrap.proposal import (
     abandon_withdrawn,
     bootstrap,
     bootstrap_conditions,
 )
-from e2d.cluster.change_log import backup_conditions
 from e2d.cluster.conditions import Condition
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.cut_off import cut_off_conditions, explain_cut_off

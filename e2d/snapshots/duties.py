@@ -5,9 +5,13 @@ from __future__ import annotations
 from attrs import define, field
 
 from e2d.archive.names import ClusterFolder
-from e2d.cluster.change_log import log_is_written, should_write_log, snapshot_interval
-from e2d.cluster.drills import DrillView, drill_view
-from e2d.cluster.snapshots import (
+from e2d.cluster.backups.change_log import (
+    log_is_written,
+    should_write_log,
+    snapshot_interval,
+)
+from e2d.cluster.backups.drills import DrillView, drill_view
+from e2d.cluster.backups.snapshots import (
     heartbeat_content,
     may_prune,
     member_instances,
@@ -20,7 +24,7 @@ from e2d.snapshots.cluster_state import folder_of
 
 @define(eq=False)
 class SnapshotDuties:
-    """Applies the rules of `e2d.cluster.snapshots` to the last situation, if any."""
+    """Applies the rules of `e2d.cluster.backups.snapshots` to the last situation, if any."""
 
     _loop: ILoop
     _folder: ClusterFolder | None = field(default=None, init=False)

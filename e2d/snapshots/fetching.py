@@ -12,8 +12,8 @@ from typing import BinaryIO, TypeVar
 
 from attrs import evolve, field, frozen
 
-from e2d.archive.bbolt import BboltError
-from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.change_log import LogObject
 from e2d.archive.database import AuthState

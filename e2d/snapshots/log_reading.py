@@ -12,7 +12,7 @@ from typing import BinaryIO
 
 from attrs import define, field
 
-from e2d.archive.bbolt import BboltError
+from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import check_signature

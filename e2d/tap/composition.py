@@ -40,6 +40,7 @@ from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.support.jobs import JobRunner
 from e2d.support.services import OrderedServices, ResourceService
 from e2d.tap.api import ApiParts, socket_of
+from e2d.tap.backups.restoring import LazyRestorer, make_restorer
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
 from e2d.tap.events import EventParts, event_parts
@@ -47,10 +48,9 @@ from e2d.tap.feature import Feature
 from e2d.tap.loop import loop_parts
 from e2d.tap.maintenance import MaintenanceParts, maintenance_parts
 from e2d.tap.reexec import Reexec
-from e2d.tap.restoring import LazyRestorer, make_restorer
 
 if TYPE_CHECKING:
-    from e2d.tap.backup_parts import BackupParts
+    from e2d.tap.backups.parts import BackupParts
     from e2d.tap.ring import RingParts
     from e2d.tap.rotation import RotationParts
 
@@ -236,7 +236,7 @@ class Composition:
         if self._loaded.configuration.snapshot.file is None:
             return None
         # Imported here: without snapshots there is no need to load the compressors.
-        from e2d.tap.backups import backup_parts
+        from e2d.tap.backups.building import backup_parts
 
         return backup_parts(
             self._reactor, lambda: self._loaded.configuration, client, self._jobs, loop

@@ -24,13 +24,13 @@ from e2d.model.maintenance import DefragMode
 from e2d.status.report import Report
 from e2d.status.space_status import room_warnings, space_report, space_warning
 from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.tap.backups.restoring import make_tools
 from e2d.tap.etcd import EtcdParts, wall_clock
 from e2d.tap.feature import Feature
-from e2d.tap.restoring import make_tools
 from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
-    from e2d.tap.backup_parts import BackupParts
+    from e2d.tap.backups.parts import BackupParts
 
 
 @frozen

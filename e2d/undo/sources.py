@@ -13,7 +13,7 @@ from attrs import define, field, frozen
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.archive.bbolt import BboltError, open_database
+from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
 from e2d.archive.names import ClusterFolder

@@ -10,8 +10,8 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from e2d.archive import bbolt_layout as bbolt
-from e2d.archive.bbolt import open_database
+from e2d.archive.bbolt import layout as bbolt
+from e2d.archive.bbolt.reader import open_database
 from e2d.archive.replay import REVISION_KEY
 from e2d.model.changes import Change
 

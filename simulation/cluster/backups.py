@@ -1,4 +1,4 @@
-"""The real parts that back a simulated daemon up, as in `e2d.tap.backups`."""
+"""The real parts that back a simulated daemon up, as in `e2d.tap.backups.building`."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from zope.interface import implementer
 
-from e2d.archive import bbolt_layout as bbolt
+from e2d.archive.bbolt import layout as bbolt
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import SNAPSHOT_SUFFIX, SnapshotName
 from e2d.interfaces import (

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.database import RevisionFinder
 from e2d.archive.names import ClusterFolder
 from e2d.archive.replay import Replay, _varint
@@ -21,9 +21,9 @@ from e2d.model.changes import Change
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogBroken, LogReader, name_of
 from simulation.snapshot_store import MemorySnapshotStore
+from tests.archive.bbolt.test_page_check import checked
+from tests.archive.bbolt.test_writer import appended, rows_of
 from tests.archive.samples import DATABASE, REVISION
-from tests.archive.test_bbolt_writer import appended, rows_of
-from tests.archive.test_page_check import checked
 from tests.snapshots.changes.logged import result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.bbolt import BboltError
+from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.rows import Selection, split_row
 
 NUMBER = st.integers(0, (1 << 63) - 1)

@@ -4,7 +4,7 @@ import base64
 import contextlib
 from pathlib import Path
 
-from e2d.archive.bbolt import open_database
+from e2d.archive.bbolt.reader import open_database
 from tests.harness.load import GatewayError
 
 

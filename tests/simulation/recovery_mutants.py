@@ -335,7 +335,7 @@ MUTANTS = (
     _mutant(
         "a cluster prunes beside its successor",
         ("not_stopped", 0, "deleted"),
-        _never("cluster.snapshots", "other_generation(situation)"),
+        _never("cluster.backups.snapshots", "other_generation(situation)"),
     ),
     _mutant(
         "the newer cluster ignores the heartbeat of the older",

@@ -10,7 +10,7 @@ from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
 from e2d.status.warnings import WarningCode
-from e2d.tap.backup_parts import BackupParts
+from e2d.tap.backups.parts import BackupParts
 from tests.convergence.one_node import OneNode
 from tests.snapshots.saved import INTERVAL, Saving
 from tests.snapshots.test_pruning import Troubled, objects_of

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from e2d.snapshots.drill.room import free_room
-from tests.archive.test_bbolt_writer import rows_of
+from tests.archive.bbolt.test_writer import rows_of
 from tests.harness.clusters import long
 from tests.harness.disks import small_disk
 from tests.harness.lines import on_newest_line

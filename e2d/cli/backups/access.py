@@ -159,7 +159,7 @@ def with_store(
         )
 
     async def run(reactor: IDaemonReactor) -> _T:
-        from e2d.tap.stores import make_store, store_of_file
+        from e2d.tap.backups.stores import make_store, store_of_file
         from e2d.tap.threads import SnapshotThreads
 
         pool = SnapshotThreads(reactor)

@@ -105,7 +105,7 @@ def save(config: str | None, *, as_json: bool) -> None:
     configuration = configuration_or_packaged(config, needs.SAVE)
 
     async def take(pool: SnapshotThreads, store: ISnapshotStore) -> TakenSnapshot:
-        from e2d.tap.backups import make_taker
+        from e2d.tap.backups.building import make_taker
         from e2d.tap.etcd import make_client
 
         client = make_client(configuration, pool)
@@ -340,7 +340,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     configuration = configuration_for(config, needs.PRUNE)
 
     async def clear(_pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
-        from e2d.tap.backups import make_pruner
+        from e2d.tap.backups.building import make_pruner
 
         catalogue, pruner = await catalogue_in(store), make_pruner(configuration, store)
         forked = await _forked_lineages(store, catalogue)

@@ -13,7 +13,7 @@ from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 
-from e2d.archive.bbolt import BboltError, open_database
+from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import Manifest
@@ -24,8 +24,8 @@ from e2d.interfaces import EtcdError, EtcdUnavailable, StoreError
 from e2d.model import SnapshotSource
 from e2d.snapshots.fetching import Backup, SnapshotFetcher, find_manifest
 from e2d.status.text import format_time
+from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import make_client
-from e2d.tap.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.scratch import UndoError, require_space, scratch_file
 from e2d.undo.sources import look_at_cluster

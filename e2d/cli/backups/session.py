@@ -25,8 +25,8 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
 from e2d.interfaces import EtcdUnavailable
 from e2d.status.text import printable
+from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import peers_of
-from e2d.tap.stores import make_store
 from e2d.tap.threads import SnapshotThreads
 from e2d.undo.comparison import Comparison
 from e2d.undo.past import Comparer, Past

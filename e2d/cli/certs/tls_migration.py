@@ -7,7 +7,7 @@ from attrs import asdict
 
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.terminal import for_same_daemon, print_json
-from e2d.cluster.tls_migration import MemberStage, next_action, stage_of
+from e2d.cluster.trust.tls_migration import MemberStage, next_action, stage_of
 from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
 from e2d.status.json_form import Document

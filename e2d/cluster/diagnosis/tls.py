@@ -8,7 +8,7 @@ that was started with the other scheme cannot be reached, whatever the list says
 Members with TLS ask for a certificate, and those without TLS have neither a certificate
 nor a CA to check one. So the other scheme is not a new address to write to the list:
 that would only hide the fault. With ``certs.migration`` it is one, since members of
-both schemes have certificates then (`e2d.cluster.tls_migration`).
+both schemes have certificates then (`e2d.cluster.trust.tls_migration`).
 """
 
 from __future__ import annotations

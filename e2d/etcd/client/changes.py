@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING
 
 from attrs import define, field
 
-from e2d.archive.bbolt import BboltError
+from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.rows import read_varint
 from e2d.etcd.client.connection import Connection
 from e2d.etcd.client.errors import error_of

@@ -23,7 +23,7 @@ from itertools import islice
 
 from attrs import frozen
 
-from e2d.archive.bbolt import BboltError, Database, open_database
+from e2d.archive.bbolt.reader import BboltError, Database, open_database
 from e2d.archive.rows import compacted_revision
 from e2d.etcd.data.membership import (
     V2Content,

@@ -19,7 +19,7 @@ from itertools import islice
 
 from attrs import frozen
 
-from e2d.archive.bbolt import BboltError
+from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.database import members_in_database, open_unused_database
 from e2d.etcd.data.membership import newest_snapshot_membership
 from e2d.etcd.data.wal import HEAD_BYTES, WalError, WalHead, newest_log_file, read_head

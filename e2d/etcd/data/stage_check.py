@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from e2d.cluster.tls_migration import stage_refusal
+from e2d.cluster.trust.tls_migration import stage_refusal
 from e2d.etcd.data.member_files import read_wal_head
 from e2d.etcd.data.membership import read_membership
 from e2d.etcd.data.wal import WalError

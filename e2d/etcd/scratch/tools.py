@@ -10,8 +10,8 @@ from attrs import define, field
 
 from zope.interface import implementer
 
-from e2d.archive.bbolt import BboltError
-from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.bump import bump_revision
 from e2d.etcd.data.database import (
     DatabaseSummary,

@@ -24,8 +24,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.archive.names import SnapshotName
-from e2d.cluster.change_log import RESTORE_START_SECONDS, expected_restore_seconds
-from e2d.cluster.drills import DrillSchedule, DrillView, drill_warnings
+from e2d.cluster.backups.change_log import (
+    RESTORE_START_SECONDS,
+    expected_restore_seconds,
+)
+from e2d.cluster.backups.drills import DrillSchedule, DrillView, drill_warnings
 from e2d.cluster.etcd_keys import DRILL, DrillRecord, LastSnapshot, encode_drill
 from e2d.cluster.quota import disk_seconds
 from e2d.interfaces import (

@@ -9,7 +9,7 @@ from itertools import islice
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.archive.page_check import PageCheck
+from e2d.archive.bbolt.page_check import PageCheck
 from e2d.support.files import RunInPool
 
 _PAGES_AT_ONCE = 2000

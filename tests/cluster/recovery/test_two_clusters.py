@@ -8,11 +8,11 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.backups.snapshots import may_prune
 from e2d.cluster.codes import Code
 from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import may_prune
 from e2d.model import (
     LogPosition,
     OrderKind,

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from e2d.archive.bbolt_layout import parse_meta
+from e2d.archive.bbolt.layout import parse_meta
 from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine, Etcds

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from attrs import evolve
 
-from e2d.archive.bbolt_layout import parse_meta
+from e2d.archive.bbolt.layout import parse_meta
 from e2d.interfaces import JobFailed
 from e2d.model import GIVEN_FILE, NodeName, RestoredData, RestoreRequest, SnapshotSource
 from e2d.snapshots.restore.work_directory import WorkDirectory
-from e2d.tap.restoring import LazyRestorer
+from e2d.tap.backups.restoring import LazyRestorer
 from tests.harness.clusters import long
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand, newest, on_newest_line

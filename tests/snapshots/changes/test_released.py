@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.archive.database import SnapshotChecksum
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.stores.directory import DirectoryStore
-from tests.archive.test_bbolt_writer import rows_of
+from tests.archive.bbolt.test_writer import rows_of
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import sealing
 from tests.snapshots.saved import at_once

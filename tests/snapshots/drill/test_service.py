@@ -14,7 +14,7 @@ from twisted.logger import LogLevel
 
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.recipients import PublicKey
-from e2d.cluster.drills import DrillSchedule, DrillView
+from e2d.cluster.backups.drills import DrillSchedule, DrillView
 from e2d.cluster.etcd_keys import (
     DRILL,
     LINEAGE,

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cluster.tls_migration`."""
+"""Tests of `e2d.cluster.trust.tls_migration`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.tls_migration import MemberStage, next_action, stage_refusal
+from e2d.cluster.trust.tls_migration import MemberStage, next_action, stage_refusal
 from e2d.model import EtcdMember, EtcdRole, MemberID
 from e2d.model.tls_stage import TLSStage
 from tests.simulation.changed import load_changed
@@ -60,7 +60,7 @@ class RefusalTests(SynchronousTestCase):
 
     def test_mutant(self) -> None:
         """That test notices if a stage may be skipped."""
-        name = "cluster.tls_migration"
+        name = "cluster.trust.tls_migration"
         edit = (name, "wanted) > 1", "wanted) > 2")
         mutant = load_changed("skips a stage", [name], [edit], [name])[name]
         self.assertNotEqual(misjudged(mutant.stage_refusal), [])

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cluster.change_log`, as node 1 sees the cluster."""
+"""Tests of `e2d.cluster.backups.change_log`, as node 1 sees the cluster."""
 
 from datetime import timedelta
 
@@ -6,7 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.change_log import (
+from e2d.cluster.backups.change_log import (
     should_write_log,
     snapshot_interval,
     total_loss,
@@ -26,6 +26,7 @@ from e2d.model import (
     StoreState,
 )
 from e2d.model.peer_state import LossCost
+from tests.cluster.backups.test_snapshots import saved_before, with_stores
 from tests.cluster.builders import (
     HOLDS,
     LINEAGE,
@@ -35,7 +36,6 @@ from tests.cluster.builders import (
     cluster,
     with_gossip_state,
 )
-from tests.cluster.test_snapshots import saved_before, with_stores
 
 WELL = cluster()
 RARE = evolve(THREE, rare_snapshots=True)

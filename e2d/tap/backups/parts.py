@@ -7,15 +7,15 @@ from datetime import datetime
 
 from attrs import asdict, evolve, frozen
 
-from e2d.cluster.change_log import (
+from e2d.cluster.backups.change_log import (
     lasting_doubt,
     other_writers,
     snapshot_interval,
     total_loss,
 )
-from e2d.cluster.drills import drill_warnings
+from e2d.cluster.backups.drills import drill_warnings
+from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState
 from e2d.snapshots.changes.service import ChangeLogService

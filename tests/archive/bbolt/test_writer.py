@@ -1,4 +1,4 @@
-"""Tests of `e2d.archive.bbolt_writer`."""
+"""Tests of `e2d.archive.bbolt.writer`."""
 
 import struct
 from io import BytesIO
@@ -6,12 +6,12 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.bbolt import open_database
-from e2d.archive.bbolt_layout import BRANCH_PAGE, PAGE
-from e2d.archive.bbolt_writer import open_for_writing
+from e2d.archive.bbolt.layout import BRANCH_PAGE, PAGE
+from e2d.archive.bbolt.reader import open_database
+from e2d.archive.bbolt.writer import open_for_writing
+from tests.archive.bbolt.test_page_check import checked
+from tests.archive.bbolt.test_reader import reading
 from tests.archive.samples import DATABASE
-from tests.archive.test_bbolt import reading
-from tests.archive.test_page_check import checked
 
 
 def appended(content, rows):

@@ -47,10 +47,10 @@ from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
-from e2d.tap.backup_parts import BackupParts
-from e2d.tap.drills import drill_directory, drill_schedule, make_drill
+from e2d.tap.backups.drills import drill_directory, drill_schedule, make_drill
+from e2d.tap.backups.parts import BackupParts
+from e2d.tap.backups.stores import load_library, make_store
 from e2d.tap.etcd import wall_clock
-from e2d.tap.stores import load_library, make_store
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
 

@@ -16,7 +16,7 @@ from functools import partial
 
 from attrs import define, frozen
 
-from e2d.archive.bbolt_layout import (
+from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
     BRANCH_PAGE,
     BUCKET,

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from e2d.cluster.drills import DrillSchedule
+from e2d.cluster.backups.drills import DrillSchedule
 from e2d.config.configuration import Configuration
 from e2d.interfaces import ISnapshotStore
 from e2d.snapshots.drill.room import free_room
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.tap.restoring import make_tools
+from e2d.tap.backups.restoring import make_tools
 from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:

@@ -75,7 +75,7 @@ class LazyRestorer:
         from e2d.snapshots.encryption_keys import load_keys
         from e2d.snapshots.restore.restorer import Restorer
         from e2d.support.thread_calls import ThreadCalls
-        from e2d.tap.stores import make_store
+        from e2d.tap.backups.stores import make_store
 
         reactor, configuration = self._reactor, self._configuration
         pool = SnapshotThreads(reactor)

@@ -1,4 +1,4 @@
-"""Tests of `e2d.archive.page_check`."""
+"""Tests of `e2d.archive.bbolt.page_check`."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.bbolt_layout import MAGIC, META, NO_FREELIST, PAGE
+from e2d.archive.bbolt.layout import MAGIC, META, NO_FREELIST, PAGE
+from e2d.archive.bbolt.page_check import PageCheck
 from e2d.archive.errors import ArchiveError
-from e2d.archive.page_check import PageCheck
 from tests.archive.samples import DATABASE
 
 SIZE = 512

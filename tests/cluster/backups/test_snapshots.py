@@ -1,4 +1,4 @@
-"""Tests of `e2d.cluster.snapshots`."""
+"""Tests of `e2d.cluster.backups.snapshots`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,14 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cluster.backups.snapshots import (
+    may_prune,
+    should_take_snapshots,
+    snapshots_are_late,
+)
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import may_prune, should_take_snapshots, snapshots_are_late
 from e2d.model import Absent, DataKind, GossipState, Serving
 from tests.cluster.builders import (
     LINEAGE,

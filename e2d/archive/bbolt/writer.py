@@ -14,8 +14,7 @@ from typing import BinaryIO
 
 from attrs import define, evolve, field
 
-from e2d.archive.bbolt import BboltError, Database, Entry, open_database
-from e2d.archive.bbolt_layout import (
+from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
     BRANCH_PAGE,
     BUCKET,
@@ -26,6 +25,7 @@ from e2d.archive.bbolt_layout import (
     PAGE,
     encode_meta,
 )
+from e2d.archive.bbolt.reader import BboltError, Database, Entry, open_database
 
 Write = Callable[[int, bytes], None]
 """``write(offset, data)`` writes all of the data."""

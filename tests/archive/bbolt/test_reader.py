@@ -1,4 +1,4 @@
-"""Tests of `e2d.archive.bbolt`."""
+"""Tests of `e2d.archive.bbolt.reader`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.archive.bbolt import BboltError, open_database
+from e2d.archive.bbolt.reader import BboltError, open_database
 from tests.etcd import original
 
 DATABASE = original.database()

@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.backup_parts`, with services that only report."""
+"""Tests of `e2d.tap.backups.parts`, with services that only report."""
 
 from datetime import timedelta
 from types import SimpleNamespace
@@ -11,10 +11,10 @@ from e2d.api.metrics import _snapshots
 from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState
 from e2d.status.report import ChangeLogReport, SnapshotReport
-from e2d.tap.backup_parts import BackupParts
+from e2d.tap.backups.parts import BackupParts
+from tests.cluster.backups.test_snapshots import saved_before
 from tests.cluster.builders import lasting
 from tests.cluster.restores import HEALTHY, POLICY, lost, store
-from tests.cluster.test_snapshots import saved_before
 from tests.status.test_document import full_report
 
 

@@ -16,7 +16,7 @@ from itertools import chain, pairwise
 
 from attrs import define, field, frozen
 
-from e2d.archive.bbolt_layout import (
+from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
     BRANCH_PAGE,
     BUCKET,

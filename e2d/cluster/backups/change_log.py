@@ -15,6 +15,11 @@ from datetime import datetime
 
 from attrs import evolve
 
+from e2d.cluster.backups.snapshots import (
+    own_snapshot,
+    should_take_snapshots,
+    unsaved_for,
+)
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.observation import Observation
@@ -23,7 +28,6 @@ from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.restoring import CLAIM_SECONDS
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.situation import Situation
-from e2d.cluster.snapshots import own_snapshot, should_take_snapshots, unsaved_for
 from e2d.model import GossipState, Serving, StoreState
 from e2d.model.peer_state import LossCost
 

@@ -1,4 +1,4 @@
-"""Tests of `e2d.cluster.drills`, and of the record of drills in etcd."""
+"""Tests of `e2d.cluster.backups.drills`, and of the record of drills in etcd."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.drills import drill_view
+from e2d.cluster.backups.drills import drill_view
 from e2d.cluster.etcd_keys import DRILL, encode_drill, read_keys
 from tests.cluster.builders import WELL, cluster
 

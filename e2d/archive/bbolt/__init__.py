@@ -1,0 +1,1 @@
+"""Reads, checks and extends bbolt files, the format of etcd's database."""

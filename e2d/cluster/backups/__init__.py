@@ -1,0 +1,1 @@
+"""Which node takes snapshots, writes the change log and runs drills. Pure."""

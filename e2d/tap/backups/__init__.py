@@ -1,0 +1,1 @@
+"""Makes the parts that take, test and restore backups."""
