@@ -23,7 +23,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.cluster.etcd_keys import LINEAGE, PREFIX, RANGE_END, ClusterKeys, read_keys
-from e2d.cluster.maintenance.history import NOBODY
+from e2d.cluster.maintenance.compaction import NOBODY
 from e2d.interfaces import (
     EtcdDenied,
     EtcdError,

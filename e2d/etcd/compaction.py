@@ -1,4 +1,4 @@
-"""Compacts a part of the history, as `e2d.cluster.maintenance.history` decides."""
+"""Compacts a part of the history, as `e2d.cluster.maintenance.compaction` decides."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.cluster.etcd_keys import PREFIX
-from e2d.cluster.maintenance.defrag import in_use
-from e2d.cluster.maintenance.history import (
+from e2d.cluster.maintenance.compaction import (
     CROWDED,
     EARLY_STEPS,
     Filling,
@@ -20,6 +19,7 @@ from e2d.cluster.maintenance.history import (
     mostly_new_keys,
     smallest_quota,
 )
+from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import mebibytes
 from e2d.etcd.recount import recount

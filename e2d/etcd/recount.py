@@ -19,7 +19,7 @@ from attrs import define
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from e2d.cluster.maintenance.history import NOBODY, wants_recount
+from e2d.cluster.maintenance.compaction import NOBODY, wants_recount
 from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient, ILoop
 from e2d.model import Alarm
 from e2d.support.services import RepeatingService

@@ -19,6 +19,7 @@ from __future__ import annotations
 from attrs import evolve, frozen
 
 from e2d.config.sections.gossip import GossipCompatibility
+from e2d.gossip.codec.arrays import is_packed, read_text, read_url
 from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.codec.metadata import (
     MAX_METADATA_BYTES,
@@ -28,7 +29,6 @@ from e2d.gossip.codec.metadata import (
     encode_inner_meta,
     encode_meta,
 )
-from e2d.gossip.codec.packing import is_packed, read_text, read_url
 from e2d.gossip.codec.reports import decode_report, encode_report
 from e2d.gossip.original.messages import (
     OriginalMember,

@@ -43,8 +43,8 @@ from e2d.snapshots.plugins import has_plugin
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.composition import Composition, CompositionError, DaemonParts
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
-from e2d.tap.log_lines import json_line, line_observer, text_line
-from e2d.tap.memory import share_one_arena
+from e2d.tap.footprint import share_one_arena
+from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.reexec import Reexec, own_program
 
 __all__ = ["Options", "makeService", "run_foreground"]

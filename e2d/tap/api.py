@@ -23,7 +23,7 @@ from e2d.interfaces import (
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.support.services import DelayedStart
 from e2d.tap.feature import Feature
-from e2d.tap.memory import clean_up_after_start
+from e2d.tap.footprint import clean_up_after_start
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService

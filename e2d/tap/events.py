@@ -20,8 +20,8 @@ from e2d.config.sections.hooks import MAX_HOOKS, Hook
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
 from e2d.interfaces import IDaemonReactor, ILoop
+from e2d.status.events.facts import BackupHealth, summarize
 from e2d.status.events.log import EventLog
-from e2d.status.events.summary import BackupHealth, summarize
 from e2d.status.report import PlanReport, Report
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool

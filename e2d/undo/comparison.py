@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from e2d.cluster.etcd_keys import PREFIX, VOLATILE
 from e2d.interfaces import KeyValue
-from e2d.undo.scratch import require_space, scratch_database
+from e2d.undo.temporary_files import require_space, scratch_database
 
 _SCHEMA = """
 CREATE TABLE past (key BLOB PRIMARY KEY, lease INT, written INT, value BLOB);

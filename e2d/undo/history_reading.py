@@ -26,9 +26,9 @@ from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.snapshots.changes.recording import MAX_BACKLOG
 from e2d.snapshots.log_reading import LogReader, list_log
-from e2d.undo.history import History, Span
-from e2d.undo.scratch import UndoError
+from e2d.undo.key_history import History, Span
 from e2d.undo.sources import Backups, ServingCluster
+from e2d.undo.temporary_files import UndoError
 
 CLUSTER, LOG, SNAPSHOTS = "cluster", "change log", "snapshots"
 

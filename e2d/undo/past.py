@@ -17,8 +17,8 @@ from e2d.rpc.errors import is_compacted
 from e2d.snapshots.fetching import Backup
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, PastRow
-from e2d.undo.scratch import UndoError
 from e2d.undo.sources import Backups, ServingCluster
+from e2d.undo.temporary_files import UndoError
 
 _LEASES_AT_ONCE = 16
 

@@ -47,7 +47,7 @@ from e2d.interfaces import (
 from e2d.model import LeaseID
 from e2d.support.services import for_each
 from e2d.undo.comparison import Comparison, Difference, Kind
-from e2d.undo.scratch import UndoError
+from e2d.undo.temporary_files import UndoError
 
 MAX_OPERATIONS = 128
 MAX_BYTES = 1024 * 1024

@@ -29,7 +29,7 @@ from e2d.snapshots.cluster_state import folder_of
 from e2d.snapshots.contents import answer
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.stores.listing import catalogue_in
-from e2d.undo.scratch import UndoError, require_space, scratch_file
+from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
 _T = TypeVar("_T")
 

@@ -25,7 +25,7 @@ from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.stores.listing import all_catalogues
 from e2d.snapshots.stores.objects import revision_of
 from e2d.undo.comparison import PastRow
-from e2d.undo.scratch import UndoError
+from e2d.undo.temporary_files import UndoError
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import Disk, Parts
 from simulation.backups.states import State, state_in

@@ -21,7 +21,7 @@ _COPIED = (
     _HISTORIES,
     _RETENTION,
     *modules_in("snapshots", "encryption_keys", "changes.spool"),
-    *modules_in("undo", "scratch"),
+    *modules_in("undo", "temporary_files"),
 )
 
 

@@ -17,8 +17,8 @@ from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import NodeSummary
 from e2d.status.events import Event, event_document
+from e2d.status.events.facts import BackupHealth, summarize
 from e2d.status.events.log import EventLog
-from e2d.status.events.summary import BackupHealth, summarize
 from e2d.status.report import PlanReport
 from tests.cluster.builders import (
     NOON,

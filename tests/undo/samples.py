@@ -9,7 +9,7 @@ from e2d.archive.segments import Mark
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.comparison import Comparison
-from e2d.undo.history import History
+from e2d.undo.key_history import History
 
 NOON = datetime(2026, 3, 3, 12, tzinfo=UTC)
 REVISION = 7

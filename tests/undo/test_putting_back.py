@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
 from e2d.undo.putting_back import NAMED, RETRIES, Fate, Plan, Quota, Writer
-from e2d.undo.scratch import UndoError
+from e2d.undo.temporary_files import UndoError
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
 from tests.undo.simulated import Story, now, one_etcd

@@ -27,8 +27,8 @@ from e2d.status.text import format_time
 from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import make_client
 from e2d.tap.threads import SnapshotThreads
-from e2d.undo.scratch import UndoError, require_space, scratch_file
 from e2d.undo.sources import look_at_cluster
+from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
 _STORE_SECONDS = 5.0
 """A file is restored without the store, which may be what is broken."""

@@ -31,8 +31,8 @@ from e2d.tap.threads import SnapshotThreads
 from e2d.undo.comparison import Comparison
 from e2d.undo.past import Comparer, Past
 from e2d.undo.putting_back import Quota
-from e2d.undo.scratch import UndoError, scratch_directory
 from e2d.undo.sources import Backups, ServingCluster, look_at_cluster
+from e2d.undo.temporary_files import UndoError, scratch_directory
 
 
 def progress(

@@ -126,8 +126,8 @@ def history(
     """
     from e2d.cli.backups.session import with_session
     from e2d.cli.keys.undo_output import print_history
-    from e2d.undo.history import History
     from e2d.undo.history_reading import HistoryReader
+    from e2d.undo.key_history import History
 
     selection, given = _selection(name, prefix), _since(since or DEFAULT_SINCE)
     if values and selection.is_prefix:

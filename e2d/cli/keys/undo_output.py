@@ -22,8 +22,8 @@ from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
 from e2d.undo.comparison import Comparison, Difference, Kind
-from e2d.undo.history import Entry, Span
 from e2d.undo.history_reading import HistoryReader
+from e2d.undo.key_history import Entry, Span
 from e2d.undo.past import Past
 from e2d.undo.putting_back import MAX_OPERATIONS, Fate, Tally
 

@@ -24,6 +24,7 @@ from math import inf
 from attrs import evolve, frozen
 
 from e2d.cluster.guards import paused_anywhere, two_clusters
+from e2d.cluster.maintenance.compaction import CROWDED, REPAIR_STEPS, smallest_quota
 from e2d.cluster.maintenance.defrag import (
     FULL,
     NEARLY_FULL,
@@ -33,7 +34,6 @@ from e2d.cluster.maintenance.defrag import (
     local_obstacle,
     report_of,
 )
-from e2d.cluster.maintenance.history import CROWDED, REPAIR_STEPS, smallest_quota
 from e2d.cluster.membership.members import MemberView, title
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.restarts.rules import restart_under_way
@@ -281,7 +281,7 @@ def _own_turn(
 
 
 def _compaction(membership: Membership, progress: Progress) -> RepairStep | None:
-    """See Note [As little as helps] in `e2d.cluster.maintenance.history`."""
+    """See Note [As little as helps] in `e2d.cluster.maintenance.compaction`."""
     status, observation = membership.status, membership.observation
     keep = REPAIR_STEPS[progress.partial]
     # The last of the history goes only if a defragmentation would gain next to nothing.

@@ -2,7 +2,7 @@
 Direct messages: what one node of e2d sends to one other by a stream.
 
 Note [Kinds of direct messages]
-    All are arrays in the format of `e2d.gossip.codec.packing`. The value after the
+    All are arrays in the format of `e2d.gossip.codec.arrays`. The value after the
     number of the format distinguishes them. It is 1 for a report, and 2 for the query
     whether a message was sent. Other messages have the sender's name there, which is
     text.
@@ -17,8 +17,7 @@ from hashlib import sha256
 
 from attrs import frozen
 
-from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.codec.packing import (
+from e2d.gossip.codec.arrays import (
     is_of_kind,
     is_packed,
     pack,
@@ -27,6 +26,7 @@ from e2d.gossip.codec.packing import (
     read_text,
     unpack,
 )
+from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.codec.reports import MAX_REPORT_BYTES, decode_report, encode_report
 from e2d.model import NodeName, PeerReport
 

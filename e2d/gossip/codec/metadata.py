@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d.gossip.codec.errors import MetadataTooLong, PayloadError
-from e2d.gossip.codec.packing import (
+from e2d.gossip.codec.arrays import (
     pack,
     read_bytes,
     read_number,
@@ -13,6 +12,7 @@ from e2d.gossip.codec.packing import (
     read_url,
     unpack,
 )
+from e2d.gossip.codec.errors import MetadataTooLong, PayloadError
 from e2d.model import (
     ClusterID,
     ClusterMark,

@@ -18,8 +18,7 @@ from typing import TypeVar
 from attrs import evolve
 
 from e2d.cluster.recovery.documents import state_from_json, state_to_json
-from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.codec.packing import (
+from e2d.gossip.codec.arrays import (
     read_bytes,
     read_list,
     read_number,
@@ -27,6 +26,7 @@ from e2d.gossip.codec.packing import (
     read_text,
     read_url,
 )
+from e2d.gossip.codec.errors import PayloadError
 from e2d.model import (
     MAX_INITIAL_MEMBERS,
     MAX_WITHDRAWN,

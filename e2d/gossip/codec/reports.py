@@ -13,7 +13,7 @@ from typing import Any
 
 from attrs import define, evolve, field
 
-from e2d.gossip.codec.packing import pack, read_bytes, read_number, read_text, unpack
+from e2d.gossip.codec.arrays import pack, read_bytes, read_number, read_text, unpack
 from e2d.gossip.codec.peer_state import peer_state_values, read_peer_state
 from e2d.model import NodeID, NodeName, PeerReport
 

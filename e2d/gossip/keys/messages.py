@@ -7,8 +7,8 @@ from enum import IntEnum
 
 from attrs import frozen
 
+from e2d.gossip.codec.arrays import pack, read_bytes, read_text, unpack
 from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.codec.packing import pack, read_bytes, read_text, unpack
 from e2d.model import KeyChange, KeyName, NodeKeys
 from e2d.swim.encryption import KEY_BYTES
 

@@ -10,9 +10,9 @@ from attrs import define, evolve, field
 
 from e2d.model import MemberID
 from e2d.status.events import MAX_EVENTS, Event
-from e2d.status.events.changes import TOPICS, Change, Sender, Topic
+from e2d.status.events.facts import Summary
 from e2d.status.events.senders import Standby
-from e2d.status.events.summary import Summary
+from e2d.status.events.topics import TOPICS, Change, Sender, Topic
 
 DOWN_SECONDS = 15.0
 """Of silence. A restart or a defragmentation of a member usually takes less."""

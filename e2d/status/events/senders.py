@@ -19,7 +19,7 @@ from attrs import define, field, frozen
 
 from e2d.model import ClusterID, MemberID
 from e2d.status.events import MAX_EVENTS, Event
-from e2d.status.events.summary import Summary
+from e2d.status.events.facts import Summary
 
 STANDBY_SECONDS = 45.0
 """For the ring to learn that a node has died."""

@@ -26,7 +26,7 @@ from e2d.snapshots.heartbeats import HeartbeatService
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.timeline import TimelineReader
-from e2d.status.events.summary import BackupHealth
+from e2d.status.events.facts import BackupHealth
 from e2d.status.report import ChangeLogReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.feature import Feature

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.gossip.codec.arrays import pack
 from e2d.gossip.codec.direct_messages import (
     MAX_MESSAGE_BYTES,
     is_direct_message,
@@ -18,7 +19,6 @@ from e2d.gossip.codec.direct_messages import (
     unpack_sent_query,
 )
 from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.codec.packing import pack
 from e2d.gossip.original.messages import OriginalStatus, StatusMessage, encode_status
 from e2d.model import NodeName
 from tests.gossip.samples import texts

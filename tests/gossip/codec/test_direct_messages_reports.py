@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.gossip.codec.arrays import pack
 from e2d.gossip.codec.direct_messages import (
     ReportMessage,
     is_report_message,
@@ -16,7 +17,6 @@ from e2d.gossip.codec.direct_messages import (
     unpack_report_message,
 )
 from e2d.gossip.codec.errors import PayloadError, UnknownPayloadVersion
-from e2d.gossip.codec.packing import pack
 from e2d.gossip.codec.reports import encode_report
 from e2d.gossip.original.messages import OriginalStatus, StatusMessage, encode_status
 from e2d.model import NodeName

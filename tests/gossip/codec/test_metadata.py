@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.gossip.codec.arrays import pack
 from e2d.gossip.codec.errors import MetadataTooLong, PayloadError, UnknownPayloadVersion
 from e2d.gossip.codec.metadata import (
     MAX_METADATA_BYTES,
@@ -17,7 +18,6 @@ from e2d.gossip.codec.metadata import (
     encode_inner_meta,
     encode_meta,
 )
-from e2d.gossip.codec.packing import pack
 from e2d.model import NodeMeta, NodeStatus
 from tests.gossip.samples import META, NEWBORN, metas
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.gossip.codec.arrays import pack
 from e2d.gossip.codec.errors import PayloadError, UnknownPayloadVersion
-from e2d.gossip.codec.packing import pack
 from e2d.gossip.codec.reports import (
     MAX_REPORT_BYTES,
     LatestReports,

@@ -19,7 +19,7 @@ from twisted.logger import Logger
 
 from e2d.config.sections.gossip import GossipCompatibility
 from e2d.gossip.addresses import peer_address
-from e2d.gossip.codec.packing import is_packed
+from e2d.gossip.codec.arrays import is_packed
 from e2d.gossip.codec.reports import decode_report
 from e2d.gossip.local_node import RingSettings
 from e2d.gossip.original.messages import (

@@ -8,7 +8,7 @@ from attrs import frozen
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.memory import clean_up_after_start
+from e2d.tap.footprint import clean_up_after_start
 
 
 class CleanUpTests(SynchronousTestCase):

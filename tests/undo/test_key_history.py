@@ -1,4 +1,4 @@
-"""Tests of `e2d.undo.history`."""
+"""Tests of `e2d.undo.key_history`."""
 
 from hypothesis import given
 from hypothesis import strategies as st

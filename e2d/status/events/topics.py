@@ -20,7 +20,7 @@ from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
 from e2d.model.events import EventKind
 from e2d.status.events import Event
-from e2d.status.events.summary import ClusterSummary, Summary
+from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
 from e2d.status.text import format_count
 from e2d.status.warnings import WarningCode

@@ -1,4 +1,4 @@
-"""Tests of `e2d.gossip.codec.packing`."""
+"""Tests of `e2d.gossip.codec.arrays`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.gossip.codec.errors import PayloadError, UnknownPayloadVersion
-from e2d.gossip.codec.packing import (
+from e2d.gossip.codec.arrays import (
     pack,
     read_bytes,
     read_list,
@@ -18,6 +17,7 @@ from e2d.gossip.codec.packing import (
     read_url,
     unpack,
 )
+from e2d.gossip.codec.errors import PayloadError, UnknownPayloadVersion
 
 
 class UnpackTests(SynchronousTestCase):

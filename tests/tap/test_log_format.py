@@ -1,4 +1,4 @@
-"""Tests of `e2d.tap.log_lines`."""
+"""Tests of `e2d.tap.log_format`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.logger import LogEvent, Logger, LogLevel, formatEvent
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.tap.log_lines import json_line, text_line
+from e2d.tap.log_format import json_line, text_line
 
 EVENT: LogEvent = {
     "log_time": 1767268800.25,

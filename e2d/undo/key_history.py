@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from e2d.archive.rows import Selection, split_row
 from e2d.archive.segments import EXACT, Mark
 from e2d.model.changes import Change
-from e2d.undo.scratch import require_space, scratch_database
+from e2d.undo.temporary_files import require_space, scratch_database
 
 _RUN_REVISIONS = 100
 """Deletes belong together if they are so near, and `EXACT` near in time."""
