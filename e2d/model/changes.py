@@ -7,6 +7,10 @@ from typing import NamedTuple
 
 from attrs import frozen
 
+MAX_BACKLOG = 100_000
+"""How many revisions a watch may be behind. For each 10,000, etcd reads all that are
+left, under a lock that writes need. So the cost grows with their square."""
+
 
 class Change(NamedTuple):
     """

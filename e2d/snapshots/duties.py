@@ -24,7 +24,7 @@ from e2d.snapshots.cluster_state import folder_of
 
 @define(eq=False)
 class SnapshotDuties:
-    """Applies the rules of `e2d.cluster.backups.snapshots` to the last situation, if any."""
+    """Applies `e2d.cluster.backups.snapshots` to the last situation, if any."""
 
     _loop: ILoop
     _folder: ClusterFolder | None = field(default=None, init=False)

@@ -44,8 +44,7 @@ from e2d.interfaces import (
     Put,
     StoreError,
 )
-from e2d.model.changes import Change
-from e2d.snapshots.changes.recording import MAX_BACKLOG
+from e2d.model.changes import MAX_BACKLOG, Change
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log

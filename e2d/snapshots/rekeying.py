@@ -27,13 +27,12 @@ from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Segment
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
-from e2d.snapshots.changes.uploading import upload_pieces
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import STALL_SECONDS, heartbeat_interval
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import all_catalogues, outline_of
-from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.objects import read_document, upload_pieces
 from e2d.support.files import NoRoom, require_room_beside
 
 _PIECE_BYTES = 1024 * 1024

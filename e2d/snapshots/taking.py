@@ -481,7 +481,7 @@ class SnapshotTaker:
         keys: SnapshotKeys,
         progress: Callable[[int], None],
     ) -> tuple[SnapshotPacker, tuple[WrappedKey, ...]]:
-        """See Note [Streams and a store that hangs] in `e2d.snapshots.stores.stalls`."""
+        """See Note [Streams and a store that hangs] in ``stores/stalls.py``."""
         while True:
             data_key = self._nonce(KEY_BYTES)  # never the same for two streams
             wrapped = tuple(each.wrap(data_key) for each in keys.recipients)

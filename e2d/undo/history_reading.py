@@ -24,7 +24,7 @@ from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
-from e2d.snapshots.changes.recording import MAX_BACKLOG
+from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.undo.key_history import History, Span
 from e2d.undo.sources import Backups, ServingCluster

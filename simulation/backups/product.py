@@ -50,7 +50,7 @@ LOGGED_INTERVAL_SECONDS = 3600.0
 KEEP_SECONDS = 3600.0
 SURVEY_SECONDS = 30.0
 RETENTION = RetentionPolicy(last=2, hourly=0, daily=3, weekly=0)
-"""The days are those that `e2d.tap.backups.building.make_pruner` adds for the change log."""
+"""The days are those that the daemon's ``make_pruner`` adds for the change log."""
 
 
 @frozen(kw_only=True)

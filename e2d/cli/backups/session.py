@@ -1,4 +1,4 @@
-"""Connects the commands of `e2d.cli.keys.undo` to this node's etcd, and to the store."""
+"""Connects a command to this node's etcd, and to the store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the commands of `e2d.cli.keys.undo` print. Keys and values are escaped, or base64."""
+"""What `e2d.cli.keys.undo` prints. Keys and values are escaped, or base64."""
 
 from __future__ import annotations
 

@@ -38,15 +38,11 @@ from e2d.archive.segments import (
 )
 from e2d.interfaces import EtcdRefused, IChangeSource
 from e2d.model import LeaseID
-from e2d.model.changes import Change, Changes, has_hole
+from e2d.model.changes import MAX_BACKLOG, Change, Changes, has_hole
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.support.files import RunInPool
 from e2d.support.services import for_each
-
-MAX_BACKLOG = 100_000
-"""Revisions. For each 10,000, etcd reads all that are left, under a lock that writes
-need. So to catch up costs it their square."""
 
 SEGMENT_BYTES = 4 * 1024 * 1024
 """A segment ends with the revision that makes it larger than this."""

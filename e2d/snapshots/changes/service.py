@@ -44,8 +44,8 @@ from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
+from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.changes.recording import (
-    MAX_BACKLOG,
     SEGMENT_BYTES,
     Diverged,
     Gap,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from attrs import define, field
@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.log_reading import name_of
+from e2d.snapshots.stores.objects import upload_pieces
 from e2d.support.files import RunInPool
 
 UPLOAD_BYTES = 8 * 1024 * 1024
@@ -73,17 +74,3 @@ class Uploader:
         else:
             read = partial(self._run_in_pool, lambda: next(pieces, b""))
             await upload_pieces(self._store, name, size, read)
-
-
-async def upload_pieces(
-    store: ISnapshotStore, name: str, size: int, read: Callable[[], Awaitable[bytes]]
-) -> None:
-    """Store an object that is read until a piece is empty; or nothing, on an error."""
-    upload = await store.upload(name, size)
-    try:
-        while piece := await read():
-            await upload.write(piece)
-        await upload.complete()
-    except BaseException:
-        await upload.abort()
-        raise

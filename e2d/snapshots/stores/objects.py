@@ -1,6 +1,8 @@
-"""Reads the small objects of a store."""
+"""Reads the small objects of a store, and writes large ones in pieces."""
 
 from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
@@ -40,3 +42,17 @@ def _read_up_to(reader: BlockingReader, limit: int) -> bytes:
     while len(content) < limit and (piece := reader.read(limit - len(content))):
         content += piece
     return content
+
+
+async def upload_pieces(
+    store: ISnapshotStore, name: str, size: int, read: Callable[[], Awaitable[bytes]]
+) -> None:
+    """Store an object that is read until a piece is empty; or nothing, on an error."""
+    upload = await store.upload(name, size)
+    try:
+        while piece := await read():
+            await upload.write(piece)
+        await upload.complete()
+    except BaseException:
+        await upload.abort()
+        raise

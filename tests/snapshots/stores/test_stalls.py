@@ -1,4 +1,4 @@
-"""Tests of `e2d.snapshots.stores.stalls`, through the services that wait for a store."""
+"""Tests of `e2d.snapshots.stores.stalls`, through services that wait for a store."""
 
 from __future__ import annotations
 
