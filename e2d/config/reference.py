@@ -13,6 +13,7 @@ from e2d.config.configuration import KEYS, SECTIONS
 from e2d.config.etcd_flags import OWNED_FLAGS
 from e2d.config.keys import ALPHA, BETA, KIND, Key
 from e2d.config.kinds import Written
+from e2d.config.quantities import Duration
 from e2d.config.secret import Secret
 from e2d.config.settings import ALIASES
 
@@ -22,20 +23,16 @@ Configuration
 
 .. This file is generated: ``python -m e2d.config.reference > docs/configuration.rst``
 
-e2d reads one YAML file: ``-c FILE``, or ``-c -`` for standard input. Without ``-c`` it
-is ``config.yaml`` in the working directory if there is one; without any file a single
-node runs on loopback only. ``e2d config check`` names every error of a file at once,
-each with its line and column; ``e2d config show`` prints the effective values in the
-newest form, secrets as ``***``; ``e2d config schema`` prints a JSON Schema for editors.
-With ``--json``, an unset ``snapshot.interval`` is shown as its shortest value, ``1m``.
+e2d reads one YAML file: ``-c FILE``, ``-c -`` for standard input, or else
+``config.yaml`` in the working directory. Without a file, it runs a single node on
+loopback. ``e2d config check`` lists all errors, and ``e2d config schema`` prints a JSON
+Schema. ``e2d config show`` prints the effective values without secrets; its ``--json``
+shows an unset ``snapshot.interval`` as ``1m``.
 
-Without ``-c`` and ``config.yaml``, commands read the packaged service's file,
-``/etc/e2d/e2d.yaml``. But ``e2d run``, ``certs init`` and ``generate``, and
-``snapshot restore``, ``prune`` and ``rekey`` must be given it.
-
-Other commands need only the keys that they use, and warn of errors in the rest. An
-unknown key still stops a command that writes certificates or changes the store.
-``e2d run`` and ``e2d snapshot restore`` need the whole file.
+Commands fall back to ``/etc/e2d/e2d.yaml``, except for ``e2d run``, ``certs init`` and
+``generate``, and ``snapshot restore``, ``prune`` and ``rekey``. Most only warn of
+errors in keys that they do not use. An unknown key stops those that write certificates
+or change the store.
 
 .. code-block:: yaml
 
@@ -49,19 +46,17 @@ Versions
 --------
 
 ``apiVersion`` is ``e2d.crit.sh/v1beta1``, or ``e2d.crit.sh/v1alpha1`` for files of
-Go e2d; without it, a file is v1alpha1. Every key may be used in both. A v1alpha1
-file keeps its meaning: where a new default would change what is stored, deleted, or
-which members exist, its default is the old one, and ``e2d config show`` spells it out.
-
-The page :doc:`from-the-original` lists the differences from Go e2d.
+:doc:`Go e2d <from-the-original>`; without it, a file is v1alpha1. Every key may be used
+in both, and is new in v1beta1 unless noted. A v1alpha1 file keeps the old default where
+the new one would change data or membership.
 
 Values
 ------
 
-*Durations* are written as in Go, and with days: ``1h30m``, ``1.5s``, ``7d``. *Sizes*
-are bytes, or have a unit: ``1.5GiB``, ``2G``. An *endpoint* is ``host:port`` or a
-mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that others
-connect to; an IPv6 address in ``host:port`` needs brackets. For ``0.0.0.0`` or ``::``
+*Durations*, such as ``1h30m`` or ``1.5s``, have the units ns, us, ms, s, m, h and d.
+*Sizes* are bytes, or have a unit: ``1.5GiB``, ``2G``. An *endpoint* is ``host:port`` or
+a mapping of ``host``, ``port`` and ``advertise``, the host (or ``host:port``) that
+others connect to; an IPv6 address needs brackets. For ``0.0.0.0`` or ``::``
 without ``advertise``, e2d listens on this host's first address beyond loopback, IPv4
 before IPv6, and advertises it. Numbers and booleans may be quoted. A
 value of ``null`` counts as not given; so do ``0`` and an empty text for the keys that
@@ -75,8 +70,7 @@ _FLAGS = """\
 Flags of etcd that are refused
 ------------------------------
 
-``etcd.extraArgs`` takes any other flag of etcd. ``etcd.env`` refuses every variable
-that starts with ``ETCD_``, because it would set a flag.
+``etcd.extraArgs`` takes any other flag of etcd.
 
 .. list-table::
    :header-rows: 1
@@ -95,19 +89,23 @@ def reference() -> str:
         keys = [key for key in KEYS.values() if key.parent == path]
         if keys:
             parts.append(_section(path, about, keys))
-    rows = [
-        f"   * - ``--{flag}``\n     - {_rst(reason)}\n"
-        for flag, reason in OWNED_FLAGS.items()
-    ]
-    parts.append(_FLAGS + "".join(rows))
+    parts.append(_FLAGS + "".join(_flag_rows()))
     return "\n".join(parts)
+
+
+def _flag_rows() -> Iterator[str]:
+    flags_by_reason: dict[str, list[str]] = {}
+    for flag, reason in OWNED_FLAGS.items():
+        flags_by_reason.setdefault(reason, []).append(f"``--{flag}``")
+    for reason, flags in flags_by_reason.items():
+        yield f"   * - {', '.join(flags)}\n     - {_rst(reason)}\n"
 
 
 def _section(path: str, about: str, keys: list[Key[object]]) -> str:
     title = f"``{path}``" if path else "The node"
     lines = [title, "-" * len(title), ""]
     if path:
-        lines += [about, ""]
+        lines += [_rst(about), ""]
     for key in keys:
         lines += [*_entry(key), ""]
     return "\n".join(lines)
@@ -117,18 +115,20 @@ def _entry(key: Key[object]) -> Iterator[str]:
     yield f"``{key.path}``"
     yield f"   {_rst(key.about)}"
     yield ""
-    yield f"   :value: {_rst(key.kind.words)}"
+    is_duration = isinstance(key.kind, Duration)  # the introduction explains these
+    yield f"   :value: {'a duration' if is_duration else _rst(key.kind.words)}"
     yield f"   :default: {_rst(_default_text(key, BETA))}"
     old = _default_text(key, ALPHA)
     if old != _default_text(key, BETA):
         yield f"   :default in v1alpha1: {_rst(old)}"
-    if key.kind.unit:
+    if key.kind.unit and not is_duration:
         yield f"   :unit: {key.kind.unit}"
     if key.none_word:
         yield f"   :not given: ``{key.none_word}``"
     if key.alias:
         yield f"   :also: ``{key.parent}.{key.alias}``".replace("``.", "``")
-    yield f"   :since: {key.since.rpartition('/')[2]}"
+    if key.since != BETA:
+        yield f"   :since: {key.since.rpartition('/')[2]}"
 
 
 def _rst(text: str) -> str:
