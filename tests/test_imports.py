@@ -1,6 +1,7 @@
-"""The modules of e2d do not import each other in a circle."""
+"""The modules of e2d and of its simulation: no circles, and no crowded folders."""
 
 import ast
+from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import e2d
 
 ROOT = Path(e2d.__file__).parents[1]
+SOURCES = [*ROOT.glob("e2d/**/*.py"), *ROOT.glob("simulation/**/*.py")]
 
 
 def imported(path: Path) -> set[str]:
@@ -29,9 +31,14 @@ class ImportTests(SynchronousTestCase):
         """The modules can be sorted. If not, the error names a circle."""
         paths = {
             ".".join(path.relative_to(ROOT).with_suffix("").parts): path
-            for path in (ROOT / "e2d").rglob("*.py")
+            for path in SOURCES
         }
         modules = {name.removesuffix(".__init__"): path for name, path in paths.items()}
         graph = {name: imported(path) & set(modules) for name, path in modules.items()}
         self.assertIn("e2d.cluster.situation", graph["e2d.cluster.planning"])
         self.assertEqual(set(TopologicalSorter(graph).static_order()), set(modules))
+
+    def test_no_crowded_folder(self) -> None:
+        """A folder has about twenty modules at most."""
+        counts = Counter(path.parent for path in SOURCES if path.stem[:2] != "__")
+        self.assertEqual({path for path in counts if counts[path] > 22}, set())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TypeVar, cast
 
 from attrs import frozen
 
@@ -13,8 +13,10 @@ from twisted.logger import Logger
 
 from e2d.archive.retention import RetentionPolicy
 from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.policy import Policy
 from e2d.config.quantities import DAY
 from e2d.config.sections.snapshot import Compression
+from e2d.convergence.loop_state import LoopState
 from e2d.interfaces import IChangeSource, ISnapshotStore
 from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
@@ -30,14 +32,14 @@ from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
+from simulation.cluster.calls import Caller
+from simulation.cluster.parts import DaemonParts
 from simulation.cluster.stores import SimulatedStore, StoreAccess
 from simulation.etcd.changes import FakeChangeSource
+from simulation.etcd.process import Machine
 from simulation.etcd.restorer import SnapshottingClient
 
-if TYPE_CHECKING:
-    from simulation.cluster.daemon import SimulatedDaemon
-
-__all__ = ["TICK_SECONDS", "Backups", "make_backups"]
+__all__ = ["TICK_SECONDS", "BackupContext", "Backups", "make_backups"]
 
 _T = TypeVar("_T")
 
@@ -45,6 +47,22 @@ TICK_SECONDS = 1.0
 """Between two segments of the change log."""
 
 _RETENTION = RetentionPolicy(last=3, hourly=0, daily=0, weekly=0)
+
+
+@frozen(kw_only=True)
+class BackupContext:
+    """
+    What a daemon's backups are made from.
+
+    :param spools: a directory for the segments that wait; None: no change log is kept.
+    """
+
+    daemon: Caller
+    parts: DaemonParts
+    policy: Policy
+    machine: Machine
+    loop: LoopState
+    spools: str | None
 
 
 @frozen(kw_only=True)
@@ -69,15 +87,16 @@ async def _no_keys() -> SnapshotKeys:
 
 
 def make_backups(
-    daemon: SimulatedDaemon, simulated: SimulatedStore, log: Logger
+    context: BackupContext, simulated: SimulatedStore, log: Logger
 ) -> Backups:
     """Make them for a daemon, whose loop need not exist yet."""
-    clock, policy, machine = daemon.clock, daemon.policy, daemon.host.machine
+    daemon = context.daemon
+    clock, policy, machine = daemon.clock, context.policy, context.machine
     world, nonce = daemon.simulation.world, daemon.simulation.random.randbytes
-    logs = daemon.simulation.spools is not None
+    logs = context.spools is not None
     store = StoreAccess(clock, simulated, machine.name, slow_removals=logs)
     client = SnapshottingClient(world=world, origin=machine, url=machine.client_url)
-    duties = daemon.parts.duties(daemon.loop)
+    duties = context.parts.duties(context.loop)
     taker = SnapshotTaker(
         clock=clock,
         client=daemon.client(client),
@@ -132,13 +151,13 @@ def make_backups(
         logged_interval=logged_interval,
         log=log,
     )
-    changes = _change_log(daemon, store, taker, snapshots, log) if logs else None
+    changes = _change_log(context, store, taker, snapshots, log) if logs else None
     return Backups(
         store=store,
-        check=daemon.parts.store_check(
-            clock=clock, store=store, on_change=daemon.wake, log=log
+        check=context.parts.store_check(
+            clock=clock, store=store, on_change=context.loop.wake, log=log
         ),
-        claims=daemon.parts.claims(store, _no_keys),
+        claims=context.parts.claims(store, _no_keys),
         snapshots=snapshots,
         changes=changes,
         store_fails=lambda: heartbeats.problem is not None,
@@ -147,18 +166,19 @@ def make_backups(
 
 
 def _change_log(
-    daemon: SimulatedDaemon,
+    context: BackupContext,
     store: ISnapshotStore,
     taker: SnapshotTaker,
     snapshots: SnapshotService,
     log: Logger,
 ) -> ChangeLogService:
-    simulation, parts, machine = daemon.simulation, daemon.parts, daemon.host.machine
-    duties = parts.duties(daemon.loop)
+    daemon = context.daemon
+    simulation, parts, machine = daemon.simulation, context.parts, context.machine
+    duties = parts.duties(context.loop)
     source = FakeChangeSource(
         world=simulation.world, origin=machine, url=machine.client_url
     )
-    spool = Spool(f"{simulation.spools}/{machine.mount.disk.node_id}")
+    spool = Spool(f"{context.spools}/{machine.mount.disk.node_id}")
     return parts.change_log(
         clock=daemon.clock,
         wall_clock=daemon.wall_clock,

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from datetime import datetime
+from random import Random
+from typing import Any, NoReturn, Protocol, TypeVar
 
 from attrs import define, field
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import deferLater
+from twisted.internet.task import Clock, deferLater
 
 from e2d.interfaces import (
     EtcdError,
@@ -22,11 +24,10 @@ from e2d.interfaces import (
 )
 from e2d.model import MemberID
 from simulation.etcd.peers import WorldPeers
-
-if TYPE_CHECKING:
-    from simulation.cluster.daemon import SimulatedDaemon
+from simulation.etcd.world import EtcdWorld
 
 _T = TypeVar("_T")
+_Daemon_contra = TypeVar("_Daemon_contra", contravariant=True)
 
 DEADLINE_SECONDS = 2.0
 LATEST_SECONDS = 5.0
@@ -52,10 +53,50 @@ _MAY_BE_LATE = frozenset(
 """All calls that change something."""
 
 
+class Network(Protocol[_Daemon_contra]):
+    """Delays the calls of daemons, and shows them to the invariants."""
+
+    world: EtcdWorld
+    random: Random
+    latency: float
+
+    def is_late(self) -> bool:
+        """Draw whether a request takes effect late."""
+
+    def sends(
+        self, daemon: _Daemon_contra, call: str, arguments: Sequence[object]
+    ) -> None:
+        """Note that a daemon sends a request to etcd."""
+
+    def sent(self, daemon: _Daemon_contra, call: str) -> None:
+        """Note that a request has ended, whether its answer arrives or not."""
+
+
+class Caller(Protocol):
+    """The process of a daemon, as its own parts see it."""
+
+    clock: Clock
+    dead: bool
+    paused_at: float | None
+
+    @property
+    def simulation(self) -> Network[Any]:
+        """Where it runs."""
+
+    def wall_clock(self) -> datetime:
+        """Its time of day."""
+
+    def client(self, client: IEtcdClient) -> IEtcdClient:
+        """A client that works only while this daemon runs."""
+
+    async def running(self) -> None:
+        """Return when this daemon runs: never, if it is dead."""
+
+
 class DaemonClient:
     """A client whose calls pass through `_through`."""
 
-    def __init__(self, daemon: SimulatedDaemon, client: IEtcdClient) -> None:
+    def __init__(self, daemon: Caller, client: IEtcdClient) -> None:
         self._daemon = daemon
         self._client = client
 
@@ -76,7 +117,7 @@ class DaemonClient:
 class DaemonPeers:
     """The other members, whose clients pass through `_through` too."""
 
-    _daemon: SimulatedDaemon
+    _daemon: Caller
     _peers: WorldPeers
     _clients: dict[IEtcdClient, IEtcdClient] = field(factory=dict, init=False)
 
@@ -99,7 +140,7 @@ class DaemonPeers:
 
 
 async def _through(
-    daemon: SimulatedDaemon,
+    daemon: Caller,
     name: str,
     call: Callable[[], Awaitable[_T]],
     *arguments: object,
@@ -135,9 +176,7 @@ async def _through(
     return answer
 
 
-async def _land_late(
-    daemon: SimulatedDaemon, call: Callable[[], Awaitable[object]]
-) -> NoReturn:
+async def _land_late(daemon: Caller, call: Callable[[], Awaitable[object]]) -> NoReturn:
     """The caller times out, and the request takes effect afterwards."""
     clock = daemon.simulation.world.clock
     late = daemon.simulation.random.uniform(0.0, LATEST_SECONDS)
@@ -152,7 +191,7 @@ async def _land_late(
     raise EtcdUnavailable("etcd", "deadline exceeded")
 
 
-async def _travel(daemon: SimulatedDaemon) -> None:
+async def _travel(daemon: Caller) -> None:
     simulation = daemon.simulation
     seconds = simulation.random.uniform(0.0, simulation.latency)
     await deferLater(simulation.world.clock, seconds)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from random import Random
+from typing import Protocol, TypeVar
 
 from attrs import define, evolve, field, frozen
 
+from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -15,13 +17,13 @@ from e2d.discovery.service import DiscoveryService
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance, InstanceState
 
-if TYPE_CHECKING:
-    from simulation.cluster.daemon import SimulatedDaemon
-    from simulation.cluster.simulation import Host
-
 __all__ = ["Cloud"]
 
 _T = TypeVar("_T")
+
+
+class _Host(Protocol):
+    address: int
 
 
 @define(eq=False)
@@ -35,33 +37,40 @@ class Cloud:
     """
 
     instances: dict[str, Instance] = field(factory=dict)
-    ids: dict[Host, str] = field(factory=dict)
-    cut_off: set[Host] = field(factory=set)
+    ids: dict[_Host, str] = field(factory=dict)
+    cut_off: set[_Host] = field(factory=set)
     _launched: int = 0
 
-    def launch(self, host: Host) -> None:
+    def launch(self, host: _Host) -> None:
         """Make a host a new instance, with the disk and address that it has."""
         self._launched += 1
         name = self.ids[host] = f"i-{self._launched}"
         self.instances[name] = Instance(Address(f"10.0.0.{host.address}", 7980), name)
 
-    def say(self, host: Host, state: InstanceState) -> None:
+    def say(self, host: _Host, state: InstanceState) -> None:
         """Give the instance of a host a state, true or not."""
         name = self.ids[host]
         self.instances[name] = evolve(self.instances[name], state=state)
 
-    def discovery(self, daemon: SimulatedDaemon, log: Logger) -> DiscoveryService:
+    def discovery(
+        self,
+        host: _Host,
+        clock: IReactorTime,
+        random: Random,
+        on_change: Callable[[], None],
+        log: Logger,
+    ) -> DiscoveryService:
         """The real service, for a daemon."""
-        if daemon.host not in self.ids:
-            self.launch(daemon.host)
+        if host not in self.ids:
+            self.launch(host)
         return DiscoveryService(
-            clock=daemon.clock,
+            clock=clock,
             run_in_pool=_at_once,
-            make_source=lambda: _Provider(self, daemon.host),
+            make_source=lambda: _Provider(self, host),
             last_answer=_NoFile(""),
             interval=30.0,
-            random=daemon.simulation.random,
-            on_change=daemon.wake,
+            random=random,
+            on_change=on_change,
             log=log,
         )
 
@@ -70,7 +79,7 @@ class Cloud:
 @frozen
 class _Provider:
     _cloud: Cloud
-    _host: Host
+    _host: _Host
     label: str = "the cloud"
 
     async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:

@@ -15,9 +15,9 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
-from attrs import define, evolve, field, frozen
+from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -26,20 +26,15 @@ from twisted.logger import ILogObserver, LogEvent, Logger, LogLevel, formatEvent
 from e2d.cluster.policy import Policy
 from e2d.cluster.restarts.record import Task
 from e2d.convergence.act import StepRunner
-from e2d.convergence.defrag_job import DefragJob
-from e2d.convergence.etcd_queries import EtcdQueries
-from e2d.convergence.handover import Handover
 from e2d.convergence.loop_state import LoopState
-from e2d.convergence.membership_changes import MembershipChanger
 from e2d.convergence.node_control import NodeControl
 from e2d.convergence.observe import Observer
 from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.reporter import Reporter
-from e2d.convergence.restarts import RestartOrders, RestartRunner
+from e2d.convergence.restarts import RestartOrders
 from e2d.convergence.service import ConvergenceService
 from e2d.discovery.service import DiscoveryService
-from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import (
     IEtcdClient,
     IEtcdDataDirectory,
@@ -47,59 +42,22 @@ from e2d.interfaces import (
     IGossipRing,
 )
 from e2d.model import ChildFailed, ChildState, NodeName, Serving, Starting
-from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
-from e2d.snapshots.changes.upkeep import LogUpkeep
-from e2d.snapshots.claims import StoreClaims
-from e2d.snapshots.duties import SnapshotDuties
-from e2d.snapshots.log_reading import LogReader
-from e2d.snapshots.store_check import StoreCheck
 from e2d.support.jobs import JobRunner
-from simulation.cluster.backups import Backups, make_backups
-from simulation.cluster.calls import DaemonClient, DaemonPeers
+from simulation.cluster.backups import BackupContext, Backups, make_backups
+from simulation.cluster.calls import DaemonClient, DaemonPeers, Network
+from simulation.cluster.cloud import Cloud
 from simulation.cluster.defragmenter import FakeDefragmenter
-from simulation.cluster.ring import NodeContext
-from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
+from simulation.cluster.parts import DaemonParts
+from simulation.cluster.ring import NodeContext, SimulatedRing
+from simulation.cluster.stores import SimulatedStore
+from simulation.etcd.process import Machine
 from simulation.etcd.restorer import FakeRestorer, SyncingDirectory
 from simulation.etcd.server import WorldServer
+from simulation.etcd.world import EtcdWorld
 from simulation.fake_daemon import unnamed_node
 
-if TYPE_CHECKING:
-    from simulation.cluster.simulation import ClusterSimulation, Host
-
-__all__ = ["REAL_PARTS", "DaemonParts", "SimulatedDaemon"]
-
-
-@frozen(kw_only=True)
-class DaemonParts:
-    """
-    The classes that decide and act in a daemon. A mutant replaces some of them.
-
-    :param directory: makes the data directory of a mount.
-    """
-
-    observer: type[Observer] = Observer
-    queries: type[EtcdQueries] = EtcdQueries
-    step_runner: type[StepRunner] = StepRunner
-    changer: type[MembershipChanger] = MembershipChanger
-    handover: type[Handover] = Handover
-    service: type[ConvergenceService] = ConvergenceService
-    recovery: type[RecoveryRunner] = RecoveryRunner
-    orders: type[RecoveryOrders] = RecoveryOrders
-    restarts: type[RestartRunner] = RestartRunner
-    defrag: type[DefragJob] = DefragJob
-    repair: type[SpaceRepair] = SpaceRepair
-    duties: type[SnapshotDuties] = SnapshotDuties
-    store_check: type[StoreCheck] = StoreCheck
-    claims: type[StoreClaims] = StoreClaims
-    change_log: type[ChangeLogService] = ChangeLogService
-    recorder: type[Recorder] = Recorder
-    upkeep: type[LogUpkeep] = LogUpkeep
-    log_reader: type[LogReader] = LogReader
-    directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
-
-
-REAL_PARTS = DaemonParts()
+__all__ = ["Host", "SimulatedDaemon"]
 
 
 _NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -107,6 +65,64 @@ _NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
 BEAT_SECONDS = 1.0
 LATE_SECONDS = 2.0
 """As in `e2d.tap.clock`: the clock leaves out pauses longer than both together."""
+
+
+@define(eq=False)
+class Host:
+    """
+    A machine and the e2d on it.
+
+    :param number: counts from 1.
+    :param size: ``requiredClusterSize`` in its configuration.
+    :param named: whether ``overrideName`` is set.
+    :param address: the number in the addresses that it advertises: another host's if
+        two are configured alike.
+    :param machine: where its etcd runs.
+    :ivar place: the number in the addresses that it has.
+    :ivar daemon: the e2d that runs; None: none does.
+    :ivar gone: whether it was switched off for good.
+    :ivar wall: by how many seconds its wall clock was set wrong.
+    :ivar store: where its backups go; None: no store answers.
+    """
+
+    number: int
+    size: int
+    named: bool
+    world: EtcdWorld
+    address: int
+    machine: Machine
+    place: int = field(init=False)
+    daemon: SimulatedDaemon | None = field(default=None, init=False)
+    gone: bool = field(default=False, init=False)
+    wall: float = field(default=0.0, init=False)
+    store: SimulatedStore | None = field(default=None, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.place = self.number
+
+    @property
+    def name(self) -> str:
+        """The name of the machine."""
+        return self.machine.name
+
+
+class _Simulation(Network["SimulatedDaemon"], Protocol):
+    """What a daemon needs of `simulation.cluster.simulation.ClusterSimulation`."""
+
+    ring: SimulatedRing
+    cloud: Cloud | None
+    hosts: list[Host]
+    killed: list[SimulatedDaemon]
+    walls: float
+    maintained: bool
+    spools: str | None
+
+    @property
+    def now(self) -> float:
+        """Seconds on the clock of the simulation."""
+
+    def told(self, host: Host, line: str) -> None:
+        """Keep a line that a daemon logged."""
 
 
 @define(eq=False)
@@ -143,7 +159,7 @@ class SimulatedDaemon:
     :ivar defects: errors of its own that it logged.
     """
 
-    simulation: ClusterSimulation
+    simulation: _Simulation
     host: Host
     parts: DaemonParts
     policy: Policy
@@ -182,9 +198,25 @@ class SimulatedDaemon:
         self._jobs = JobRunner(self.clock, self._logger)
         self._jobs.subscribe(self.wake)
         if self.host.store is not None:
-            self._backups = make_backups(self, self.host.store, self._side_log("store"))
+            context = BackupContext(
+                daemon=self,
+                parts=self.parts,
+                policy=self.policy,
+                machine=self.host.machine,
+                loop=self.loop,
+                spools=simulation.spools,
+            )
+            self._backups = make_backups(
+                context, self.host.store, self._side_log("store")
+            )
         if simulation.cloud is not None:
-            self._discovery = simulation.cloud.discovery(self, self._side_log("cloud"))
+            self._discovery = simulation.cloud.discovery(
+                self.host,
+                self.clock,
+                simulation.random,
+                self.wake,
+                self._side_log("cloud"),
+            )
         self.service = self._compose()
 
     def start(self) -> None:
@@ -295,7 +327,7 @@ class SimulatedDaemon:
         client = self.client(world.client(name))
         peers = cast("IEtcdPeers", DaemonPeers(self, world.peers(name)))
         backups, changes = self._backups, self.change_log
-        self.defragmenter = FakeDefragmenter(self, client)
+        self.defragmenter = FakeDefragmenter(self, self.host.machine, client)
         observer = parts.observer(
             clock=self.clock,
             wall_clock=self.wall_clock,

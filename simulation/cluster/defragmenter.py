@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from attrs import define, field
 
 from twisted.internet.task import deferLater
@@ -11,9 +9,8 @@ from zope.interface import implementer
 
 from e2d.interfaces import EtcdRefused, IDefragmenter, IEtcdClient, JobFailed
 from e2d.model.maintenance import Space
-
-if TYPE_CHECKING:
-    from simulation.cluster.daemon import SimulatedDaemon
+from simulation.cluster.calls import Caller
+from simulation.etcd.process import Machine
 
 __all__ = ["FakeDefragmenter"]
 
@@ -28,14 +25,15 @@ class FakeDefragmenter:
     :ivar busy: whether a call of `online` or `offline` is under way.
     """
 
-    _daemon: SimulatedDaemon
+    _daemon: Caller
+    _machine: Machine
     _client: IEtcdClient
     tool_runs: bool = field(default=False, init=False)
     busy: bool = field(default=False, init=False)
 
     async def space(self) -> Space:
         """See `IDefragmenter.space`."""
-        machine = self._daemon.host.machine
+        machine = self._machine
         process = machine.process
         return Space(
             quota_bytes=(process or machine).quota_bytes,
@@ -63,7 +61,7 @@ class FakeDefragmenter:
     async def offline(self) -> None:
         """See `IDefragmenter.offline`."""
         daemon = self._daemon
-        world, machine = daemon.simulation.world, daemon.host.machine
+        world, machine = daemon.simulation.world, self._machine
         data = machine.mount.disk.etcd
         assert data is not None
         self.busy = self.tool_runs = True

@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from attrs import define, field
 
 from e2d.model import MemberID
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.daemon import Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.data_directory import DiskCopy
 from simulation.etcd.member import FakeEtcd
 from simulation.etcd.raft import FakeConsensus
@@ -133,7 +134,7 @@ def _is_settled(host: Host) -> bool:
         return True
     if process is None or not process.serving:
         return False
-    return host.simulation.now - process.since > SETTLED
+    return host.world.clock.seconds() - process.since > SETTLED
 
 
 def _newest(held: Mapping[MemberID, tuple[Host, FakeEtcd]]) -> FakeEtcd:

@@ -11,10 +11,11 @@ from attrs import define
 from e2d.cluster.etcd_keys import SIZE, SizeInForce, encode_size
 from e2d.interfaces import Put
 from e2d.model import Pause
+from simulation.cluster.daemon import Host
 from simulation.cluster.expendable_disks import ExpendableDisks, newest_voters
 from simulation.cluster.faults import LONGEST_CUT, FounderFaults
 from simulation.cluster.invariants import ClusterInvariants
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.data_directory import DiskCopy
 
 __all__ = ["DATAGRAM_FAULTS", "FAULTS", "FaultInjector"]

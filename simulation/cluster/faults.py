@@ -8,9 +8,9 @@ from functools import partial
 from attrs import define, field
 
 from e2d.model import BootstrapPhase, BootstrapRecord, NodeID
-from simulation.cluster.daemon import SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.expendable_disks import ExpendableDisks
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.swim.network import CALM, Quality
 
 __all__ = ["LONGEST_CUT", "Faults", "FounderFaults"]

@@ -14,13 +14,14 @@ from twisted.internet.defer import Deferred
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.interfaces import ClusterChangeRefused, Delete, Put
 from e2d.model.maintenance import DefragMode
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FaultInjector
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.maintenance import MaintenanceInvariants, node_of
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.scenario import unconverged
-from simulation.cluster.simulation import PATIENCE, ClusterSimulation, Host, keys_of
+from simulation.cluster.simulation import PATIENCE, ClusterSimulation, keys_of
 from simulation.etcd.member import FakeEtcd
 from simulation.etcd.store import Store, value_of_size
 from simulation.etcd.streams import FakeByteSource

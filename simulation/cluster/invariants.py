@@ -6,9 +6,9 @@ from attrs import define, field, frozen
 
 from e2d.cluster.etcd_keys import CHANGE
 from e2d.model import ClusterID, MemberID
-from simulation.cluster.daemon import SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.removals import RemovalChecks
-from simulation.cluster.simulation import ClusterSimulation, Host, size_of
+from simulation.cluster.simulation import ClusterSimulation, size_of
 from simulation.etcd.data_directory import EtcdData
 from simulation.etcd.member import MembershipChange
 from simulation.etcd.raft import FakeConsensus

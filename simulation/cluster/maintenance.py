@@ -8,7 +8,8 @@ from attrs import define, field
 
 from e2d.convergence.membership_changes import MAX_DECISION_AGE
 from e2d.model import Stopping
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.daemon import Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.member import FakeEtcd
 from simulation.swim.simulation import PropertyViolated
 
@@ -144,7 +145,7 @@ def _votes(host: Host) -> bool:
     data = host.machine.mount.disk.etcd
     if data is None:
         return False
-    leaders = host.simulation.world.clusters[data.cluster_id].leaders()
+    leaders = host.world.clusters[data.cluster_id].leaders()
     voters = (leaders[-1] if leaders else data.node).replica.member_list.voters()
     return any(each.member_id == data.node.member_id for each in voters)
 

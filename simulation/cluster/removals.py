@@ -33,7 +33,8 @@ from attrs import define, field, frozen
 
 from e2d.cluster.policy import Policy
 from e2d.model import EtcdMember, EtcdRole, MemberID, Missing
-from simulation.cluster.simulation import ClusterSimulation, Host, keys_of, size_of
+from simulation.cluster.daemon import Host
+from simulation.cluster.simulation import ClusterSimulation, keys_of, size_of
 from simulation.etcd.member import FakeEtcd, MembershipChange
 from simulation.etcd.raft import FakeConsensus
 from simulation.swim.simulation import PropertyViolated

@@ -9,17 +9,12 @@ from attrs import evolve, frozen
 from e2d.cluster.codes import Code
 from e2d.cluster.policy import Policy
 from e2d.model import EtcdMember, EtcdRole
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts
+from simulation.cluster.daemon import Host
 from simulation.cluster.fault_injector import FAULTS, FaultInjector
 from simulation.cluster.invariants import ClusterInvariants, DataInvariants
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import MakeRing, instant_ring
-from simulation.cluster.simulation import (
-    LINE,
-    PATIENCE,
-    ClusterSimulation,
-    Host,
-    keys_of,
-)
+from simulation.cluster.simulation import LINE, PATIENCE, ClusterSimulation, keys_of
 from simulation.etcd.raft import FakeConsensus
 from simulation.swim.simulation import PropertyViolated
 

@@ -23,13 +23,13 @@ from e2d.cluster.etcd_keys import PREFIX, RANGE_END, SIZE, ClusterKeys, read_key
 from e2d.cluster.policy import Policy
 from e2d.model import MemberID, NodeName, Revision
 from simulation.cluster.cloud import Cloud
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import MakeRing, SimulatedRing, instant_ring
-from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.member import RULES, Rules
 from simulation.etcd.raft import FakeConsensus
 from simulation.etcd.store import Store
-from simulation.etcd.world import EtcdWorld, Machine
+from simulation.etcd.world import EtcdWorld
 from simulation.swim.network import CALM, Quality
 from simulation.swim.simulation import PropertyViolated
 
@@ -38,7 +38,6 @@ __all__ = [
     "PATIENCE",
     "WALL_ERROR",
     "ClusterSimulation",
-    "Host",
     "keys_of",
     "size_of",
 ]
@@ -78,45 +77,6 @@ LINES = 400
 
 MOST_MOMENTS = 1500
 """Events per second; some dozens are usual."""
-
-
-@define(eq=False)
-class Host:
-    """
-    A machine and the e2d on it.
-
-    :param number: counts from 1.
-    :param size: ``requiredClusterSize`` in its configuration.
-    :param named: whether ``overrideName`` is set.
-    :param address: the number in the addresses that it advertises: another host's if
-        two are configured alike.
-    :param machine: where its etcd runs.
-    :ivar place: the number in the addresses that it has.
-    :ivar daemon: the e2d that runs; None: none does.
-    :ivar gone: whether it was switched off for good.
-    :ivar wall: by how many seconds its wall clock was set wrong.
-    :ivar store: where its backups go; None: no store answers.
-    """
-
-    number: int
-    size: int
-    named: bool
-    simulation: ClusterSimulation
-    address: int
-    machine: Machine
-    place: int = field(init=False)
-    daemon: SimulatedDaemon | None = field(default=None, init=False)
-    gone: bool = field(default=False, init=False)
-    wall: float = field(default=0.0, init=False)
-    store: SimulatedStore | None = field(default=None, init=False)
-
-    def __attrs_post_init__(self) -> None:
-        self.place = self.number
-
-    @property
-    def name(self) -> str:
-        """The name of the machine."""
-        return self.machine.name
 
 
 @define(eq=False)
@@ -204,7 +164,7 @@ class ClusterSimulation:
         size = self.hosts[-1].size if self.hosts else self.size
         number = len(self.hosts) + 1
         machine = self.world.add(f"10.0.0.{number}")
-        host = Host(number, size, named, self, address or number, machine)
+        host = Host(number, size, named, self.world, address or number, machine)
         self.hosts.append(host)
         return host
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from attrs import define, field
@@ -26,15 +26,11 @@ from e2d.interfaces import (
     TxnResult,
 )
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, LeaseID, MemberID, Revision
-from simulation.etcd.member import member_id_of
+from simulation.etcd.member import FakeEtcd, Replica, member_id_of
+from simulation.etcd.process import FakeProcess, Machine, World
+from simulation.etcd.raft import FakeConsensus
 from simulation.etcd.store import Store, check_size, check_transaction
 from simulation.etcd.streams import FakeByteSource, FakeWatch
-
-if TYPE_CHECKING:
-    from simulation.etcd.member import FakeEtcd, Replica
-    from simulation.etcd.process import FakeProcess
-    from simulation.etcd.raft import FakeConsensus
-    from simulation.etcd.world import EtcdWorld, Machine
 
 __all__ = ["FakeEtcdClient"]
 
@@ -57,7 +53,7 @@ class FakeEtcdClient:
     :param denial: what every call that needs quorum ends with, if it is not None.
     """
 
-    _world: EtcdWorld = field(kw_only=True)
+    _world: World = field(kw_only=True)
     _origin: Machine | None = field(kw_only=True)
     _url: str = field(kw_only=True)
     _cluster: FakeConsensus = field(init=False)

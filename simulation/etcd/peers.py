@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from attrs import define, field
 
@@ -16,9 +15,7 @@ from e2d.etcd.client.peers import usable_address
 from e2d.interfaces import EtcdUnavailable, IEtcdClient, IEtcdPeers
 from e2d.model import Address, MemberID
 from simulation.etcd.client import FakeEtcdClient
-
-if TYPE_CHECKING:
-    from simulation.etcd.world import EtcdWorld, Machine
+from simulation.etcd.process import Machine, World
 
 __all__ = ["WorldPeers"]
 
@@ -28,7 +25,7 @@ __all__ = ["WorldPeers"]
 class WorldPeers:
     """`IEtcdPeers` for the node on one machine."""
 
-    _world: EtcdWorld
+    _world: World
     _origin: Machine
     _clients: dict[str, FakeEtcdClient] = field(factory=dict, init=False)
     _addresses: dict[tuple[str, ...], Address | None] = field(factory=dict, init=False)

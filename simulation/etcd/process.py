@@ -1,5 +1,5 @@
 """
-One run of etcd on a machine of `simulation.etcd.world`, from exec to exit.
+A machine, and one run of etcd on it, from exec to exit.
 
 Note [How etcd starts]
 ----------------------
@@ -15,12 +15,14 @@ etcd 3.4.23, 3.5.16 and 3.6.14.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from random import Random
+from typing import Protocol
 
 from attrs import define, field
 
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
+from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.model import (
@@ -32,19 +34,93 @@ from e2d.model import (
     MemberID,
     format_id,
 )
-from simulation.etcd.data_directory import EtcdData, FakeDisk
-from simulation.etcd.member import FakeEtcd, member_id_of
+from simulation.etcd.data_directory import EtcdData, FakeDisk, FakeMount
+from simulation.etcd.member import FakeEtcd, Rules, member_id_of
 from simulation.etcd.raft import FakeConsensus
 
-if TYPE_CHECKING:
-    from simulation.etcd.member import FakeEtcd
-    from simulation.etcd.raft import FakeConsensus
-    from simulation.etcd.world import EtcdWorld, Machine
-
-__all__ = ["BOOT_SECONDS", "BootstrapFailed", "FakeProcess", "bootstrap"]
+__all__ = [
+    "BOOT_SECONDS",
+    "BootstrapFailed",
+    "FakeProcess",
+    "Machine",
+    "World",
+    "bootstrap",
+]
 
 ENTRIES_PER_SECOND = 10_000
 """How fast a new member receives the log."""
+
+
+@define(eq=False)
+class Machine:
+    """
+    The machine of one node.
+
+    :param peer_url: where its etcd serves peers.
+    :param client_url: where it serves clients.
+    :ivar underneath: the disk below the mount point, visible while no other is mounted.
+    :ivar unmounted: the disk that should be mounted and is not.
+    :ivar quota_bytes: for the next start of etcd.
+    :ivar free_bytes: on its disk, as far as a defragmentation is concerned.
+    """
+
+    name: str
+    peer_url: str
+    client_url: str
+    mount: FakeMount
+    underneath: FakeDisk
+    unmounted: FakeDisk | None = field(default=None, init=False)
+    process: FakeProcess | None = field(default=None, init=False)
+    quota_bytes: int = field(default=DEFAULT_QUOTA_BYTES, init=False)
+    free_bytes: int = field(default=1 << 40, init=False)
+
+    @property
+    def disks(self) -> Sequence[FakeDisk]:
+        """All disks of the machine, mounted or not."""
+        known = (self.mount.disk, self.underneath, self.unmounted)
+        return [disk for disk in known if disk is not None]
+
+    def is_known_to(self, one: FakeEtcd, other: FakeEtcd) -> bool:
+        """Whether a member expects another one at this machine's address."""
+        entry = one.replica.member_list.find(other.member_id)
+        return entry is not None and self.peer_url in entry.peer_urls
+
+
+class World(Protocol):
+    """What processes and clients need of `simulation.etcd.world.EtcdWorld`."""
+
+    clock: IReactorTime
+    random: Random
+    rules: Rules
+    catch_up_seconds: float
+    clusters: dict[ClusterID, FakeConsensus]
+    closed: set[str]
+
+    def linked(self, one: Machine, other: Machine) -> bool:
+        """Whether two machines can connect."""
+
+    def at_peer_url(self, url: str) -> Machine | None:
+        """The machine with a peer URL."""
+
+    def at_client_url(self, url: str) -> Machine | None:
+        """The machine with a client URL."""
+
+    def execute(self, machine: Machine, start: EtcdStart) -> FakeProcess:
+        """Start an etcd process on a machine."""
+
+    def place(self, node: FakeEtcd, machine: Machine) -> None:
+        """Note that a member runs on a machine."""
+
+    def add_cluster(
+        self, cluster_id: ClusterID, token: str, founders: Sequence[EtcdMember]
+    ) -> None:
+        """Add a cluster, when the first of its initial members starts."""
+
+    def loses_an_answer(self) -> bool:
+        """Draw whether the answer to a change is lost."""
+
+    def defrag_seconds(self, node: FakeEtcd) -> int:
+        """How long a member's defragmentation takes: no time, if it is small."""
 
 
 class BootstrapFailed(Exception):
@@ -60,7 +136,7 @@ class BootstrapFailed(Exception):
 
 
 def bootstrap(
-    world: EtcdWorld, machine: Machine, disk: FakeDisk, start: EtcdStart
+    world: World, machine: Machine, disk: FakeDisk, start: EtcdStart
 ) -> EtcdData:
     """
     Find or make the data that etcd runs on, as etcd does when it starts.
@@ -92,7 +168,7 @@ def _checked(machine: Machine, start: EtcdStart) -> Mapping[str, str]:
 
 
 def _begin(
-    world: EtcdWorld, machine: Machine, start: EtcdStart, urls: Mapping[str, str]
+    world: World, machine: Machine, start: EtcdStart, urls: Mapping[str, str]
 ) -> EtcdData:
     member_id = member_id_of([machine.peer_url], start.token, None)
     for known in _lists(world, machine, urls):
@@ -121,7 +197,7 @@ def _founders(start: EtcdStart) -> Sequence[EtcdMember]:
 
 
 def _join(
-    world: EtcdWorld, machine: Machine, start: EtcdStart, urls: Mapping[str, str]
+    world: World, machine: Machine, start: EtcdStart, urls: Mapping[str, str]
 ) -> EtcdData:
     for consensus, known in _clusters(world, machine, urls):
         member_id = _matched(machine, urls, known)
@@ -134,7 +210,7 @@ def _join(
     )
 
 
-def _catch_up(world: EtcdWorld, consensus: FakeConsensus, node: FakeEtcd) -> None:
+def _catch_up(world: World, consensus: FakeConsensus, node: FakeEtcd) -> None:
     """Set how long the new member takes to receive the log."""
     logs = (len(other.log) for other in consensus.nodes.values())
     entries = max(logs) * consensus.rules.entries_each
@@ -158,13 +234,13 @@ def _matched(
 
 
 def _lists(
-    world: EtcdWorld, machine: Machine, urls: Mapping[str, str]
+    world: World, machine: Machine, urls: Mapping[str, str]
 ) -> list[Sequence[EtcdMember]]:
     return [known for _, known in _clusters(world, machine, urls)]
 
 
 def _clusters(
-    world: EtcdWorld, machine: Machine, urls: Mapping[str, str]
+    world: World, machine: Machine, urls: Mapping[str, str]
 ) -> list[tuple[FakeConsensus, Sequence[EtcdMember]]]:
     """
     The clusters and member lists of the peers that answer, in the order of their URLs.
@@ -211,7 +287,7 @@ class FakeProcess:
     :ivar quota_bytes: as it was configured at the start.
     """
 
-    _world: EtcdWorld
+    _world: World
     machine: Machine
     pid: int
     _start: EtcdStart

@@ -47,9 +47,10 @@ from simulation.etcd.changes import StoreReplay
 from simulation.etcd.client import FakeEtcdClient
 from simulation.etcd.data_directory import EtcdData, FakeDataDirectory
 from simulation.etcd.member import FakeEtcd, Logged, Replica, member_id_of
+from simulation.etcd.process import Machine
 from simulation.etcd.store import Store
 from simulation.etcd.streams import FakeByteSource
-from simulation.etcd.world import EtcdWorld, Machine
+from simulation.etcd.world import EtcdWorld
 
 __all__ = ["REVISION_BUMP", "FakeRestorer", "SnapshottingClient", "SyncingDirectory"]
 

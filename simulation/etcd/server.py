@@ -9,7 +9,6 @@ serves and fails on the clock.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from attrs import define, evolve, field
 
@@ -33,10 +32,7 @@ from e2d.model import (
     Stopping,
 )
 from e2d.support.services import Backoff
-from simulation.etcd.process import FakeProcess
-
-if TYPE_CHECKING:
-    from simulation.etcd.world import EtcdWorld, Machine
+from simulation.etcd.process import FakeProcess, Machine, World
 
 __all__ = ["MISSED_SECONDS", "FakeEtcdServer", "WorldServer"]
 
@@ -185,7 +181,7 @@ _LOCKED = ChildProblem(
 class WorldServer:
     """The server of one daemon, on a machine of `simulation.etcd.world`."""
 
-    _world: EtcdWorld
+    _world: World
     _machine: Machine
     _backoff: Backoff = field(factory=Backoff)
     _state: ChildState = field(factory=Absent, init=False)

@@ -37,13 +37,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import permutations
 from random import Random
-from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
 
-from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.interfaces import EtcdRefused, IEtcdClient, IEtcdDataDirectory, Put
 from e2d.model import (
     ClusterID,
@@ -64,49 +62,11 @@ from simulation.etcd.data_directory import (
 )
 from simulation.etcd.member import RULES, FakeEtcd, MembershipChange, Rules
 from simulation.etcd.peers import WorldPeers
-from simulation.etcd.process import FakeProcess
+from simulation.etcd.process import FakeProcess, Machine
 from simulation.etcd.raft import FakeConsensus
 from simulation.etcd.server import WorldServer
 
-if TYPE_CHECKING:
-    from simulation.etcd.process import FakeProcess
-
-__all__ = ["EtcdWorld", "Machine", "Write"]
-
-
-@define(eq=False)
-class Machine:
-    """
-    The machine of one node.
-
-    :param peer_url: where its etcd serves peers.
-    :param client_url: where it serves clients.
-    :ivar underneath: the disk below the mount point, visible while no other is mounted.
-    :ivar unmounted: the disk that should be mounted and is not.
-    :ivar quota_bytes: for the next start of etcd.
-    :ivar free_bytes: on its disk, as far as a defragmentation is concerned.
-    """
-
-    name: str
-    peer_url: str
-    client_url: str
-    mount: FakeMount
-    underneath: FakeDisk
-    unmounted: FakeDisk | None = field(default=None, init=False)
-    process: FakeProcess | None = field(default=None, init=False)
-    quota_bytes: int = field(default=DEFAULT_QUOTA_BYTES, init=False)
-    free_bytes: int = field(default=1 << 40, init=False)
-
-    @property
-    def disks(self) -> Sequence[FakeDisk]:
-        """All disks of the machine, mounted or not."""
-        known = (self.mount.disk, self.underneath, self.unmounted)
-        return [disk for disk in known if disk is not None]
-
-    def is_known_to(self, one: FakeEtcd, other: FakeEtcd) -> bool:
-        """Whether a member expects another one at this machine's address."""
-        entry = one.replica.member_list.find(other.member_id)
-        return entry is not None and self.peer_url in entry.peer_urls
+__all__ = ["EtcdWorld", "Write"]
 
 
 @frozen(kw_only=True, eq=False)

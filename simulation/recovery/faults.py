@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 from attrs import define, field
 
-from simulation.cluster.simulation import Host
+from simulation.cluster.daemon import Host
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.run import RecoveryRun
 

@@ -18,8 +18,8 @@ from e2d.model import (
     SnapshotSource,
     SurvivorSource,
 )
-from simulation.cluster.daemon import SimulatedDaemon
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.daemon import Host, SimulatedDaemon
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.data_directory import EtcdData, FakeDisk
 from simulation.etcd.member import FakeEtcd

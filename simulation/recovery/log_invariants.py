@@ -11,7 +11,8 @@ from e2d.archive.manifest import decode_heartbeat, decode_manifest, heartbeat_pa
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.model import ClusterID, RestoreProposal, SurvivorSource
 from simulation.cluster.backups import TICK_SECONDS
-from simulation.cluster.simulation import WALL_ERROR, ClusterSimulation, Host
+from simulation.cluster.daemon import Host
+from simulation.cluster.simulation import WALL_ERROR, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.etcd.world import Write
 from simulation.recovery.invariants import RecoveryInvariants

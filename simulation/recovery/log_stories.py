@@ -13,7 +13,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import MAGIC
 from e2d.interfaces import Put
 from e2d.model import format_id
-from simulation.cluster.simulation import Host
+from simulation.cluster.daemon import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.etcd.member import Logged
 from simulation.recovery.faults import KILLS, LIES, PARTITIONS, Fault, Undo

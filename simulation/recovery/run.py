@@ -14,9 +14,9 @@ from e2d.cluster.recovery.commands import RecoveryCommand
 from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
 from e2d.interfaces import ClusterChangeRefused
 from e2d.model import Missing, RecoveryOrder, SnapshotSource, format_id
-from simulation.cluster.daemon import SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.scenario import unconverged
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.cluster.stores import SimulatedStore
 from simulation.recovery.invariants import RecoveryInvariants
 from simulation.recovery.log_invariants import LogInvariants

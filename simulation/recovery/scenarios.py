@@ -12,8 +12,8 @@ from attrs import evolve, frozen
 
 from e2d.cluster.policy import Policy
 from e2d.model import DataState, NeverWritten
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts
 from simulation.cluster.gossip_ring import gossip_ring
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.simulation import PATIENCE, ClusterSimulation
 from simulation.cluster.stores import SimulatedStore

@@ -13,7 +13,7 @@ from e2d.archive.names import RESTORE_CLAIM
 from e2d.cluster.codes import Code
 from e2d.cluster.recovery.withdrawing import Withdrawal
 from e2d.model import Pause, SnapshotSource, format_id
-from simulation.cluster.simulation import Host
+from simulation.cluster.daemon import Host
 from simulation.cluster.stores import SimulatedStore, StoreFault
 from simulation.recovery.run import RECOVER, RecoveryRun
 

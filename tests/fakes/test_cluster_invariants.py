@@ -19,9 +19,10 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.interfaces import Put
 from e2d.model import EtcdMember, EtcdStart, InitialState, MemberID, NodeName, Pause
+from simulation.cluster.daemon import Host
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.removals import Replacements
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.member import Entry
 from simulation.swim.simulation import PropertyViolated
 

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from simulation.cluster.daemon import Host
 from simulation.cluster.expendable_disks import SETTLED, ExpendableDisks
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.data_directory import DiskCopy
 
 

@@ -52,7 +52,7 @@ from attrs import define, evolve, field, frozen
 
 from e2d.cluster.codes import Code
 from e2d.model import DataState, Empty, Lost, Missing
-from simulation.cluster.daemon import DaemonParts
+from simulation.cluster.parts import DaemonParts
 from simulation.cluster.scenario import ClusterScenario, UnfoundedScenario
 from simulation.cluster.simulation import PATIENCE
 from simulation.etcd.data_directory import FakeDataDirectory

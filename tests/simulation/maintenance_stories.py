@@ -10,13 +10,13 @@ from e2d.cluster.restarts.rules import restart_record
 from e2d.interfaces import EtcdRefused
 from e2d.model import MemberID
 from e2d.model.maintenance import DefragMode
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.fault_injector import DATAGRAM_FAULTS
 from simulation.cluster.full import AIMED, FAULTS, LIVE, LOSSES, MB, QUOTA, FullCluster
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.maintenance import UNNOTICED_SECONDS, node_of
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.ring import instant_ring
-from simulation.cluster.simulation import Host
 from simulation.swim.simulation import PropertyViolated
 
 FAULT_SECONDS = 45.0

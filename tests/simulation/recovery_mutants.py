@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from simulation.cluster.daemon import DaemonParts
+from simulation.cluster.parts import DaemonParts
 from simulation.recovery.scenarios import SCENARIOS, RecoveryScenario
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED

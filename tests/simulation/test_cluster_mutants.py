@@ -6,7 +6,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from simulation.cluster.daemon import DaemonParts
+from simulation.cluster.parts import DaemonParts
 from simulation.cluster.scenario import ClusterScenario
 from simulation.etcd.data_directory import FakeDataDirectory
 from tests.simulation.cluster_mutants import (

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import EtcdMember, EtcdRole, Pause
 from simulation.cluster.calls import DEADLINE_SECONDS, LATEST_SECONDS
-from simulation.cluster.daemon import SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.fault_injector import (
     DATAGRAM_FAULTS,
     FAULTS,
@@ -23,7 +23,7 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.scenario import ClusterScenario, keep_one_node, unconverged
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.swim.simulation import PropertyViolated
 from tests.simulation.trying import SeedScenario, failing_seeds, some_seeds
 

@@ -6,7 +6,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.daemon import Host
+from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd import process as etcd_process
 from simulation.etcd.process import BootstrapFailed
 

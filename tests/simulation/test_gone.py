@@ -12,8 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.policy import Policy
 from e2d.model import InstanceState, MemberID
 from simulation.cluster.cloud import Cloud
+from simulation.cluster.daemon import Host
 from simulation.cluster.gossip_ring import gossip_ring
-from simulation.cluster.simulation import PATIENCE, Host
+from simulation.cluster.simulation import PATIENCE
 from simulation.recovery.faults import KILLS
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario

@@ -9,8 +9,8 @@ from attrs import evolve, frozen
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts
 from simulation.cluster.full import PATIENCE_SECONDS, FullCluster
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
 from tests.simulation import maintenance_stories as stories
 from tests.simulation.changed import Edit, load_changed

@@ -12,11 +12,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.interfaces import ClusterChangeRefused
 from e2d.model import Pause
 from e2d.status.report import RestartReport
-from simulation.cluster.daemon import REAL_PARTS, DaemonParts, SimulatedDaemon
+from simulation.cluster.daemon import Host, SimulatedDaemon
 from simulation.cluster.fault_injector import FOR_EVER, FaultInjector
 from simulation.cluster.invariants import ClusterInvariants
+from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.scenario import unconverged
-from simulation.cluster.simulation import ClusterSimulation, Host, keys_of
+from simulation.cluster.simulation import ClusterSimulation, keys_of
 from simulation.swim.simulation import PropertyViolated
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED

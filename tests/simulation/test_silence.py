@@ -14,10 +14,11 @@ from e2d.model import (
     InitialMember,
     NodeName,
 )
+from simulation.cluster.daemon import Host
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.scenario import unconverged
-from simulation.cluster.simulation import ClusterSimulation, Host
+from simulation.cluster.simulation import ClusterSimulation
 
 
 def codes(hosts: Sequence[Host]) -> set[str | None]:

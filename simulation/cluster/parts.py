@@ -1,0 +1,64 @@
+"""The classes that a simulated daemon is made of."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import frozen
+
+from e2d.convergence.act import StepRunner
+from e2d.convergence.defrag_job import DefragJob
+from e2d.convergence.etcd_queries import EtcdQueries
+from e2d.convergence.handover import Handover
+from e2d.convergence.membership_changes import MembershipChanger
+from e2d.convergence.observe import Observer
+from e2d.convergence.recovery_orders import RecoveryOrders
+from e2d.convergence.recovery_steps import RecoveryRunner
+from e2d.convergence.restarts import RestartRunner
+from e2d.convergence.service import ConvergenceService
+from e2d.etcd.repair import SpaceRepair
+from e2d.interfaces import (
+    IEtcdDataDirectory,
+)
+from e2d.snapshots.changes.recording import Recorder
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.claims import StoreClaims
+from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.log_reading import LogReader
+from e2d.snapshots.store_check import StoreCheck
+from simulation.etcd.data_directory import FakeDataDirectory, FakeMount
+
+__all__ = ["REAL_PARTS", "DaemonParts"]
+
+
+@frozen(kw_only=True)
+class DaemonParts:
+    """
+    The classes that decide and act in a daemon. A mutant replaces some of them.
+
+    :param directory: makes the data directory of a mount.
+    """
+
+    observer: type[Observer] = Observer
+    queries: type[EtcdQueries] = EtcdQueries
+    step_runner: type[StepRunner] = StepRunner
+    changer: type[MembershipChanger] = MembershipChanger
+    handover: type[Handover] = Handover
+    service: type[ConvergenceService] = ConvergenceService
+    recovery: type[RecoveryRunner] = RecoveryRunner
+    orders: type[RecoveryOrders] = RecoveryOrders
+    restarts: type[RestartRunner] = RestartRunner
+    defrag: type[DefragJob] = DefragJob
+    repair: type[SpaceRepair] = SpaceRepair
+    duties: type[SnapshotDuties] = SnapshotDuties
+    store_check: type[StoreCheck] = StoreCheck
+    claims: type[StoreClaims] = StoreClaims
+    change_log: type[ChangeLogService] = ChangeLogService
+    recorder: type[Recorder] = Recorder
+    upkeep: type[LogUpkeep] = LogUpkeep
+    log_reader: type[LogReader] = LogReader
+    directory: Callable[[FakeMount], IEtcdDataDirectory] = FakeDataDirectory
+
+
+REAL_PARTS = DaemonParts()
