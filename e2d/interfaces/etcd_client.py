@@ -25,11 +25,9 @@ __all__ = [
     "EtcdError",
     "EtcdRefused",
     "EtcdUnavailable",
-    "Event",
     "IByteSource",
     "IEtcdClient",
     "IEtcdPeers",
-    "IWatch",
     "KeyValue",
     "Page",
     "Put",
@@ -179,34 +177,6 @@ class TxnResult:
     revision: Revision
 
 
-@frozen(kw_only=True)
-class Event:
-    """
-    One change that a watch reports.
-
-    :param deleted: whether the key was deleted; then ``item`` has an empty value.
-    """
-
-    item: KeyValue
-    deleted: bool
-
-
-class IWatch(Interface):
-    """A stream of changes, which `stop` ends, or etcd."""
-
-    async def next() -> Sequence[Event]:
-        """
-        Wait for the next changes. They come in the order of revisions, each once.
-
-        :raises EtcdRefused: etcd cancelled the watch (``OUT_OF_RANGE``: compacted).
-        :raises EtcdUnavailable: the connection broke; watch again from the next
-            revision.
-        """
-
-    async def stop() -> None:
-        """End the watch. Idempotent; a pending `next` raises `EtcdUnavailable`."""
-
-
 class IByteSource(Interface):
     """A stream of bytes that is read on demand, at the pace of the reader."""
 
@@ -352,15 +322,6 @@ class IEtcdClient(Interface):
 
     async def revoke_lease(lease: LeaseID) -> None:
         """End a lease and delete its keys."""
-
-    async def watch(
-        key: bytes, range_end: bytes | None, start: Revision | None
-    ) -> IWatch:
-        """
-        Watch a key or ``[key, range_end)``; etcd has created the watch on return.
-
-        :param start: the first revision to report; None for changes from now on.
-        """
 
     async def snapshot() -> IByteSource:
         """The member's whole database as etcd sends it: the file, then its SHA-256."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable
 
 from e2d.interfaces import (
     Compare,
@@ -10,9 +10,7 @@ from e2d.interfaces import (
     CompareTarget,
     Delete,
     EtcdRefused,
-    Event,
     IEtcdClient,
-    IWatch,
     Put,
 )
 from e2d.model import LeaseID, Revision
@@ -50,17 +48,6 @@ class EtcdKeysContract(DrivenTests):
         except EtcdRefused as refusal:
             return (refusal.code, refusal.message)
         raise self.failureException(f"not refused, but answered {answer!r}")
-
-    async def take(self, watch: IWatch, count: int) -> Sequence[Event]:
-        """Read so many events from a watch."""
-        events: list[Event] = []
-        while len(events) < count:
-            events.extend(await watch.next())
-        return events
-
-    async def watch_prefix(self, key: bytes, start: Revision | None = None) -> IWatch:
-        """Watch all keys with a prefix."""
-        return await self.client.watch(key, key + b"\xff", start)
 
     # -- keys -----------------------------------------------------------------------
 

@@ -19,7 +19,6 @@ from e2d.interfaces import (
     EtcdUnavailable,
     IByteSource,
     IEtcdClient,
-    IWatch,
     KeyValue,
     Page,
     Put,
@@ -30,7 +29,7 @@ from simulation.etcd.member import FakeEtcd, Replica, member_id_of
 from simulation.etcd.process import FakeProcess, Machine, World
 from simulation.etcd.raft import FakeConsensus
 from simulation.etcd.store import Store, check_size, check_transaction
-from simulation.etcd.streams import FakeByteSource, FakeWatch
+from simulation.etcd.streams import FakeByteSource
 
 __all__ = ["FakeEtcdClient"]
 
@@ -62,7 +61,6 @@ class FakeEtcdClient:
     denial: EtcdDenied | None = None
     endpoint: str = field(init=False)
     _closed: bool = field(default=False, init=False)
-    _watches: list[FakeWatch] = field(factory=list, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.endpoint = urlsplit(self._url).netloc
@@ -302,20 +300,6 @@ class FakeEtcdClient:
 
     # -- streams --------------------------------------------------------------------
 
-    async def watch(
-        self, key: bytes, range_end: bytes | None, start: Revision | None
-    ) -> IWatch:
-        """Ends when the member loses its leader."""
-        await self._as_voter()
-        if self._cluster.leader_seen_by(self._node) is None:
-            raise EtcdUnavailable(self.endpoint, "etcdserver: no leader")
-        first = start or Revision(self._node.replica.store.revision + 1)
-        watch = FakeWatch(self._cluster, self._node, key, range_end, first)
-        self._node.listeners.append(watch.look)
-        self._watches.append(watch)
-        watch.look()
-        return watch
-
     async def snapshot(self) -> IByteSource:
         """As this member sees it."""
         await self._answering()
@@ -324,8 +308,6 @@ class FakeEtcdClient:
     async def close(self) -> None:
         """Calls that are under way end at once or with the next change."""
         self._closed = True
-        for watch in self._watches:
-            await watch.stop()
 
     # -- conditions of an answer ----------------------------------------------------
 

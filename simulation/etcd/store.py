@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from attrs import define, evolve, field
+from attrs import define, evolve, field, frozen
 
 from e2d.interfaces import (
     Compare,
@@ -21,7 +21,6 @@ from e2d.interfaces import (
     CompareTarget,
     Delete,
     EtcdRefused,
-    Event,
     KeyValue,
     Page,
     Put,
@@ -63,6 +62,14 @@ def _selects(key: bytes, range_end: bytes | None) -> Callable[[bytes], bool]:
     if range_end == b"\0":
         return lambda other: other >= key
     return lambda other: key <= other < range_end
+
+
+@frozen(kw_only=True)
+class Event:
+    """One change of a key. If that was deleted, ``item`` has an empty value."""
+
+    item: KeyValue
+    deleted: bool
 
 
 @define(eq=False)

@@ -91,13 +91,6 @@ class QuorumTests(ClusterCase):
         self.world.resume("n3")
         self.successResultOf(asked)
 
-    def test_watch_ends_without_leader(self) -> None:
-        """A member that lost its leader ends its watches."""
-        watch = self.done(self.at("n1").watch(b"key", None, None))
-        self.world.kill("n2")
-        self.world.kill("n3")
-        self.failureResultOf(Deferred.fromCoroutine(watch.next()), EtcdUnavailable)
-
     def test_lease_outlives_its_leader(self) -> None:
         """A new leader gives leases their whole time again."""
         lease = self.done(self.at("n1").grant_lease(10))

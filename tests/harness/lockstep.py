@@ -15,6 +15,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
+from e2d.etcd.client.translation import key_value_of
 from e2d.interfaces import (
     Delete,
     EtcdRefused,
@@ -32,8 +33,10 @@ from e2d.model import (
     MemberID,
     NodeName,
 )
+from e2d.rpc.messages import message_class
 from simulation.etcd.member import RULES
 from simulation.etcd.raft import FakeConsensus
+from simulation.etcd.store import Event
 from simulation.etcd.world import EtcdWorld
 from tests.harness.etcds import Etcds, Node
 
@@ -57,6 +60,10 @@ class Side:
 
     def client(self, name: str) -> IEtcdClient:
         """A client of a node."""
+        raise NotImplementedError
+
+    async def history(self, name: str, first: int, last: int) -> list[Event]:
+        """The changes of all keys in these revisions."""
         raise NotImplementedError
 
     async def wait(self, seconds: float) -> None:
@@ -135,6 +142,12 @@ class FakeSide(Side):
         """Of the fake."""
         return self.world.client(name)
 
+    async def history(self, name: str, first: int, last: int) -> list[Event]:
+        """Those that the fake gives to the change log."""
+        store = self.world.machines[name].process.node.replica.store
+        events = store.events(b"\0", b"\0", first)
+        return [each for each in events if each.item.mod_revision <= last]
+
     async def wait(self, seconds: float) -> None:
         """In steps, so that what is due happens in order."""
         for _ in range(int(seconds * 10)):
@@ -202,6 +215,20 @@ class RealSide(Side):
         if name not in self._clients:
             self._clients[name] = self._connect(self._node(name))
         return self._clients[name]
+
+    async def history(self, name: str, first: int, last: int) -> list[Event]:
+        """As the change log reads them."""
+        events = []
+
+        async def take(piece):
+            for change in piece.changes:
+                row = message_class("RangeResponse")().kvs.add()
+                row.ParseFromString(change.row)
+                row.mod_revision = change.revision
+                events.append(Event(item=key_value_of(row), deleted=change.is_delete))
+
+        await self.client(name).changes(first, last, take)
+        return events
 
     async def wait(self, seconds: float) -> None:
         """Really."""

@@ -352,17 +352,7 @@ async def _history(side: Side, who: str) -> object:
     client = side.client(who)
     newest = await client.put(b"zz", b"", None)
     _, compacted = await client.hash_kv(None)
-    watch = await client.watch(b"\0", b"\0", Revision(compacted + 1))
-    events: list[tuple[object, bool]] = []
-    while not events or _revision_of(events[-1]) < newest:
-        events.extend((event.item, event.deleted) for event in await watch.next())
-    await watch.stop()
-    return events
-
-
-def _revision_of(event: tuple[object, bool]) -> int:
-    """The revision of an event."""
-    return int(getattr(event[0], "mod_revision"))  # noqa: B009 - it is an object here
+    return await side.history(who, max(compacted, 0) + 1, newest)
 
 
 async def _add(side: Side, who: str, name: str) -> object:

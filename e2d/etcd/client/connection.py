@@ -178,11 +178,7 @@ class Connection:
         return await self._call_once(method, fields, seconds, session.metadata)
 
     async def open_stream(
-        self,
-        method: Method,
-        fields: Fields,
-        read_piece: Callable[[GrpcStream], Reply],
-        metadata: Metadata = (),
+        self, method: Method, fields: Fields, read_piece: Callable[[GrpcStream], Reply]
     ) -> PullStream:
         """
         Open a stream.
@@ -195,7 +191,7 @@ class Connection:
         session = self._session
         if session is not None:
             await session.renew(session.token)
-            metadata = (*session.metadata, *metadata)
+        metadata = () if session is None else session.metadata
         channel = await self._open_channel()
         stream = channel.stream(method, fields, metadata)
         pull_stream = PullStream(

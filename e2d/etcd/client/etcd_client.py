@@ -26,7 +26,6 @@ from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.etcd.client.streams import (
     PullStream,
     SnapshotStream,
-    Watch,
     read_snapshot_piece,
 )
 from e2d.etcd.client.tls import ClientTLS
@@ -47,7 +46,6 @@ from e2d.interfaces import (
     IChangeSource,
     IDaemonReactor,
     IEtcdClient,
-    IWatch,
     KeyValue,
     Page,
     Put,
@@ -295,29 +293,6 @@ class EtcdClient:
         await self._call(methods.LEASE_REVOKE, {"ID": lease})
 
     # -- streams ----------------------------------------------------------------
-
-    async def watch(
-        self, key: bytes, range_end: bytes | None, start: Revision | None
-    ) -> IWatch:
-        """``Watch.Watch``; the watch ends when the member loses its leader."""
-        request = {
-            "key": key,
-            "range_end": range_end or b"",
-            "start_revision": start or 0,
-        }
-        stream = await self._connection.open_stream(
-            methods.WATCH,
-            {"create_request": request},
-            lambda messages: messages.next_message(),
-            (methods.REQUIRE_LEADER,),
-        )
-        watch = Watch(self.endpoint, stream)
-        try:
-            await watch.wait_until_created(self._timeouts.request)
-        except BaseException:
-            stream.stop()
-            raise
-        return watch
 
     async def snapshot(self) -> IByteSource:
         """``Maintenance.Snapshot``."""

@@ -1,9 +1,9 @@
-"""Watches and snapshots: streams from etcd that are read on demand."""
+"""Reads a snapshot's stream from etcd on demand."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from attrs import define, field
@@ -15,17 +15,13 @@ from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
 from e2d.etcd.client.errors import error_of
-from e2d.etcd.client.translation import event_of
 from e2d.interfaces import (
     EtcdError,
-    EtcdRefused,
     EtcdUnavailable,
-    Event,
     IByteSource,
     IDaemonReactor,
-    IWatch,
 )
-from e2d.rpc.errors import CallError, split_status
+from e2d.rpc.errors import CallError
 from e2d.rpc.methods import Reply
 
 if TYPE_CHECKING:
@@ -71,10 +67,6 @@ class PullStream:
     def stop(self) -> None:
         """End the stream. Idempotent."""
         self._end(EtcdUnavailable(self._endpoint, "e2d stopped the stream"))
-
-    def fail(self, error: EtcdError) -> None:
-        """End the stream; each later `receive` raises this error."""
-        self._end(error)
 
     async def _wait(self, seconds: float | None) -> None:
         assert self._waiter is None, "one reader at a time"
@@ -127,53 +119,6 @@ class PullStream:
         waiter, self._waiter = self._waiter, None
         if waiter is not None and not waiter.called:
             waiter.callback(None)
-
-
-@implementer(IWatch)
-@define(eq=False)
-class Watch:
-    """A watch. Call `wait_until_created` before `next`."""
-
-    _endpoint: str
-    _stream: PullStream
-
-    async def wait_until_created(self, seconds: float) -> None:
-        """
-        Wait until etcd has created the watch.
-
-        :raises EtcdRefused: the user may not read these keys.
-        """
-        answer = await self._stream.receive(seconds)
-        if answer is None or answer.canceled or not answer.created:
-            raise self._fail_cancelled(answer)
-
-    async def next(self) -> Sequence[Event]:
-        """`IWatch.next`; no event is lost if the call is cancelled."""
-        while True:
-            answer = await self._stream.receive()
-            if answer is None or answer.canceled:
-                raise self._fail_cancelled(answer)
-            if answer.events:
-                return tuple(event_of(event) for event in answer.events)
-
-    async def stop(self) -> None:
-        """`IWatch.stop`; does not wait for etcd."""
-        self._stream.stop()
-
-    def _fail_cancelled(self, answer: Reply) -> EtcdError:
-        error: EtcdError
-        if answer is None:
-            error = EtcdUnavailable(self._endpoint, "the watch ended")
-        elif answer.compact_revision:
-            error = EtcdRefused(
-                "OUT_OF_RANGE",
-                "etcdserver: mvcc: required revision has been compacted"
-                f" (the oldest is {answer.compact_revision})",
-            )
-        else:
-            error = error_of(self._endpoint, *split_status(answer.cancel_reason))
-        self._stream.fail(error)
-        return error
 
 
 @implementer(IByteSource)

@@ -7,7 +7,6 @@ from e2d.interfaces import (
     CompareResult,
     CompareTarget,
     Delete,
-    Event,
     KeyValue,
     Put,
 )
@@ -50,11 +49,6 @@ def key_value_of(reply: Reply) -> KeyValue:
         version=reply.version,
         lease=LeaseID(reply.lease) if reply.lease else None,
     )
-
-
-def event_of(reply: Reply) -> Event:
-    """Convert etcd's ``Event``."""
-    return Event(item=key_value_of(reply.kv), deleted=reply.type == _DELETION)
 
 
 def member_of(reply: Reply) -> EtcdMember:

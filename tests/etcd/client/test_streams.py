@@ -13,10 +13,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.client.streams import (
     PullStream,
     SnapshotStream,
-    Watch,
     read_snapshot_piece,
 )
-from e2d.interfaces import EtcdRefused, EtcdUnavailable
+from e2d.interfaces import EtcdUnavailable
 from e2d.rpc.errors import CallError
 
 
@@ -161,33 +160,3 @@ class SnapshotTests(StreamCase):
         snapshot = SnapshotStream(stream, 60.0)
         sizes = [len(self.read(snapshot)) for _ in range(4)]
         self.assertEqual(sizes, [1048576, 32768, 0, 0])
-
-
-class WatchTests(StreamCase):
-    """`Watch`."""
-
-    def answer(self, **fields: object) -> SimpleNamespace:
-        """A WatchResponse."""
-        unset = {"created": False, "canceled": False, "compact_revision": 0}
-        return SimpleNamespace(**{**unset, "events": [], "cancel_reason": "", **fields})
-
-    def test_denied(self) -> None:
-        """A watch without the necessary right is refused when it is created."""
-        reason = "rpc error: code = PermissionDenied desc = etcdserver: no"
-        denied = self.answer(created=True, canceled=True, cancel_reason=reason)
-        watch = Watch("there:1", self.stream(ListedMessages(denied)))
-        waiting = Deferred.fromCoroutine(watch.wait_until_created(5.0))
-        self.pool.run()
-        failure = self.failureResultOf(waiting, EtcdRefused)
-        self.assertEqual(failure.value.code, "PERMISSION_DENIED")
-
-    def test_end(self) -> None:
-        """A watch that ends without an error may have missed events."""
-        source = ListedMessages(self.answer(created=True))
-        watch = Watch("there:1", self.stream(source))
-        accepted = Deferred.fromCoroutine(watch.wait_until_created(5.0))
-        self.pool.run()
-        self.successResultOf(accepted)
-        waiting = Deferred.fromCoroutine(watch.next())
-        self.pool.run()
-        self.failureResultOf(waiting, EtcdUnavailable)

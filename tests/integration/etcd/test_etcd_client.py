@@ -6,7 +6,7 @@ import gc
 from functools import partial
 
 from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
-from twisted.internet.defer import Deferred, execute, gatherResults
+from twisted.internet.defer import Deferred, execute, gatherResults, succeed
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import TestCase
@@ -155,7 +155,7 @@ class AuthContract(PlainContract):
         code, _ = await self.refusal_of(nobody.put(b"by-certificate", b"", None))
         self.assertEqual(code, "PERMISSION_DENIED")
         with self.assertRaises(EtcdRefused):
-            await nobody.watch(b"by-certificate", None, None)
+            await nobody.changes(1, 1, self.fail)
 
     @driven
     async def test_expired_token_is_renewed(self) -> None:
@@ -233,10 +233,14 @@ class Behaviour(ClientTestCase):
         (node,) = self.etcds.nodes
         client = self.connect(node)
         await self.serving(client)
-        watch = await client.watch(b"key", None, None)
+        revision = await client.put(b"key", b"", None)
+        await client.changes(revision, revision, succeed)
+        future = revision + 1
+        waiting = Deferred.fromCoroutine(client.changes(future, future, self.fail))
+        await client.status()
         node.kill()
         with self.assertRaises(EtcdUnavailable):
-            await watch.next()
+            await waiting
 
     @driven
     async def test_no_list_without_quorum(self) -> None:
