@@ -168,6 +168,8 @@ class DrillRecord:
     :param after: the version of its snapshot or, if it took none, of the newest.
     :param number: the number of that snapshot.
     :param verified: the version of the last backup that passed.
+    :param keys_compared: whether its keys were compared with the cluster's; None if
+        an older e2d ran the drill.
     :param problem: why a drill failed; None once another has passed.
     :param skipped: why the last drill was skipped; None if it was not.
     :param time_percent: how long the last restore that passed took, in percent of
@@ -180,6 +182,7 @@ class DrillRecord:
     number: int = 0
     verified: str | None = None
     verified_at: datetime | None = None
+    keys_compared: bool | None = None
     problem: str | None = None
     skipped: str | None = None
     time_percent: int | None = None
@@ -449,6 +452,7 @@ def _drill(value: bytes | None, generation: int) -> DrillRecord | None:
         number=record.if_valid("number", check.integer) or 0,
         verified=record.if_valid("verified", _text),
         verified_at=record.if_valid("verified_at", _time),
+        keys_compared=record.if_valid("keys_compared", check.boolean),
         problem=record.if_valid("problem", _text),
         skipped=record.if_valid("skipped", _text),
         time_percent=record.if_valid("time_percent", check.number(1_000_000)),

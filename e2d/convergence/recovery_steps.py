@@ -177,8 +177,13 @@ class RecoveryRunner:
             asked = [each for each in members if each.member_id in wanted]
             # A hash stalls its member, so they take turns. But if that fails twice,
             # they may be too slow for it: a compaction always comes between them.
-            failures = self._jobs.jobs()[kind_of(request)].failures
-            await for_each(asked, ask, len(asked) if failures > 1 else 1)
+            together = self._jobs.jobs()[kind_of(request)].failures > 1
+            if together:
+                self._log.warn(
+                    "Hashing the keys on all members at once, since taking turns has"
+                    " failed. Writes may wait for up to five seconds a gigabyte"
+                )
+            await for_each(asked, ask, len(asked) if together else 1)
         except EtcdError as error:
             raise JobFailed(str(error)) from None
         if len({compacted for _, compacted in hashes.values()}) > 1:

@@ -155,6 +155,7 @@ class Verified:
     version: str | None
     at: datetime
     age_seconds: float
+    keys_compared: bool | None = None
 
 
 @frozen(kw_only=True)
@@ -361,7 +362,9 @@ def _drill(drill: DrillReport, now: datetime) -> Drill:
     record, verified = drill.record, None
     if record is not None and record.verified_at is not None:
         age = (now - record.verified_at).total_seconds()
-        verified = Verified(record.verified, record.verified_at, age)
+        verified = Verified(
+            record.verified, record.verified_at, age, record.keys_compared
+        )
     return Drill(
         verified=verified,
         problem=None if record is None else record.problem,

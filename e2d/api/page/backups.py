@@ -179,6 +179,8 @@ def _drill(drill: Drill | None, now: datetime) -> Content:
     if drill.verified is None:
         return "skipped" if drill.skipped else "no trial restore yet"
     passed: Content = ["a trial restore passed ", ago(drill.verified.at, now)]
+    if drill.verified.keys_compared is False:
+        passed = [passed, ", without a comparison of the keys"]
     return [passed, "; the last was skipped" if drill.skipped else None]
 
 

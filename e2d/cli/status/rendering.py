@@ -188,7 +188,10 @@ def _drill(drill: Drill | None) -> list[str]:
     if drill.verified is None:
         return ["none verified by a drill (a trial restore) yet"]
     age = duration_text(drill.verified.age_seconds)
-    return [f"{drill.verified.version} verified by a drill (a trial restore) {age} ago"]
+    line = f"{drill.verified.version} verified by a drill (a trial restore) {age} ago"
+    if drill.verified.keys_compared is False:
+        line += "; its keys were not compared, since that would stall the only voter"
+    return [line]
 
 
 def _alarms(cluster: Cluster) -> list[str]:

@@ -185,11 +185,11 @@ class ChangeLogService(Service):
         tried = self._clock.seconds() - self._writing_since
         late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
         failing = self._problems.get("upload") or self._problems.get("record")
-        if paused := self._why_paused():
-            failing = f"{failing or _SILENT}; recording is paused, because {paused}"
         if self._gap is not None or self._taker.unlogged.keys_differ:
             after = "a change of keys" if self._gap is None else "a gap"
             failing = failing or f"it waits for a snapshot after {after}"
+        if paused := self._why_paused():
+            failing = f"{failing or _SILENT}; recording is paused, because {paused}"
         return ChangeLogReport(
             revision=None if stored is None else stored.revision,
             lag_seconds=lag,
@@ -291,7 +291,7 @@ class ChangeLogService(Service):
         waiting = self._waiting or ()
         held = sum(each.size_bytes for each in waiting if each.in_memory)
         if held >= SEGMENT_BYTES or (waiting and self._lacks_room):
-            return f"the disk of {self._spool.directory} has no room to spare"
+            return f"the disk of {self._spool.directory} is nearly full"
         is_large = sum(each.size_bytes for each in waiting) >= MAX_SPOOL_BYTES
         if (is_large and self.upload_fails) or len(waiting) >= MAX_SPOOLED:
             return f"the spool in {self._spool.directory} is full"

@@ -252,6 +252,7 @@ class DrillService(Service):
             generation=before.generation,
             verified=backup.title,
             verified_at=at,
+            keys_compared=view.may_hash,
             time_percent=_time_percent(view, result),
         )
 

@@ -222,6 +222,12 @@ class BackupTests(SynchronousTestCase):
         page = Shown(backed_up(drill=DrillReport(record=record)), listed())
         self.assertIn("Drill the last trial restore failed", page["backups"])
 
+    def test_drill_without_comparison(self):
+        """It does not pass for a full drill."""
+        record = DrillRecord(generation=1, verified_at=before(5), keys_compared=False)
+        page = Shown(backed_up(drill=DrillReport(record=record)), listed())
+        self.assertIn("without a comparison of the keys", page["backups"])
+
     def test_wrong_clocks(self):
         """Times in the future, or long ago, stay on the axis."""
         page = Shown(backed_up(), listed(span(10**9, -500, (1, 9))))

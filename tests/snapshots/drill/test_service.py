@@ -451,4 +451,5 @@ class OnlyVoterTests(DrillCase):
         """That would stop all clients. The snapshot is restored all the same."""
         self.run_for(DELAY + 30)
         self.assertIsNotNone(self.record().verified)
+        self.assertIs(self.record().keys_compared, False)
         self.assertNotIn(b"key_hash", b"".join(self.store.content.values()))
