@@ -38,8 +38,9 @@ from e2d.status.restart_status import restart_report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.summary import SteadySummary, other_nodes
+from e2d.status.text import with_config
 from e2d.status.timeline import Timeline
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import STANDING, StatusWarning, WarningCode, coded
 
 
 @implementer(IDaemonView)
@@ -69,13 +70,14 @@ class Reporter:
     _features: Sequence[IFeature] = ()
     _timeline: Callable[[], Timeline | None] = lambda: None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
+    _warned_at: dict[object, datetime] = field(factory=dict, init=False)
 
     def report(self) -> Report:
         """See `IDaemonView.report`."""
         report = self._own_report()
         for feature in self._features:
             report = feature.report(report)
-        return evolve(report, warnings=tuple(self._warnings(report)))
+        return evolve(report, warnings=tuple(self._completed_warnings(report)))
 
     def decisions(self) -> Sequence[Decision]:
         """See `IDaemonView.decisions`."""
@@ -130,10 +132,20 @@ class Reporter:
             other_nodes=other_nodes(situation.peers, ring),
         )
 
+    def _completed_warnings(self, report: Report) -> Iterator[StatusWarning]:
+        before = self._warned_at.copy()
+        self._warned_at.clear()
+        for each in self._warnings(report):
+            # The text of a failure has ages and counts in it, so it keeps changing.
+            key = each.text if each.code.value in STANDING else each.code
+            self._warned_at[key] = before.get(key, report.at.replace(microsecond=0))
+            remedy = each.remedy and with_config(each.remedy, report.node.config)
+            yield evolve(each, remedy=remedy, since=self._warned_at[key])
+
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
         yield from coded(WarningCode.ETCD, *self._server.warnings())
         yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
-        yield from coded(WarningCode.GOSSIP, *ring_warnings(report.ring))
+        yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:
             if (members := situation.membership) is not None:
                 sizes = size_warning(members), spares_warning(members)

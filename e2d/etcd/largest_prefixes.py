@@ -70,8 +70,8 @@ class LargestPrefixes(RepeatingService):
             public = "e2d status on this node names the largest prefixes"
             return [StatusWarning(Code.NO_SPACE, public, private_text=_text(result))]
         if isinstance(result, EtcdError):
-            text = f"could not find the largest prefixes: {result}; run e2d keys top"
-            return [StatusWarning(Code.NO_SPACE, text)]
+            text = f"could not find the largest prefixes: {result}"
+            return [StatusWarning(Code.NO_SPACE, text, remedy="run e2d keys top")]
         if self._scanning:
             return [StatusWarning(Code.NO_SPACE, "looking for the largest prefixes")]
         return []

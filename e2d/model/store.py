@@ -134,6 +134,7 @@ class StoreAnswer:
     :param rivals: the generations that have written to the store side by side.
     :param unlisted: if that is only because a backup is not there: its name, or as much
         of the beginning as is known.
+    :param has_lost: whether the doubt is a lost snapshot or a lost object of the log.
     :param asked_at: when the store was asked, in seconds of the reactor's clock.
     :param watched_for: for how many seconds it has answered without a failure.
     :param is_partial: the first look has not ended, and has only read these claims.
@@ -148,6 +149,7 @@ class StoreAnswer:
     only_seals: bool = False
     rivals: tuple[int, ...] = field(default=(), kw_only=True)
     unlisted: str | None = field(default=None, kw_only=True)
+    has_lost: bool = field(default=False, kw_only=True, eq=False)
     clusters: tuple[StoredCluster, ...] = field(default=(), kw_only=True)
     claims: tuple[RestoreClaim, ...] = field(default=(), kw_only=True)
     foundings: tuple[FoundingClaim, ...] = field(default=(), kw_only=True)

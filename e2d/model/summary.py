@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 
-from attrs import frozen
+from attrs import field, frozen
 
 MAX_WARNINGS = 6
 MAX_JOBS = 5
@@ -13,6 +14,46 @@ MAX_TEXT_BYTES = 700
 
 _LAST_SECOND = 253402300799
 """The end of the year 9999, and of Python's times."""
+
+
+_BEFORE_REMEDY = ". What to do: "
+"""In the line of a wait or a halt. e2d 1.0 recognizes such a line by these words."""
+
+
+@frozen
+class NodeWarning:
+    """
+    A warning as other nodes and commands get it.
+
+    :param code: a string, because a newer e2d may have more codes.
+    :param since: when its node first reported it; None if that is not known.
+    :param is_plan: whether it is the reason why its node waits or halts.
+    """
+
+    code: str
+    text: str
+    remedy: str | None = None
+    node: str | None = None
+    since: datetime | None = None
+    is_plan: bool = False
+
+    @property
+    def message(self) -> str:
+        """The text, followed by the remedy."""
+        separator = _BEFORE_REMEDY if self.is_plan else "; "
+        return f"{self.text}{separator}{self.remedy}" if self.remedy else self.text
+
+    def __str__(self) -> str:
+        """The whole warning in one line."""
+        return f"{self.code}: {self.message}" if self.code else self.message
+
+    @classmethod
+    def from_older(cls, line: str, node: str | None = None) -> NodeWarning:
+        """Read the line of an e2d that sends nothing else. It may lack a code."""
+        coded = re.fullmatch(r"(E2D-[HW][0-9]{2}): (.*)", line, re.DOTALL)
+        code, message = coded.groups() if coded else ("", line)
+        text, _, remedy = message.partition(_BEFORE_REMEDY)
+        return cls(code, text, remedy or None, node, is_plan=bool(remedy))
 
 
 @frozen
@@ -34,14 +75,20 @@ class NodeSummary:
     The part of a node's status that only that node knows. No decision depends on it.
 
     :param ready: whether etcd serves there with quorum.
-    :param warnings: each begins with its code. The first may be why the node halts.
+    :param details: its warnings, the most urgent first.
+    :param warnings: the same as lines, which scripts and older nodes read.
     :param certificates_expire_at: when the first of them does; None without TLS.
     """
 
     ready: bool
-    warnings: tuple[str, ...] = ()
+    details: tuple[NodeWarning, ...] = field(default=(), metadata={"json": False})
+    warnings: tuple[str, ...] = field()
     jobs: tuple[JobSummary, ...] = ()
     certificates_expire_at: datetime | None = None
+
+    @warnings.default
+    def _lines(self) -> tuple[str, ...]:
+        return tuple(map(str, self.details))
 
     def values(self) -> list[object]:
         """The summary as it is sent, cut to the limits."""
@@ -51,25 +98,46 @@ class NodeSummary:
             [_cut(each) for each in self.warnings[:MAX_WARNINGS]],
             [[e.kind, _cut(e.stage, 100), e.percent] for e in self.jobs[:MAX_JOBS]],
             None if expiry is None else int(expiry.timestamp()),
+            [_fields(each) for each in self.details[:MAX_WARNINGS]],
         ]
 
     @classmethod
     def from_values(cls, values: object) -> NodeSummary | None:
         """None if they are not understood: such a node counts as an older one."""
         match values:
-            case [bool(ready), list(warnings), list(jobs), expiry, *_]:
-                texts = (e for e in warnings[:MAX_WARNINGS] if isinstance(e, str))
-                seconds = _number(expiry, _LAST_SECOND)
+            case [bool(ready), list(lines), list(jobs), expiry, *later]:
+                fields = iter(later[0] if later and isinstance(later[0], list) else ())
+                texts = (_cut(e) for e in lines[:MAX_WARNINGS] if isinstance(e, str))
                 return cls(
                     ready=ready,
-                    warnings=tuple(map(_cut, texts)),
+                    details=tuple(_warning(e, next(fields, None)) for e in texts),
                     jobs=tuple(filter(None, map(_job, jobs[:MAX_JOBS]))),
-                    certificates_expire_at=None
-                    if seconds is None
-                    else datetime.fromtimestamp(seconds, UTC),
+                    certificates_expire_at=_time(expiry),
                 )
             case _:
                 return None
+
+
+def _fields(warning: NodeWarning) -> list[object]:
+    """A report has no room for each text twice, so these point into the line."""
+    remedy_start = len(str(warning)) - len(warning.remedy or "")
+    since = None if warning.since is None else int(warning.since.timestamp())
+    return [warning.code, len(warning.text), remedy_start, since, warning.is_plan]
+
+
+def _warning(line: str, fields: object) -> NodeWarning:
+    match fields:
+        case [str(code), int(text_length), int(remedy_start), since, bool(is_plan), *_]:
+            text = line.removeprefix(f"{code}: ")[:text_length]
+            remedy = line[remedy_start:] or None
+            return NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
+        case _:
+            return NodeWarning.from_older(line)
+
+
+def _time(value: object) -> datetime | None:
+    seconds = _number(value, _LAST_SECOND)
+    return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
 
 
 def _job(values: object) -> JobSummary | None:

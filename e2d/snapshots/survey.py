@@ -116,6 +116,7 @@ class StoreSurvey:
                 doubt=error.reason,
                 choices=tuple(ways),
                 unlisted=str(error.name) if isinstance(error, NotListed) else None,
+                has_lost=isinstance(error, LogBroken | NotListed),
             )
         except KeyMissing as error:
             advice = error.advice(shell.restore())

@@ -16,13 +16,11 @@ from twisted.python.failure import Failure
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
-from e2d.archive.history import History
 from e2d.archive.names import ClusterFolder
-from e2d.archive.refusals import LogBroken, NotListed, Refusal
 from e2d.cluster.peers import own_lineage
 from e2d.interfaces import ILoop, ISnapshotStore, StoreError
 from e2d.snapshots.cluster_state import folder_of
-from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.contents import contents_of
 from e2d.snapshots.log_runs import LogRuns
 from e2d.snapshots.stores.listing import PAGE, all_catalogues
 from e2d.snapshots.stores.objects import revision_of
@@ -40,11 +38,6 @@ PENDING_SECONDS = 1.0
 
 HANG_SECONDS = 30.0
 """A listing that lasts so long is reported. No other one is begun beside it."""
-
-_ADVICE = (
-    "Run e2d snapshot save -c CONFIG on this node, and check whether something else"
-    " deletes files in the store"
-)
 
 
 @define(eq=False, kw_only=True)
@@ -97,11 +90,7 @@ class TimelineReader:
             stored = (StoredSnapshot(name=e, stored_bytes=0) for e in runs.snapshots)
             catalogue = Catalogue(snapshots=tuple(stored), unfinished=(), unknown=())
             histories = Histories(contents_of(self._store, catalogue), folder)
-            timeline = await self._timeline_of(runs, histories.line_of(lineage))
-            if seen and seen.keys and seen.keys.snapshot and folder:
-                missing = await _missing(histories.of(folder), seen.keys.snapshot.name)
-                timeline = evolve(timeline, missing=missing)
-            self._timeline = timeline
+            self._timeline = await self._timeline_of(runs, histories.line_of(lineage))
         except (StoreError, ArchiveError) as error:
             self._timeline = evolve(self._timeline, problem=str(error))
         finally:
@@ -138,19 +127,3 @@ class TimelineReader:
     def _log_defect(self, failure: Failure) -> None:
         self._timeline = evolve(self._timeline, problem="a bug in e2d: see its log")
         self._log.failure("Could not list the snapshot store", failure=failure)
-
-
-async def _missing(history: History, last: str) -> str | None:
-    """:param last: the newest snapshot by the record in etcd."""
-    try:
-        await answer(partial(history.newest, last))
-    except NotListed:
-        return f"the snapshot store does not have the newest snapshot. {_ADVICE}"
-    except LogBroken as error:
-        return (
-            f"the change log has reached revision {history.last_revision}, but the"
-            f" snapshot store can restore only {error.reached}. {_ADVICE}"
-        )
-    except Refusal:
-        pass  # a restored cluster has none yet
-    return None

@@ -14,11 +14,12 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from attrs import asdict, field, frozen
+from attrs import asdict, evolve, field, frozen
 
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import EtcdMember, EtcdStatus, Pause, format_id
+from e2d.model.summary import NodeWarning
 from e2d.status.json_form import Document
 from e2d.status.report import (
     ChildReport,
@@ -39,6 +40,7 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingReport
+from e2d.status.warnings import display_order
 
 
 @frozen(kw_only=True)
@@ -193,6 +195,7 @@ class Status:
     """
     ``/status``; see `Report`.
 
+    :param warning_details: the warnings of all reachable nodes, in `display_order`.
     :param sent: the JSON that a command read it from, with fields that are not known.
     """
 
@@ -218,7 +221,13 @@ class Status:
     jobs: tuple[JobReport, ...] = ()
     other_nodes: tuple[OtherNode, ...] = ()
     warnings: tuple[str, ...]
+    warning_details: tuple[NodeWarning, ...] = field()
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
+
+    @warning_details.default
+    def _from_older_daemon(self) -> tuple[NodeWarning, ...]:
+        found = (NodeWarning.from_older(e, self.node.name) for e in self.warnings)
+        return tuple(sorted(found, key=display_order))
 
 
 @frozen
@@ -237,6 +246,10 @@ def pause_in_force(report: Report) -> Pause | None:
 def status_of(report: Report) -> Status:
     """What the daemon publishes of a report."""
     day = timedelta(days=1)
+    warnings = [each.published(report.node.name) for each in report.warnings]
+    for node in report.other_nodes:
+        if node.summary is not None:
+            warnings += [evolve(each, node=node.name) for each in node.summary.details]
     return Status(
         at=report.at,
         ready=report.ready,
@@ -263,6 +276,7 @@ def status_of(report: Report) -> Status:
         jobs=report.jobs,
         other_nodes=report.other_nodes,
         warnings=tuple(map(str, report.warnings)),
+        warning_details=tuple(sorted(warnings, key=display_order)),
     )
 
 

@@ -65,12 +65,14 @@ def recovery_warnings(
         yield StatusWarning(
             Code.TWO_IN_STORE,
             f"{other} also uses this cluster's snapshot store, so old snapshots are not"
-            " pruned. Decide which cluster to keep, with e2d recover --keep",
+            " pruned",
+            remedy="decide which cluster to keep, with e2d recover --keep",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:
         yield StatusWarning(
             WarningCode.KEYS_DIFFER,
             f"the keys on {', '.join(compared.result)} differ from the keys that this"
-            " node restored: replace these members with e2d member replace",
+            " node restored",
+            remedy="replace these members with e2d member replace",
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import assert_never
 
 from attrs import evolve
@@ -22,6 +22,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
+from e2d.status.warnings import StatusWarning, WarningCode, coded
 
 MEMBERS_REPORTED = 512
 """More nodes than a cluster has. A flooded ring doesn't flood the status as well."""
@@ -60,19 +61,19 @@ def ring_report(view: RingView, now: float, local: NodeName | None) -> RingRepor
     )
 
 
-def ring_warnings(report: RingReport | None) -> Sequence[str]:
-    """Problems of the ring that an operator should know, a line each."""
+def ring_warnings(report: RingReport | None) -> Iterator[StatusWarning]:
+    """Problems of the ring that an operator should know."""
     if report is None:
-        return ()
-    warnings = [] if report.problem is None else [report.problem]
-    warnings.extend(
-        f"the node at {clash.claimed} also uses this node's name, {clash.name}, and"
-        " names must be unique in the gossip ring. Give one of the two another"
-        " overrideName, or shut down the copy of this machine"
-        for clash in report.clashes
-        if clash.ours
-    )
-    return tuple(warnings)
+        return
+    yield from coded(WarningCode.GOSSIP, report.problem)
+    for clash in (each for each in report.clashes if each.ours):
+        yield StatusWarning(
+            WarningCode.GOSSIP,
+            f"the node at {clash.claimed} also uses this node's name, {clash.name}, and"
+            " names must be unique in the gossip ring",
+            remedy="give one of the two another overrideName, or shut down the copy of"
+            " this machine",
+        )
 
 
 def same_cluster(mine: ClusterMark, theirs: ClusterMark) -> bool:

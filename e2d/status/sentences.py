@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import ceil
 
-from e2d.cluster.wording import duration_text
+from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.status.document import Cluster, Paused, Snapshots, Status
 from e2d.status.headline import lacks_voters, voters_down
@@ -39,8 +39,31 @@ def pause_end(pause: Paused) -> str | None:
     return None if until == NO_END else until
 
 
-def member_remedies(cluster: Cluster) -> Iterator[str]:
-    """What to do about voters that are down or missing."""
+def remedies_of(status: Status) -> list[str]:
+    """What an operator should do about this node or, failing that, the members."""
+    if status.loop.problem is not None:
+        return [LOOP_REMEDY]
+    remedy = status.plan.remedy or status.etcd.remedy
+    if remedy and (status.plan.code or not status.ready):
+        return [with_config(remedy, status.node.config)]
+    return list(_member_remedies(status.cluster)) if status.ready else []
+
+
+def outlook(status: Status) -> Iterator[str]:
+    """What happens next on a node that waits or halts."""
+    if (wait := status.etcd.retry_in_seconds) is not None:
+        yield f"e2d tries to start etcd again in {duration_text(wait)}"
+    elif status.plan.kind == "halt":
+        yield "nothing happens until an operator acts"
+
+
+def without_e2d(cluster: Cluster) -> str:
+    """The names of the members whose etcd answers, but whose e2d does not."""
+    members = cluster.members or ()
+    return list_names(each.name for each in members if each.standing == "unmanaged")
+
+
+def _member_remedies(cluster: Cluster) -> Iterator[str]:
     down = ", ".join(each.name or each.member_id for each in voters_down(cluster))
     if down:
         yield f"check {down}: run e2d status there, or start the machine if it is down"
@@ -49,6 +72,8 @@ def member_remedies(cluster: Cluster) -> Iterator[str]:
             "the cluster is below its target size; unless a node is joining already,"
             " start e2d on another machine"
         )
+    if names := without_e2d(cluster):
+        yield f"start e2d on {names}, or check that gossip reaches it"
 
 
 def pause_rows(status: Status) -> Iterator[str]:

@@ -14,6 +14,7 @@ from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import MemberSpace, SpaceReport
+from e2d.status.warnings import StatusWarning, WarningCode
 
 _LOW_DISK_BYTES = 256 * 1024 * 1024
 """Where e2d may begin to give way: see `e2d.support.files.ETCD_RESERVE_BYTES`."""
@@ -76,28 +77,32 @@ def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
     return local or defrag.followers_first(membership)
 
 
-def room_warnings(situation: Situation) -> Iterator[str]:
+def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     """That this member's disk or quota will stop writes early."""
     space, membership = situation.observation.space, situation.membership
     if space.free_bytes is not None and space.free_bytes < _LOW_DISK_BYTES:
-        yield (
+        yield StatusWarning(
+            WarningCode.NEARLY_FULL,
             f"the disk of the database has only {mebibytes(space.free_bytes)} free, and"
-            " etcd exits when it is full. Free some space or enlarge the disk"
+            " etcd exits when it is full",
+            remedy="free some space or enlarge the disk",
         )
     if membership is None or restart_under_way(situation.observation):
         return
     quotas = (_member(each, membership).quota_bytes or 0 for each in membership.members)
     if 0 < space.quota_bytes < max(quotas, default=0):
-        yield (
+        yield StatusWarning(
+            WarningCode.NEARLY_FULL,
             f"this member's quota of {mebibytes(space.quota_bytes)} is lower than"
-            " another's, and the lowest one stops all writes. Set the same"
-            " etcd.quotaBackendBytes everywhere, and run e2d restart --rolling"
+            " another's, and the lowest one stops all writes",
+            remedy="set the same etcd.quotaBackendBytes everywhere, and run"
+            " e2d restart --rolling",
         )
 
 
 def space_warning(
     situation: Situation, growth: Growth, *, compacts: bool
-) -> str | None:
+) -> StatusWarning | None:
     """
     That the database is nearly full, or will be, and e2d cannot prevent it.
 
@@ -114,8 +119,9 @@ def space_warning(
     if status is not None:
         state += f" ({mebibytes(defrag.in_use(status))} of {mebibytes(quota)} in use)"
     history = "" if compacts else "set compactionInterval so that history is removed, "
-    return (
-        f"the database {state}, and a full one refuses writes. Run e2d keys top to see"
-        f" what fills it. Then delete keys, {history}or raise etcd.quotaBackendBytes"
-        " and run e2d restart --rolling"
+    return StatusWarning(
+        WarningCode.NEARLY_FULL,
+        f"the database {state}, and a full one refuses writes",
+        remedy=f"run e2d keys top to see what fills it. Then delete keys, {history}or"
+        " raise etcd.quotaBackendBytes and run e2d restart --rolling",
     )

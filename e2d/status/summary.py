@@ -10,20 +10,17 @@ from attrs import define, evolve, field
 from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
-from e2d.model.summary import JobSummary, NodeSummary
+from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
 from e2d.status.text import with_config
-from e2d.status.warnings import urgency
+from e2d.status.warnings import display_order
 
 RESEND_SECONDS = 60.0
 """
 Warnings have ages in them, and each change makes all other nodes take a turn. So a
 summary that differs only in the words of its warnings waits for so long.
 """
-
-BEFORE_REMEDY = ". What to do: "
-"""In the warning that stands for a node's plan."""
 
 MAX_OTHER_NODES = 32
 """More than a cluster has, spares included."""
@@ -51,21 +48,21 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
 
     :param lasted: for how many seconds its plan has had the same code.
     """
-    texts = [(e.code.value, e.text) for e in report.warnings]
+    warnings = [e.published() for e in report.warnings]
     plan = plan_in_force(report.plan, report.loop)
     if plan is not report.plan:
         lasted = inf
     is_news = plan.code != Code.PAUSED.value and lasted >= plan.usual_seconds
     if plan.code and plan.remedy is not None and is_news:
         remedy = with_config(plan.remedy, report.node.config)
-        texts.insert(0, (plan.code, f"{plan.reason}{BEFORE_REMEDY}{remedy}"))
+        warnings.insert(0, NodeWarning(plan.code, plan.reason, remedy, is_plan=True))
     # Only the first few are sent: one of each code, and the most urgent first.
-    firsts = dict(reversed(texts))
-    texts.sort(key=lambda each: (firsts[each[0]] != each[1], urgency(each[0])))
-    warnings = tuple(f"{code}: {text}" for code, text in texts)
+    warnings.sort(key=display_order)
+    firsts = {each.code: each for each in reversed(warnings)}
+    warnings.sort(key=lambda each: each is not firsts[each.code])
     return NodeSummary(
         ready=report.ready,
-        warnings=warnings,
+        details=tuple(warnings),
         jobs=tuple(JobSummary(e.kind, e.stage, e.percent) for e in report.jobs),
         certificates_expire_at=min(
             (each.expires_at for each in report.certificates), default=None
@@ -99,5 +96,4 @@ class SteadySummary:
 
 
 def _without_words(summary: NodeSummary) -> NodeSummary:
-    codes = tuple(each.partition(":")[0] for each in summary.warnings)
-    return evolve(summary, warnings=codes)
+    return evolve(summary, details=(), warnings=tuple(e.code for e in summary.details))

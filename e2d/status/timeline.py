@@ -35,7 +35,6 @@ class Timeline:
     :param listed_at: None until the store has been listed.
     :param spans: oldest first, as are the snapshots.
     :param problem: why the last listing failed. The rest is from the one before.
-    :param missing: what the store has lost, by the records of the cluster; a line.
     :param is_pending: whether this is old or empty, and the next is worth a short wait.
     """
 
@@ -43,5 +42,4 @@ class Timeline:
     spans: tuple[RestorableSpan, ...] = ()
     snapshots: tuple[StoredPoint, ...] = ()
     problem: str | None = None
-    missing: str | None = None
     is_pending: bool = False

@@ -7,11 +7,13 @@ plan that waits, it has a code with a page in ``docs/runbook``.
 
 from __future__ import annotations
 
+from datetime import datetime
 from enum import Enum
 
 from attrs import frozen
 
 from e2d.cluster.codes import Code
+from e2d.model.summary import NodeWarning
 
 
 class WarningCode(Enum):
@@ -40,15 +42,22 @@ class StatusWarning:
     One line of the status, with the code for ``e2d explain``.
 
     :param private_text: replaces the text on the control socket. It may name keys.
+    :param since: when it first appeared, which the reporter fills in.
     """
 
     code: WarningCode | Code
     text: str
     private_text: str | None = None
+    remedy: str | None = None
+    since: datetime | None = None
+
+    def published(self, node: str | None = None) -> NodeWarning:
+        """The warning without its private text."""
+        return NodeWarning(self.code.value, self.text, self.remedy, node, self.since)
 
     def __str__(self) -> str:
         """The line as the JSON has it."""
-        return f"{self.code.value}: {self.text}"
+        return str(self.published())
 
 
 def coded(code: WarningCode | Code, *texts: str | None) -> list[StatusWarning]:
@@ -65,14 +74,25 @@ CONCERNS = {
 }
 """What puts the cluster or its data at risk, the most urgent first."""
 
-LASTING = len(CONCERNS) + 2
-"""The `urgency` of warnings that may do no harm for months."""
+STANDING = {WarningCode.CONFIGURATION.value, WarningCode.ETCD.value}
+"""Warnings about settings and versions, which may stand for months."""
+
+FAILING = len(CONCERNS) + 2
+"""The `urgency` of a failure that does not put data at risk, such as that of a hook."""
 
 
 def urgency(code: str) -> int:
-    """The lowest is the most urgent: a halt, `CONCERNS`, a wait, the other warnings."""
+    """The lowest comes first: a halt, `CONCERNS`, a wait, `FAILING`, `STANDING`."""
     if code in CONCERNS:
         return 1 + list(CONCERNS).index(code)
     if code.startswith("E2D-H"):
         return 0
-    return LASTING if any(code == e.value for e in WarningCode) else LASTING - 1
+    if code in STANDING:
+        return FAILING + 1
+    return FAILING if any(code == e.value for e in WarningCode) else FAILING - 1
+
+
+def display_order(warning: NodeWarning) -> tuple[int, bool, float]:
+    """Sort the most urgent warning first, and the newest of equally urgent ones."""
+    since = warning.since.timestamp() if warning.since else 0
+    return urgency(warning.code), not warning.is_plan, -since

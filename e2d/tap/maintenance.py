@@ -65,9 +65,7 @@ class MaintenanceParts(Feature):
             yield from coded(WarningCode.DEFRAG, defrag_warning(situation))
             compacts = self._watch.compaction_interval() > 0
             filling = space_warning(situation, self._watch.growth, compacts=compacts)
-            yield from coded(WarningCode.NEARLY_FULL, filling)
-            for each in room_warnings(situation):
-                yield from coded(WarningCode.NEARLY_FULL, each)
+            yield from filter(None, (filling, *room_warnings(situation)))
 
 
 def maintenance_parts(

@@ -138,6 +138,7 @@ class ReadsTests(ReadsCase):
                 "pause": None,
                 "snapshots": None,
                 "warnings": [],
+                "warning_details": [],
             },
         )
 

@@ -1,13 +1,13 @@
 """Tests of `e2d.convergence.reporter`: what features add to the status."""
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from e2d.interfaces import IFeature
 from e2d.status.report import DiscoveryReport
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.feature import Feature
 from tests.convergence.one_node import NodeCase
 
@@ -28,6 +28,17 @@ class Finding(Feature):
         return coded(WarningCode.DISCOVERY, "it is slow", None)
 
 
+@frozen
+class Warns(Feature):
+    """Has the warning that it is given."""
+
+    warning: StatusWarning
+
+    def warnings(self):
+        """That one."""
+        return [self.warning]
+
+
 class FeatureTests(NodeCase):
     """The reporter knows no feature by name."""
 
@@ -38,6 +49,27 @@ class FeatureTests(NodeCase):
         report = node.view.report()
         self.assertEqual(report.discovery, FOUND)
         self.assertEqual(list(map(str, report.warnings)), ["E2D-W41: it is slow"])
+
+    def test_newest_first(self) -> None:
+        """A failure does not become new when its text changes."""
+        node = self.node()
+        node.features.append(Finding(()))
+        node.view.report()
+        node.clock.advance(5)
+        node.features[:] = [
+            Warns((), StatusWarning(WarningCode.DISCOVERY, "old")),
+            Warns((), StatusWarning(WarningCode.HOOK, "new")),
+        ]
+        self.assertEqual([e.text for e in node.view.summary().details], ["new", "old"])
+
+    def test_remedy_names_configuration(self) -> None:
+        """Its command can be copied, also from the page of another node."""
+        node, save = self.node(), "run e2d snapshot save -c CONFIG"
+        lost = StatusWarning(WarningCode.BACKUP, "lost", remedy=save)
+        node.features.append(Warns((), lost))
+        own = evolve(node.view.report().node, config="/my e2d.yaml")
+        (warning,) = evolve(node.view, node=own).summary().details
+        self.assertEqual(warning.remedy, "run e2d snapshot save -c '/my e2d.yaml'")
 
     def test_base(self) -> None:
         """A feature need only override what it has."""

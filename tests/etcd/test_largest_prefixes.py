@@ -128,7 +128,7 @@ class LargestPrefixesTests(SynchronousTestCase):
         self.start()
         self.index.down = True
         self.requests_in(1)
-        self.assertIn("e2d keys top", self.service.warnings()[0].text)
+        self.assertIn("e2d keys top", self.service.warnings()[0].remedy)
         self.index.down = False
         self.requests_in(REST_SECONDS)
         self.assertIsNotNone(self.service.warnings()[0].private_text)

@@ -63,7 +63,7 @@ class TimelineTests(SynchronousTestCase):
             members=state.members,
             size=1,
             interval=60.0,
-            snapshot=None,
+            snapshot=state.last_snapshot.name,
             logged=logged,
         )
         written = encode_heartbeat(beat, None)
@@ -76,29 +76,34 @@ class TimelineTests(SynchronousTestCase):
         for name in [each for each in content if each.endswith(suffix)]:
             del content[name]
 
+    def lost(self):
+        """What the regular check of the store misses, without any page."""
+        answer = self.cluster.survey()
+        return answer.doubt if answer.has_lost else None
+
     def test_nothing_missing(self):
         """The store has all that the heartbeat says."""
         self.serve(self.cluster.restorable())
-        self.assertIsNone(self.reader.current().missing)
+        self.assertIsNone(self.lost())
 
     def test_snapshot_missing(self):
-        """Etcd has a record of it."""
+        """The heartbeat has a record of it."""
         self.serve()
         self.remove(".snap")
-        self.assertIn("not have the newest snapshot", self.reader.current().missing)
+        self.assertRegex(self.lost(), "newest snapshot .* does not list it")
 
     def test_log_missing(self):
         """The heartbeat has a record of it."""
         self.serve(logged := self.cluster.restorable())
         self.remove(".log")
-        self.assertIn(f"has reached revision {logged}", self.reader.current().missing)
+        self.assertIn(f"had reached revision {logged}", self.lost())
 
     def test_hole_after_the_snapshot(self):
         """The objects behind it show the loss before any heartbeat does."""
         self.serve()
         lost = self.cluster.names()[3]
         self.remove(str(lost))
-        self.assertIn(f"restore only {lost.first - 1}.", self.reader.current().missing)
+        self.assertIn(f"up to revision {lost.first - 1}:", self.lost())
 
     def test_rivals(self):
         """Neither another cluster of this generation is shown, nor a later one."""

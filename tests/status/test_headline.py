@@ -11,6 +11,7 @@ from e2d.model import EtcdRole, MemberID
 from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
+from e2d.status.warnings import WarningCode, coded
 from simulation.fake_daemon import MEMBER, serving_report
 
 
@@ -86,5 +87,7 @@ class HealthTests(SynchronousTestCase):
 
     def test_warnings(self) -> None:
         """Warnings are counted beside the verdict."""
-        report = evolve(three("well", "well"), warnings=("one", "two"))
+        report = evolve(
+            three("well", "well"), warnings=coded(WarningCode.API, "a", "b")
+        )
         self.assertIn("healthy, with 2 warnings;", line(report))

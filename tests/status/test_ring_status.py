@@ -281,23 +281,23 @@ class WarningsTests(SynchronousTestCase):
 
     def test_well(self) -> None:
         """Nothing is warned of a ring that is well, nor of none."""
-        self.assertEqual(ring_warnings(ring_report(view(), NOW, LOCAL)), ())
-        self.assertEqual(ring_warnings(None), ())
+        self.assertEqual(list(ring_warnings(ring_report(view(), NOW, LOCAL))), [])
+        self.assertEqual(list(ring_warnings(None)), [])
 
     def test_problem(self) -> None:
         """That this node does not gossip is."""
         report = ring_report(evolve(view(), problem="no port: free it"), NOW, LOCAL)
-        self.assertEqual(ring_warnings(report), ("no port: free it",))
+        self.assertEqual([e.text for e in ring_warnings(report)], ["no port: free it"])
 
     def test_own_name(self) -> None:
         """So is another node of our name, with its address and what to do."""
         report = ring_report(evolve(view(), clashes=(self.CLASH,)), NOW, LOCAL)
         (warning,) = ring_warnings(report)
-        self.assertRegex(warning, "10.0.0.8:7980.* n1.*overrideName")
-        self.assertIn("overrideName", warning)
+        self.assertRegex(str(warning), "10.0.0.8:7980.* n1.*overrideName")
+        self.assertIn("overrideName", warning.remedy)
 
     def test_names_of_others(self) -> None:
         """Others' names are theirs to put right."""
         clash = evolve(self.CLASH, ours=False)
         report = ring_report(evolve(view(), clashes=(clash,)), NOW, LOCAL)
-        self.assertEqual(ring_warnings(report), ())
+        self.assertEqual(list(ring_warnings(report)), [])

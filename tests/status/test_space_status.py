@@ -132,7 +132,8 @@ class WarningTests(SynchronousTestCase):
     def warning(self, growth, alarms=(), *, compacts=True):
         """Of a member with 1700 MB in use."""
         situation = Situation(seen(1700, 1700, alarms), THREE)
-        return space_warning(situation, growth, compacts=compacts)
+        found = space_warning(situation, growth, compacts=compacts)
+        return found and str(found)
 
     def test_nearly_full(self) -> None:
         """It names the command that finds the cause, and the ways out."""
@@ -148,7 +149,7 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(list(room_warnings(Situation(seen(), THREE))), [])
         tight = seen(space=evolve(SPACE, free_bytes=28 * MB))
         [found] = room_warnings(Situation(tight, THREE))
-        self.assertIn("only 27 MiB free", found)
+        self.assertIn("only 27 MiB free", found.text)
 
     def test_lower_quota(self) -> None:
         """The member that has it says so, and the others do not."""

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.model.summary import JobSummary, NodeSummary
+from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
 from e2d.status.report import JobReport
 from e2d.status.summary import SteadySummary, summary_of
 from e2d.status.warnings import StatusWarning, WarningCode
@@ -45,7 +45,7 @@ class SummaryTests(SynchronousTestCase):
         texts += [StatusWarning(e, "x") for e in (WarningCode.API, WarningCode.BACKUP)]
         summary = summary_of(evolve(serving_report(), warnings=tuple(texts)))
         self.assertEqual(
-            summary.warnings[:3], ("E2D-W38: x", "E2D-W33: 0", "E2D-W43: x")
+            summary.warnings[:3], ("E2D-W38: x", "E2D-W43: x", "E2D-W33: 0")
         )
 
     def test_job(self):
@@ -82,19 +82,49 @@ class ValuesTests(SynchronousTestCase):
         """Its values keep their places, and later ones are ignored."""
         summary = NodeSummary(
             ready=True,
-            warnings=("E2D-W38: late",),
+            details=(NodeWarning("E2D-W38", "late"),),
             jobs=(JobSummary("drill", "s", None),),
             certificates_expire_at=datetime(2030, 1, 1, tzinfo=UTC),
         )
         values = [True, ["E2D-W38: late"], [["drill", "s", None]], 1893456000]
+        self.assertEqual(NodeSummary.from_values(values), summary)  # from e2d 1.0
+        values.append([["E2D-W38", 4, 13, None, False]])
         self.assertEqual(summary.values(), values)
         self.assertEqual(NodeSummary.from_values([*values, "new"]), summary)
+
+    def test_fields(self):
+        """They arrive as they were, whatever words the text has."""
+        since = datetime(2030, 1, 1, tzinfo=UTC)
+        sent = NodeWarning("E2D-W48", "ä. What to do: b; c", "d; e", since=since)
+        values = NodeSummary(ready=True, details=(sent,)).values()
+        self.assertEqual(values[4], [["E2D-W48", 19, 30, 1893456000, False]])
+        self.assertEqual(NodeSummary.from_values(values).details, (sent,))
+
+    def test_halt(self):
+        """Its line is the one that e2d 1.0 writes and reads."""
+        halt = NodeWarning("E2D-H01", "a", "b", is_plan=True)
+        summary = NodeSummary(ready=False, details=(halt,))
+        older = [False, ["E2D-H01: a. What to do: b"], [], None]
+        self.assertEqual(summary.values()[:4], older)
+        self.assertEqual(NodeSummary.from_values(older), summary)
+        self.assertEqual(NodeSummary.from_values([*older, [[1]]]), summary)
+        self.assertEqual(NodeSummary.from_values(summary.values()), summary)
+
+    def test_long_text(self):
+        """It is cut, and its remedy is left out."""
+        sent = NodeSummary(
+            ready=True, details=(NodeWarning("E2D-W38", "ä" * 999, "b"),)
+        )
+        (read,) = NodeSummary.from_values(sent.values()).details
+        self.assertEqual(read, NodeWarning("E2D-W38", "ä" * 344 + "..."))
 
     def test_bounded(self):
         """It leaves two thirds of a report to the rest, and can always be encoded."""
         text = "\udc80ä" * 9999
         summary = NodeSummary(
-            ready=True, warnings=(text,) * 99, jobs=(JobSummary("drill", text, 1),) * 99
+            ready=True,
+            details=(NodeWarning("E2D-W38", text, text),) * 99,
+            jobs=(JobSummary("drill", text, 1),) * 99,
         )
         self.assertLess(len(msgpack.packb(summary.values())), 16 * 1024 / 3)
 

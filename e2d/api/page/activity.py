@@ -43,10 +43,8 @@ def certificates_section(status: Status) -> Tag:
         for before, times in (("", own), ("on ", others))
         for words, names in _by_time_left(times, status.at).items()
     ]
-    nodes = (each.summary for each in status.other_nodes if each.summary)
-    warnings = [*status.warnings, *(text for each in nodes for text in each.warnings)]
     # A day may be much or little, so only the daemons know whether it is too soon.
-    warned = any(each.startswith(WarningCode.CERTIFICATE.value) for each in warnings)
+    warned = WarningCode.CERTIFICATE.value in {e.code for e in status.warning_details}
     if rows:
         aside = state(Tone.CAUTION, "see the warning") if warned else None
         return section("Certificates", facts(*rows), aside=aside)

@@ -37,8 +37,8 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
     if snapshots is None or timeline is None:
         words = "This node takes no backups: snapshot.file is not set."
         return section("Backups", aside=state(Tone.CAUTION, words))
-    if status.loop.problem is not None or timeline.missing is not None:
-        snapshots = evolve(snapshots, loss_seconds=None)  # it is old, or untrue
+    if status.loop.problem is not None:
+        snapshots = evolve(snapshots, loss_seconds=None)  # it is old
     spans = list(timeline.spans)
     if not _is_old(timeline, now):
         spans = current_spans(timeline, snapshots, status.recovery.generation, now)

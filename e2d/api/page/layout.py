@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from attrs import evolve
-
 from twisted.web.template import Tag
 
 from e2d.api.page.activity import certificates_section, events_section, jobs_section
@@ -19,13 +17,14 @@ from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.status.document import Status
 from e2d.status.events import Event
-from e2d.status.text import format_count, format_time, with_config
+from e2d.status.text import format_count, format_time
 from e2d.status.timeline import Timeline
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import STANDING, WarningCode
 
+MAX_UNFOLDED = 3
 MAX_NOTICES = 8
 MAX_TEXTS = 20
-"""How many codes are shown, and how many different texts of each."""
+"""How many codes are unfolded, how many are folded, and how many texts each has."""
 
 _ABOUT_BACKUPS = {
     WarningCode.BACKUP.value,
@@ -51,10 +50,6 @@ def page_of(
 
     :param runbook: the source of its pages, by their codes.
     """
-    if timeline is not None and timeline.missing is not None:
-        text = with_config(timeline.missing, status.node.config)
-        lost = StatusWarning(WarningCode.BACKUP, text)
-        status = evolve(status, warnings=(str(lost), *status.warnings))
     notices = notices_of(status)
     verdict = verdict_of(status, notices)
     warned = any(each.code in _ABOUT_BACKUPS for each in notices)
@@ -135,7 +130,8 @@ def _verdict(
     remedies = "; ".join(verdict.remedies)
     is_explained = bool(verdict.reason or remedies)
     # Some warnings last for months, and would push the members off the screen.
-    shown = int(bool(notices) and (notices[0].is_urgent or not is_explained))
+    failing = sum(each.code not in STANDING for each in notices[:MAX_UNFOLDED])
+    shown = failing or int(not is_explained)
     return element(
         "section",
         element(

@@ -2,30 +2,33 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from attrs import frozen
 
 from e2d.api.page.elements import Tone
 from e2d.cluster.codes import Code
-from e2d.cluster.wording import duration_text, list_names
+from e2d.cluster.wording import list_names
 from e2d.model import Alarm, JobKind
 from e2d.status.document import Status
 from e2d.status.headline import CHILD_WORDS, health, lacks_voters, voters_down
 from e2d.status.node_status import plan_in_force
-from e2d.status.sentences import LOOP_REMEDY, TRANSIENT_STATES, member_remedies
-from e2d.status.summary import BEFORE_REMEDY
+from e2d.status.sentences import (
+    TRANSIENT_STATES,
+    outlook,
+    remedies_of,
+    without_e2d,
+)
 from e2d.status.text import format_count, with_config
-from e2d.status.warnings import CONCERNS, LASTING, WarningCode, urgency
-
-_CODED = re.compile(r"(E2D-[HW][0-9]{2}): (.*)", re.DOTALL)
+from e2d.status.warnings import (
+    CONCERNS,
+    FAILING,
+    STANDING,
+    urgency,
+)
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
 _RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
-
-_CHOSEN = {WarningCode.CONFIGURATION.value, WarningCode.ETCD.value}
-"""Warnings of settings and versions. A page that is always amber would warn nobody."""
 
 
 @frozen(kw_only=True)
@@ -58,31 +61,28 @@ class Notice:
     @property
     def is_urgent(self) -> bool:
         """Whether it is about data at risk, or about a node that does not go on."""
-        return urgency(self.code) < LASTING
+        return urgency(self.code) < FAILING
 
 
 def notices_of(status: Status) -> list[Notice]:
     """The warnings of this node and of the others, but for plans like its own."""
-    own = [(status.node.name or "this node", status.warnings)]
-    others = [(e.name, e.summary.warnings) for e in status.other_nodes if e.summary]
     found: dict[str, Notice] = {}
-    for name, warnings in own + others:
-        for coded in filter(None, map(_CODED.fullmatch, warnings)):
-            code, text = coded.groups()
-            if code != status.plan.code or BEFORE_REMEDY not in text:
-                notice = found.setdefault(code, Notice(code, {}))
-                notice.texts.setdefault(text, []).append(name)
-    return sorted(found.values(), key=lambda each: urgency(each.code))
+    for each in status.warning_details:
+        if each.code and not (each.is_plan and each.code == status.plan.code):
+            notice = found.setdefault(each.code, Notice(each.code, {}))
+            notice.texts.setdefault(each.message, []).append(each.node or "this node")
+    return list(found.values())
 
 
 def verdict_of(status: Status, notices: Sequence[Notice]) -> Verdict:
     """Judge the whole cluster, as far as this node knows it."""
+    remedies = tuple(remedies_of(status))
     if status.loop.problem is not None:
         return Verdict(
             tone=Tone.UNKNOWN,
             sentence="The cluster's state is not known: e2d is stuck on this node.",
             reason=status.loop.problem,
-            remedies=(LOOP_REMEDY,),
+            remedies=remedies,
             code=plan_in_force(status.plan, status.loop).code,
         )
     plan, etcd = status.plan, status.etcd
@@ -93,12 +93,8 @@ def verdict_of(status: Status, notices: Sequence[Notice]) -> Verdict:
         tone = Tone.BAD
     if status.ready and plan.code is None:
         # A node that is down and says why has better advice.
-        has_told = any(BEFORE_REMEDY in text for e in notices[:1] for text in e.texts)
-        remedies = (
-            ()
-            if has_told
-            else (*member_remedies(status.cluster), *_other_remedies(status))
-        )
+        if status.warning_details and status.warning_details[0].is_plan:
+            remedies = ()
         return Verdict(tone=tone, sentence=sentence, remedies=remedies)
     return Verdict(
         tone=tone,
@@ -106,30 +102,9 @@ def verdict_of(status: Status, notices: Sequence[Notice]) -> Verdict:
         reason=with_config(
             (plan.code is None and etcd.problem) or plan.reason, status.node.config
         ),
-        remedies=tuple(_remedies(status)),
+        remedies=(*remedies, *outlook(status)),
         code=plan.code,
     )
-
-
-def _without_e2d(status: Status) -> str:
-    members = status.cluster.members or ()
-    return list_names(each.name for each in members if each.standing == "unmanaged")
-
-
-def _other_remedies(status: Status) -> Iterator[str]:
-    if names := _without_e2d(status):
-        yield f"start e2d on {names}, or check that gossip reaches it"
-
-
-def _remedies(status: Status) -> Iterator[str]:
-    if remedy := status.plan.remedy or status.etcd.remedy:
-        yield with_config(remedy, status.node.config)
-    elif status.ready:
-        yield from member_remedies(status.cluster)
-    if (wait := status.etcd.retry_in_seconds) is not None:
-        yield f"e2d tries to start etcd again in {duration_text(wait)}"
-    elif status.plan.kind == "halt":
-        yield "nothing happens until an operator acts"
 
 
 def _serving(status: Status, notices: Sequence[Notice]) -> tuple[Tone, str]:
@@ -144,7 +119,8 @@ def _serving(status: Status, notices: Sequence[Notice]) -> tuple[Tone, str]:
         return Tone.CAUTION, "The cluster is healthy, but this node takes no backups."
     if notices:
         warnings = format_count(sum(len(each.texts) for each in notices), "warning")
-        tone = Tone.GOOD if {each.code for each in notices} <= _CHOSEN else Tone.CAUTION
+        # A page that is always amber would warn nobody.
+        tone = Tone.GOOD if {e.code for e in notices} <= STANDING else Tone.CAUTION
         return tone, f"The cluster is healthy, with {warnings}."
     return Tone.GOOD, "The cluster is healthy."
 
@@ -167,7 +143,7 @@ def _other_concern(status: Status, notices: Sequence[Notice]) -> str | None:
         return "e2d has halted on this node"
     if notices and notices[0].is_urgent:
         return _concern(notices[0])
-    if names := _without_e2d(status):
+    if names := without_e2d(status.cluster):
         return f"e2d does not answer on {names}"
     if status.plan.code is not None:
         return "e2d is waiting on this node"

@@ -27,13 +27,13 @@ from e2d.status.report import (
     PlanReport,
 )
 from e2d.status.sentences import (
-    LOOP_REMEDY,
     TRANSIENT_STATES,
     job_row,
     loss_phrases,
-    member_remedies,
+    outlook,
     pause_rows,
     recovery_rows,
+    remedies_of,
     restart_rows,
 )
 from e2d.status.text import format_count, format_days_left, format_size, with_config
@@ -55,8 +55,9 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *_verdict(status),
         *[
             line
-            for warning in status.warnings
-            for line in section("warning", [warning], Tone.CAUTION)
+            for warning in status.warning_details
+            if warning.node == status.node.name
+            for line in section("warning", [str(warning)], Tone.CAUTION)
         ],
         *section("paused", pause_rows(status), Tone.CAUTION),
         Line(""),
@@ -99,12 +100,15 @@ def steps_of(plan: PlanReport) -> tuple[str, ...]:
 def _verdict(status: Status) -> Iterator[Line]:
     text = with_config(headline(status), status.node.config)
     yield from section("", [text], _tone(status), indent=0)
-    if status.loop.problem is not None:
-        yield from section("do:", [LOOP_REMEDY], Tone.BAD)
-    elif not status.ready or status.plan.code is not None:
-        yield from _remedy_lines(status)
-    else:
-        yield from section("do:", member_remedies(status.cluster), Tone.CAUTION)
+    code, remedies = status.plan.code, remedies_of(status)
+    is_well = status.ready and code is None
+    yield from section("do:", remedies, Tone.CAUTION if is_well else Tone.BAD)
+    if is_well or status.loop.problem is not None:
+        return
+    yield from section("then:", outlook(status))
+    ends_soon = status.etcd.state in TRANSIENT_STATES and not remedies
+    if code is not None and not ends_soon:
+        yield from section("see:", [f"e2d explain {code}"])
 
 
 def _tone(status: Status) -> Tone:
@@ -115,21 +119,6 @@ def _tone(status: Status) -> Tone:
         return Tone.BAD
     well = health(status.cluster) == "healthy" and not status.warnings
     return Tone.GOOD if well else Tone.CAUTION
-
-
-def _remedy_lines(status: Status) -> Iterator[Line]:
-    etcd, plan = status.etcd, status.plan
-    remedy = plan.remedy or etcd.remedy
-    if remedy is not None:
-        yield from section("do:", [with_config(remedy, status.node.config)], Tone.BAD)
-    if etcd.retry_in_seconds is not None:
-        wait = duration_text(etcd.retry_in_seconds)
-        yield from section("then:", [f"e2d tries to start etcd again in {wait}"])
-    elif plan.kind == "halt":
-        yield from section("then:", ["nothing happens until an operator acts"])
-    ends_soon = etcd.state in TRANSIENT_STATES and remedy is None
-    if plan.code is not None and not ends_soon:
-        yield from section("see:", [f"e2d explain {plan.code}"])
 
 
 # -- the sections -----------------------------------------------------------------

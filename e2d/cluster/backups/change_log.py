@@ -22,6 +22,7 @@ from e2d.cluster.backups.snapshots import (
 )
 from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
 from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
 from e2d.cluster.recovery.quarantine import is_quarantined
@@ -159,6 +160,20 @@ def lasting_doubt(seen: Observation) -> str | None:
     return f"{_NOT_RESTORED}{_store_problem(seen)}" if lasts else None
 
 
+def lost_backup(seen: Observation) -> str | None:
+    """A warning that the store has lost a part of the newest backup."""
+    store, last = seen.store, own_snapshot(seen)
+    if store and store.has_lost and last and not _is_listed_before(seen, last):
+        return f"{_NOT_RESTORED}{store.doubt}"
+    return None
+
+
+def _is_listed_before(seen: Observation, last: LastSnapshot) -> bool:
+    """Whether the store was listed before it had a snapshot."""
+    ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
+    return seen.store is None or seen.now - seen.store.asked_at > ended
+
+
 def _store_problem(seen: Observation) -> str | None:
     store = seen.store
     if store is not None and store.state is StoreState.UNCLEAR:
@@ -175,9 +190,8 @@ def _doubt(seen: Observation) -> str | None:
     is_empty = store.state is StoreState.EMPTY
     if last is None or not (store.unlisted or is_empty or is_stale):
         return store.doubt
-    ended = (seen.now_at - last.taken_at).total_seconds() - last.seconds - 2
-    if seen.now - store.asked_at > ended and seen.lasted(BackupInDoubt()) is None:
-        return None  # the store was listed before it had that snapshot
+    if _is_listed_before(seen, last) and seen.lasted(BackupInDoubt()) is None:
+        return None
     if is_stale:
         return "the snapshot store lacks the newest snapshot"
     return store.doubt or "the snapshot store is empty"

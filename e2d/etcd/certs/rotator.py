@@ -40,7 +40,7 @@ BUSY_SECONDS, IDLE_SECONDS = 0.5, 3.0
 
 _UNKNOWN_CAS = (
     "etcd was started by an e2d that did not record which CAs it loaded, so a change"
-    " of caCert will not be noticed: run e2d restart once"
+    " of caCert will not be noticed"
 )
 
 
@@ -138,7 +138,8 @@ class CARotator(Service):
         if situation is not None:
             yield from coded(Code.CA_NOT_LOADED, *reload_warnings(situation))
         if isinstance(self._child(), Serving) and self._started_with() is None:
-            yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS)
+            remedy = "run e2d restart once"
+            yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS, remedy=remedy)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
             problem = (

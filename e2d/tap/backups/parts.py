@@ -9,6 +9,7 @@ from attrs import asdict, evolve, frozen
 
 from e2d.cluster.backups.change_log import (
     lasting_doubt,
+    lost_backup,
     other_writers,
     snapshot_interval,
     total_loss,
@@ -37,7 +38,11 @@ _CANNOT_RESTORE = (
 )
 _GAPS = (
     "the change log keeps having gaps ({} so far), probably because something compacts"
-    " etcd at its current revision: stop that job, or let it compact an older revision"
+    " etcd at its current revision"
+)
+_SAVE = (
+    "run e2d snapshot save -c CONFIG on this node, and check whether something else"
+    " deletes files in the store"
 )
 
 
@@ -120,7 +125,14 @@ class BackupParts(Feature):
         )
 
     def warnings(self) -> Iterator[StatusWarning]:
-        """What fails, or is late."""
+        """What is lost, fails, or is late."""
+        situation = self._loop.last_situation()
+        lost = None if situation is None else lost_backup(situation.observation)
+        if lost is not None:
+            yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
+        yield from (each for each in self._failures() if each.text != lost)
+
+    def _failures(self) -> Iterator[StatusWarning]:
         own, drill = self.snapshots.report(), self._drills.report()
         yield from coded(WarningCode.BACKUP, *self._backup_problems(own))
         if (why := own.prune_problem) is not None:
@@ -133,7 +145,8 @@ class BackupParts(Feature):
             text = f"the objects of the change log were not merged: {why}"
             yield StatusWarning(WarningCode.RETENTION, text)
         if (gaps := changes.gaps or 0) > 1:
-            yield StatusWarning(WarningCode.RETENTION, _GAPS.format(gaps))
+            stop = "stop that job, or let it compact an older revision"
+            yield StatusWarning(WarningCode.RETENTION, _GAPS.format(gaps), remedy=stop)
         if drill is not None:
             yield from coded(WarningCode.DRILL, *drill_warnings(drill.record))
 
@@ -141,7 +154,7 @@ class BackupParts(Feature):
         """Whether backups fail, for the events."""
         problems = (
             each.text
-            for each in self.warnings()
+            for each in self._failures()
             if each.code is WarningCode.BACKUP and each.text != _CANNOT_RESTORE
         )
         writes_log = self._changes is not None and self._changes.is_writing

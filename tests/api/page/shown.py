@@ -8,7 +8,7 @@ from attrs import evolve
 from twisted.internet.task import Clock
 
 from e2d.api.page.serving import StatusPage
-from e2d.model.summary import NodeSummary
+from e2d.model.summary import NodeSummary, NodeWarning
 from e2d.status.report import OtherNode
 from simulation.fake_daemon import FakeDaemon, serving_report
 
@@ -20,11 +20,15 @@ def before(seconds):
     return NOW - timedelta(seconds=seconds)
 
 
+def _summary(warnings=(), **said):
+    details = tuple(map(NodeWarning.from_older, warnings))
+    return NodeSummary(**{"ready": True, "details": details, **said})
+
+
 def beside(report, **summaries):
     """The report, with other nodes that say this of themselves."""
     nodes = (
-        OtherNode(name, said and NodeSummary(**{"ready": True, **said}))
-        for name, said in summaries.items()
+        OtherNode(name, said and _summary(**said)) for name, said in summaries.items()
     )
     return evolve(report, other_nodes=tuple(nodes))
 

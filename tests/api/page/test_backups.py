@@ -12,6 +12,7 @@ from e2d.status.report import (
     SnapshotReport,
 )
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
+from e2d.status.warnings import WarningCode, coded
 from tests.api.page.shown import NOW, Shown, before
 from tests.api.page.test_verdict import HEALTHY
 
@@ -156,13 +157,6 @@ class BackupTests(SynchronousTestCase):
         page = Shown(backed_up(loss_seconds=600), listed())
         self.assertIn("written by n2, but not up to date", page["backups"])
 
-    def test_advice_names_configuration(self):
-        """The command for a store that has lost backups can be copied."""
-        report = backed_up()
-        report = evolve(report, node=evolve(report.node, config="/etc/e2d/e2d.yaml"))
-        page = Shown(report, listed(missing="run e2d snapshot save -c CONFIG now"))
-        self.assertIn("e2d snapshot save -c /etc/e2d/e2d.yaml now", page["warnings"])
-
     def test_log_off(self):
         """Only snapshots are drawn."""
         page = Shown(
@@ -193,9 +187,9 @@ class BackupTests(SynchronousTestCase):
 
     def test_store_has_lost_backups(self):
         """That is the verdict, and the writer's lag no longer counts."""
-        page = Shown(
-            backed_up(), listed(snapshots=[(600, 7)], missing="objects are gone")
-        )
+        warnings = coded(WarningCode.BACKUP, "objects are gone")
+        report = evolve(backed_up(loss_seconds=None), warnings=warnings)
+        page = Shown(report, listed(snapshots=[(600, 7)]))
         self.assertEqual(
             page["h1"], "The cluster serves, but its backups need attention."
         )

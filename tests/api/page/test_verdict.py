@@ -187,6 +187,13 @@ class WarningTests(SynchronousTestCase):
             page["more-warnings"].startswith("1 more warning On n1: an old key.")
         )
 
+    def test_failing_hook(self):
+        """Neither a setting, another failure nor a remedy folds it away."""
+        others = ("E2D-W33: gossip is not encrypted", BACKUP, "E2D-W48: hook 1 fails")
+        page = Shown(beside(three("well", "unanswering"), n2={"warnings": others}))
+        self.assertIn("hook 1 fails", page["warnings"])
+        self.assertRegex(page["more-warnings"], "^1 more warning On n2: gossip")
+
     def test_colour(self):
         """A setting that an operator has chosen does not make the page amber."""
         for code, tone in (("E2D-W33", "good"), ("E2D-W41", "caution")):

@@ -65,6 +65,28 @@ class BackupPartsTests(SynchronousTestCase):
         self.assertEqual(after(59.0), "")
         self.assertRegex(after(60.0), "^E2D-W38: .* not be restored .*: a hole$")
 
+    def test_lost_object(self) -> None:
+        """It is one warning at once, and an event only if it lasts."""
+        broken = evolve(
+            HEALTHY.store,
+            newest=None,
+            doubt="a hole",
+            has_lost=True,
+            asked_at=HEALTHY.now,
+        )
+
+        def after(seconds, snapshot_age=100):
+            seen = saved_before(evolve(HEALTHY, store=broken), snapshot_age)
+            return parts(situation=Situation(lasting(seen, seconds, POLICY), POLICY))
+
+        (warning,) = after(0.0).warnings()
+        self.assertRegex(str(warning), "^E2D-W38: .*a hole; run e2d snapshot save")
+        self.assertIsNone(after(0.0).report(full_report()).snapshots.loss_seconds)
+        self.assertIsNone(after(0.0).health().problem)
+        self.assertEqual(list(after(60.0).warnings()), [warning])
+        self.assertEqual(after(60.0).health().problem, warning.text)
+        self.assertEqual(list(after(0.0, snapshot_age=0).warnings()), [])
+
     def test_age_in_doubt(self) -> None:
         """The age of the backups is known even if e2d cannot choose one."""
         report = full_report()
