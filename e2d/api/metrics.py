@@ -22,18 +22,13 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector, CollectorRegistry
 
-from e2d.api.ring_metrics import ring_metrics
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
-from e2d.model import (
-    EtcdMember,
-    EtcdRole,
-    EtcdStatus,
-    JobKind,
-)
+from e2d.model import EtcdMember, EtcdRole, EtcdStatus, JobKind, RingTraffic
 from e2d.status.document import pause_in_force
 from e2d.status.report import Report, SpaceReport
+from e2d.status.ring_report import RingReport
 
 CHILD_STATES = (
     "absent",
@@ -53,8 +48,10 @@ class ReportCollector(Collector):
         self._view = view
 
     def collect(self) -> Iterator[Metric]:
-        """Yield all metrics of one report."""
-        report = self._view.report()
+        """All metrics of one report whose values are known."""
+        return filter(None, self._metrics(self._view.report()))
+
+    def _metrics(self, report: Report) -> Iterator[Metric | None]:
         yield _build(report)
         yield from _loop(report)
         yield from _child(report)
@@ -64,7 +61,12 @@ class ReportCollector(Collector):
         yield from _snapshots(report)
         yield from _drills(report)
         yield from _recovery(report)
-        yield _hook_failures(report.hook_failures)
+        yield _counters(
+            "e2d_hook_failures_total",
+            "Failed attempts to pass an event to a hook, by its number in the list.",
+            "hook",
+            dict(enumerate(report.hook_failures, start=1)),
+        )
         yield _labelled(
             "e2d_certificate_expiry_timestamp_seconds",
             "When a certificate of this node expires.",
@@ -79,7 +81,7 @@ class ReportCollector(Collector):
                 failing,
             )
         if report.ring is not None:
-            yield from ring_metrics(report.ring)
+            yield from _ring(report.ring)
 
 
 def make_registry(view: IDaemonView) -> CollectorRegistry:
@@ -104,8 +106,8 @@ def exposition(registry: CollectorRegistry, accept: str) -> tuple[str, bytes]:
     return content_type, encode(registry)
 
 
-def _gauge(name: str, text: str, value: float) -> Metric:
-    return GaugeMetricFamily(name, text, value=float(value))
+def _gauge(name: str, text: str, value: float | None) -> Metric | None:
+    return None if value is None else GaugeMetricFamily(name, text, value=float(value))
 
 
 def _labelled(
@@ -117,6 +119,13 @@ def _labelled(
     return family
 
 
+def _counters(name: str, text: str, label: str, counts: Mapping[Any, int]) -> Metric:
+    family = CounterMetricFamily(name, text, labels=[label])
+    for key, count in sorted(counts.items()):
+        family.add_metric([str(key)], count)
+    return family
+
+
 def _build(report: Report) -> Metric:
     labels = {
         "version": report.node.e2d_version,
@@ -125,7 +134,7 @@ def _build(report: Report) -> Metric:
     return InfoMetricFamily("e2d_build", "The versions of e2d and etcd.", value=labels)
 
 
-def _loop(report: Report) -> Iterator[Metric]:
+def _loop(report: Report) -> Iterator[Metric | None]:
     loop = report.loop
     yield _gauge("e2d_alive", "Whether e2d's control loop works.", loop.problem is None)
     yield CounterMetricFamily(
@@ -144,7 +153,7 @@ def _loop(report: Report) -> Iterator[Metric]:
         )
 
 
-def _child(report: Report) -> Iterator[Metric]:
+def _child(report: Report) -> Iterator[Metric | None]:
     child = report.child
     yield _labelled(
         "e2d_etcd_child_state",
@@ -164,7 +173,7 @@ def _child(report: Report) -> Iterator[Metric]:
     )
 
 
-def _snapshots(report: Report) -> Iterator[Metric]:
+def _snapshots(report: Report) -> Iterator[Metric | None]:
     own, last = report.snapshots, report.last_snapshot or report.recorded_snapshot
     if own is not None:
         yield CounterMetricFamily(
@@ -175,30 +184,27 @@ def _snapshots(report: Report) -> Iterator[Metric]:
             "Snapshots that this node failed to take.",
             value=own.failures,
         )
-        if own.last_seconds is not None:
-            yield _gauge(
-                "e2d_snapshot_seconds",
-                "The duration of this node's last snapshot.",
-                own.last_seconds,
-            )
-        if own.changes is not None and own.changes.lag_seconds is not None:
+        yield _gauge(
+            "e2d_snapshot_seconds",
+            "The duration of this node's last snapshot.",
+            own.last_seconds,
+        )
+        if own.changes is not None:
             yield _gauge(
                 "e2d_backup_lag_seconds",
                 "The age of the oldest change that may not be in the store.",
                 own.changes.lag_seconds,
             )
-        if own.loss_seconds is not None:
-            yield _gauge(
-                "e2d_backup_loss_seconds",
-                "At most how many seconds of writes a total loss would cost.",
-                own.loss_seconds,
-            )
-        if own.restore_seconds is not None:
-            yield _gauge(
-                "e2d_restore_estimate_seconds",
-                "About how long a restore from the store would take, with its waits.",
-                own.restore_seconds,
-            )
+        yield _gauge(
+            "e2d_backup_loss_seconds",
+            "At most how many seconds of writes a total loss would cost.",
+            own.loss_seconds,
+        )
+        yield _gauge(
+            "e2d_restore_estimate_seconds",
+            "About how long a restore from the store would take, with its waits.",
+            own.restore_seconds,
+        )
     if last is not None:
         yield _gauge(
             "e2d_snapshot_last_success_timestamp_seconds",
@@ -217,7 +223,7 @@ def _snapshots(report: Report) -> Iterator[Metric]:
         )
 
 
-def _drills(report: Report) -> Iterator[Metric]:
+def _drills(report: Report) -> Iterator[Metric | None]:
     drill = None if report.snapshots is None else report.snapshots.drill
     if drill is None:
         return
@@ -250,7 +256,7 @@ def _drills(report: Report) -> Iterator[Metric]:
     )
 
 
-def _recovery(report: Report) -> Iterator[Metric]:
+def _recovery(report: Report) -> Iterator[Metric | None]:
     recovery, running = report.recovery, {each.kind for each in report.jobs}
     yield CounterMetricFamily(
         "e2d_restores_total", "Restores that this node made.", value=recovery.restores
@@ -266,15 +272,14 @@ def _recovery(report: Report) -> Iterator[Metric]:
         "kind",
         [(each.value, each.value in running) for each in JobKind],
     )
-    if recovery.generation is not None:
-        yield _gauge(
-            "e2d_cluster_generation",
-            "The cluster's generation: 1 at first, and higher after each restore.",
-            recovery.generation,
-        )
+    yield _gauge(
+        "e2d_cluster_generation",
+        "The cluster's generation: 1 at first, and higher after each restore.",
+        recovery.generation,
+    )
 
 
-def _cluster(report: Report) -> Iterator[Metric]:
+def _cluster(report: Report) -> Iterator[Metric | None]:
     cluster = report.cluster
     yield _gauge(
         "e2d_etcd_ready", "Whether etcd serves here, with quorum.", report.ready
@@ -289,9 +294,13 @@ def _cluster(report: Report) -> Iterator[Metric]:
         yield _members_by_role(cluster.members)
     if cluster.member_reports:
         yield _members_by_health(cluster.member_reports)
-    if cluster.size is not None:
-        yield _gauge("e2d_cluster_size", "The target number of voters.", cluster.size)
-    yield _changes(cluster.changes)
+    yield _gauge("e2d_cluster_size", "The target number of voters.", cluster.size)
+    yield _counters(
+        "e2d_membership_changes_total",
+        "Changes of the membership that this node made.",
+        "change",
+        cluster.changes,
+    )
     if cluster.status is not None:
         yield from _status(cluster.status)
     if cluster.alarms is not None:
@@ -316,17 +325,6 @@ def _members_by_health(members: Sequence[MemberReport]) -> Metric:
     )
 
 
-def _changes(changes: Mapping[str, int]) -> Metric:
-    family = CounterMetricFamily(
-        "e2d_membership_changes_total",
-        "Changes of the membership that this node made.",
-        labels=["change"],
-    )
-    for change in sorted(changes):
-        family.add_metric([change], changes[change])
-    return family
-
-
 def _alarms(alarms: Sequence[tuple[str, str]]) -> Metric:
     family = GaugeMetricFamily(
         "e2d_etcd_alarm",
@@ -338,7 +336,7 @@ def _alarms(alarms: Sequence[tuple[str, str]]) -> Metric:
     return family
 
 
-def _status(status: EtcdStatus) -> Iterator[Metric]:
+def _status(status: EtcdStatus) -> Iterator[Metric | None]:
     yield _gauge(
         "e2d_etcd_has_leader",
         "Whether this member knows a leader.",
@@ -355,52 +353,36 @@ def _status(status: EtcdStatus) -> Iterator[Metric]:
     yield _gauge(
         "e2d_etcd_db_size_bytes", "Size of the database file.", status.db_size_bytes
     )
-    if status.db_size_in_use_bytes is not None:
-        yield _gauge(
-            "e2d_etcd_db_size_in_use_bytes",
-            "Bytes of the database file that are in use.",
-            status.db_size_in_use_bytes,
-        )
+    yield _gauge(
+        "e2d_etcd_db_size_in_use_bytes",
+        "Bytes of the database file that are in use.",
+        status.db_size_in_use_bytes,
+    )
 
 
-def _space(space: SpaceReport) -> Iterator[Metric]:
-    if space.quota_bytes is not None:
-        yield _gauge(
-            "e2d_etcd_quota_bytes", "The quota of the running etcd.", space.quota_bytes
-        )
-    if space.disk_free_bytes is not None:
-        yield _gauge(
-            "e2d_disk_free_bytes",
-            "Free space on the disk of the data directory.",
-            space.disk_free_bytes,
-        )
+def _space(space: SpaceReport) -> Iterator[Metric | None]:
+    yield _gauge(
+        "e2d_etcd_quota_bytes", "The quota of the running etcd.", space.quota_bytes
+    )
+    yield _gauge(
+        "e2d_disk_free_bytes",
+        "Free space on the disk of the data directory.",
+        space.disk_free_bytes,
+    )
     yield _gauge(
         "e2d_defrag_running",
         "Whether e2d is defragmenting this member.",
         space.defragmenting,
     )
-    family = CounterMetricFamily(
+    yield _counters(
         "e2d_defrags_total",
         "Defragmentations of this member that succeeded.",
-        labels=["method"],
+        "method",
+        space.defrags,
     )
-    for method, count in space.defrags.items():
-        family.add_metric([method], count)
-    yield family
 
 
-def _hook_failures(counts: Sequence[int]) -> Metric:
-    family = CounterMetricFamily(
-        "e2d_hook_failures_total",
-        "Failed attempts to pass an event to a hook, by its number in the list.",
-        labels=["hook"],
-    )
-    for number, count in enumerate(counts, start=1):
-        family.add_metric([str(number)], count)
-    return family
-
-
-def _plan(report: Report) -> Iterator[Metric]:
+def _plan(report: Report) -> Iterator[Metric | None]:
     yield _labelled(
         "e2d_plan_code",
         "1 for the code that says why e2d waits or has halted.",
@@ -429,4 +411,77 @@ def _plan(report: Report) -> Iterator[Metric]:
         "1 for each code among the warnings.",
         "code",
         [(code, 1) for code in sorted(codes)],
+    )
+
+
+def _ring(ring: RingReport) -> Iterator[Metric | None]:
+    """Yield the metrics of the gossip ring; those about its members only if known."""
+    yield _gauge(
+        "e2d_gossip_listening",
+        "Whether this node listens for gossip.",
+        ring.for_seconds is not None,
+    )
+    yield from _ring_traffic(ring.traffic)
+    if ring.ranks is None:
+        return
+    yield _labelled(
+        "e2d_gossip_members",
+        "Nodes in the gossip ring, this one included, by their state.",
+        "rank",
+        list(ring.ranks.items()),
+    )
+    yield _gauge(
+        "e2d_gossip_health_score",
+        "0 if healthy; higher if this node or its network is slow.",
+        ring.health_score,
+    )
+    yield _gauge(
+        "e2d_gossip_queue_length",
+        "Gossip messages that wait to be broadcast.",
+        ring.queue_length,
+    )
+    yield _gauge(
+        "e2d_gossip_unmet_seeds",
+        "Addresses of nodes to join that did not answer when last asked.",
+        len(ring.unmet),
+    )
+    yield _gauge(
+        "e2d_gossip_name_clashes",
+        "Names that two nodes have recently both used.",
+        len(ring.clashes),
+    )
+
+
+def _ring_traffic(traffic: RingTraffic) -> Iterator[Metric]:
+    counters = (
+        ("packets_in", "Packets received.", traffic.packets_in),
+        ("packets_out", "Packets sent.", traffic.packets_out),
+        ("bytes_in", "Bytes of packets received.", traffic.bytes_in),
+        ("bytes_out", "Bytes of packets sent.", traffic.bytes_out),
+        ("streams_in", "Connections that others opened.", traffic.streams_in),
+        ("streams_out", "Connections that this node opened.", traffic.streams_out),
+        (
+            "suspicions",
+            "How often a node was suspected to be down.",
+            traffic.suspicions,
+        ),
+        (
+            "refutations",
+            "How often this node refuted that it is down.",
+            traffic.refutations,
+        ),
+    )
+    for name, text, value in counters:
+        yield CounterMetricFamily(f"e2d_gossip_{name}_total", text, value=value)
+    yield _counters(
+        "e2d_gossip_packets_dropped_total",
+        "Packets received and ignored, or not sent.",
+        "reason",
+        traffic.packets_dropped,
+    )
+    yield _counters(
+        "e2d_gossip_streams_failed_total",
+        "Gossip connections that failed.",
+        "reason",
+        traffic.streams_failed,
     )
