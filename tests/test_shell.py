@@ -18,7 +18,7 @@ from e2d.cli.text import section
 from e2d.cluster.recovery.choosing import log_advice
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import parse_line
-from e2d.status.text import with_config
+from e2d.shell import with_config
 from tests.cluster.restores import HEALTHY, SOURCE, typed
 from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
 
@@ -96,6 +96,22 @@ class PastedTests(SynchronousTestCase):
         text = "run e2d recover --keep c2 on a node of c1"
         with recover.make_context("recover", ["-c", "here.yaml"]):
             self.assertEqual(Failed(text).message, text)
+
+    def test_split(self):
+        """A command has all its arguments, but neither prose nor punctuation."""
+        text = (
+            "e2d has pid 7; run e2d recover --now to go on (see e2d explain E2D-W06),"
+            " or e2d snapshot save -c '/a b'. Then run e2d status."
+        )
+        self.assertEqual(
+            e2d.shell.split(text)[1::2],
+            [
+                "e2d recover --now",
+                "e2d explain E2D-W06",
+                "e2d snapshot save -c '/a b'",
+                "e2d status",
+            ],
+        )
 
     def test_one_line(self):
         """No command is wrapped, wherever it begins: half of it would run."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from e2d import shell
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
@@ -19,7 +20,7 @@ from e2d.cli.daemon.access import (
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import restart_all
-from e2d.cli.terminal import Failed, confirm, for_same_daemon, print_json, understood
+from e2d.cli.terminal import Failed, confirm, print_json, same_daemon, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Paused, Status
@@ -197,8 +198,8 @@ def pause(
         print_json(answer)
         return
     until = to_json(understood(Paused, answer.get("pause")).until)
-    advice = for_same_daemon("run e2d resume to end the pause sooner")
-    click.echo(f"paused until {until}; {advice}")
+    resume = shell.command("e2d resume", *same_daemon())
+    click.echo(f"paused until {until}; run {resume} to end the pause sooner")
 
 
 @click.command()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -29,17 +28,18 @@ INTERRUPT_TIMEOUT_SECONDS = 5.0
 COLOURS = {Tone.GOOD: "green", Tone.BAD: "red", Tone.CAUTION: "yellow"}
 
 
-def for_same_daemon(text: str) -> str:
-    """Give the advised commands this one's ``--socket`` or ``-c``, if they run here."""
+def same_daemon() -> tuple[str, ...]:
+    """This command's ``--socket`` or ``-c``, for the commands that it advises."""
     context = click.get_current_context(silent=True)
     given = context.params if context else {}
-    commands = r"e2d recover(?= --(gone|keep) (?!\S+\s+on\s))|keys use(?= [\da-f]{8})"
-    commands += "|e2d resume(?= to )|e2d etcdctl"
-    option, path = "--socket", given.get("socket")
-    if not path:
-        option, path = "-c", given.get("config")
-    words = (option, path) if path else ()
-    return re.sub(commands, lambda found: shell.command(found[0], *words), text)
+    if given.get("socket"):
+        return "--socket", given["socket"]
+    return ("-c", given["config"]) if given.get("config") else ()
+
+
+def for_same_daemon(text: str) -> str:
+    """Complete the commands in a message with `same_daemon`."""
+    return shell.for_daemon(text, *same_daemon())
 
 
 class Failed(click.ClickException):

@@ -62,11 +62,11 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
 
     :param indent: the column at which the text begins.
     """
+    # Commands are not wrapped, because each half would run when it is pasted.
+    parts = shell.split(text)
+    parts[1::2] = [command.replace(" ", "\0") for command in parts[1::2]]
     lines = wrap(
-        shell.WHOLE_COMMAND.sub(lambda found: found[0].replace(" ", "\0"), text),
-        WIDTH - indent,
-        break_long_words=False,
-        break_on_hyphens=False,
+        "".join(parts), WIDTH - indent, break_long_words=False, break_on_hyphens=False
     )
     labels = [label, *[""] * len(lines)]
     return [

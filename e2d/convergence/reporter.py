@@ -21,6 +21,7 @@ from e2d.convergence.loop_state import LoopState
 from e2d.interfaces import IDaemonView, IEtcdServer, IFeature, IGossipRing
 from e2d.model import GossipState, Job, JobKind, RingView, Serving
 from e2d.model.summary import NodeSummary
+from e2d.shell import with_config
 from e2d.status.node_status import (
     EtcdIdentity,
     child_report,
@@ -38,7 +39,6 @@ from e2d.status.restart_status import restart_report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.summary import SteadySummary, other_nodes
-from e2d.status.text import with_config
 from e2d.status.timeline import Timeline
 from e2d.status.warnings import STANDING, StatusWarning, WarningCode, coded
 

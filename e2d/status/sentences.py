@@ -7,11 +7,12 @@ from math import ceil
 
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
+from e2d.shell import with_config
 from e2d.status.document import Cluster, Paused, Snapshots, Status
 from e2d.status.headline import lacks_voters, voters_down
 from e2d.status.json_form import to_json
 from e2d.status.report import JobReport, RestartReport, SpaceReport
-from e2d.status.text import format_size, with_config
+from e2d.status.text import format_size
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""

@@ -11,9 +11,9 @@ from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
+from e2d.shell import with_config
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
-from e2d.status.text import with_config
 from e2d.status.warnings import display_order
 
 RESEND_SECONDS = 60.0

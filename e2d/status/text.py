@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from e2d import shell
 from e2d.cluster.wording import duration_text
 
 
@@ -44,14 +43,3 @@ def printable(text: object) -> str:
     :param text: any value from JSON.
     """
     return "".join(char if char.isprintable() else "?" for char in str(text))
-
-
-def with_config(advice: str, config: object) -> str:
-    """
-    Complete a command that the daemon advises.
-
-    :param config: its configuration file, as its status says; words if it has none.
-    """
-    path = str(config)
-    known = path.startswith("/")
-    return advice.replace("-c CONFIG", shell.command("-c", path)) if known else advice

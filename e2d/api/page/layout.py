@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from twisted.web.template import Tag
 
+from e2d import shell
 from e2d.api.page.activity import certificates_section, events_section, jobs_section
 from e2d.api.page.backups import backups_section
 from e2d.api.page.elements import Content, Tone, element, icon, quiet, sentence, state
@@ -31,12 +32,6 @@ _ABOUT_BACKUPS = {
     WarningCode.DRILL.value,
     Code.TWO_IN_STORE.value,
 }
-
-_CODE = re.compile(
-    r"(`[^`]+`|\be2d (?:status|recover|resume|defrag|restart|explain E2D-\w+"
-    r"|(?:certs|config|gossip|keys|member|snapshot) [a-z]+)\b(?: --[a-z-]+)*)"
-)
-"""What is set as code: text between backquotes, and the commands in messages."""
 
 
 def page_of(
@@ -220,5 +215,8 @@ def _block(block: Block) -> Tag:
 
 
 def _with_code(text: str) -> Iterator[Content]:
-    for number, part in enumerate(_CODE.split(text)):
-        yield element("code", part.strip("`")) if number % 2 else part
+    """Set commands as code, and all text between backquotes."""
+    for number, span in enumerate(re.split("`([^`]+)`", text)):
+        parts = ["", span] if number % 2 else shell.split(span)
+        for place, part in enumerate(parts):
+            yield element("code", part) if place % 2 else part

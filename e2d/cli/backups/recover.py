@@ -27,8 +27,9 @@ from e2d.cli.terminal import (
     require_terminal,
     understood,
 )
+from e2d.shell import with_config
 from e2d.status.sentences import job_row
-from e2d.status.text import printable, with_config
+from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient

@@ -25,12 +25,13 @@ from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
 from e2d.etcd.data.examination import DirectoryExaminer
 from e2d.interfaces import ClusterChangeRefused, DataDirectoryError, JobFailed
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
+from e2d.shell import with_config
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.status.document import Status
 from e2d.status.json_form import Document
 from e2d.status.node_status import describe_data
-from e2d.status.text import printable, with_config
+from e2d.status.text import printable
 from e2d.support.files import explain_error
 from e2d.tap.offline import OfflineNode, offline_node
 

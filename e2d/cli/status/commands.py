@@ -24,9 +24,10 @@ from e2d.cli.terminal import (
     understood,
 )
 from e2d.cli.text import Line
+from e2d.shell import with_config
 from e2d.status.document import Decisions, Status
 from e2d.status.json_form import Document
-from e2d.status.text import printable, with_config
+from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient

@@ -14,6 +14,7 @@ from e2d.cli.status.member_table import member_rows
 from e2d.cli.status.ring_summary import ring_lines
 from e2d.cli.text import Line, Tone, section
 from e2d.cluster.wording import duration_text
+from e2d.shell import with_config
 from e2d.status.document import Cluster, Drill, Snapshots, Status
 from e2d.status.headline import (
     CHILD_WORDS,
@@ -36,7 +37,7 @@ from e2d.status.sentences import (
     remedies_of,
     restart_rows,
 )
-from e2d.status.text import format_count, format_days_left, format_size, with_config
+from e2d.status.text import format_count, format_days_left, format_size
 
 STALE_SECONDS = 30.0
 """The status mentions the loop's last success if it was longer ago than this."""
