@@ -7,7 +7,8 @@ and older ones ignore them. Any other change needs a new format number.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 import msgpack
 
@@ -22,13 +23,15 @@ The limit for each nested list or map: memory is allocated for the length that i
 declares.
 """
 
-_ARRAY_FIRST_BYTES = (0x90, 0xDF)
+_ARRAY_FIRST_BYTES = range(0x90, 0xE0)
 """
 All MessagePack arrays have a first byte in this range, and so do some other values.
 """
 
 _MAXIMUM_NUMBER = (1 << 64) - 1
 _SCHEMES = ("http://", "https://")
+
+_T = TypeVar("_T")
 
 
 def pack(values: Sequence[object]) -> bytes:
@@ -47,7 +50,7 @@ def is_packed(data: bytes) -> bool:
 
     A gob begins with a length: a byte below 0x80, or one of the last eight.
     """
-    return bool(data) and _ARRAY_FIRST_BYTES[0] <= data[0] <= _ARRAY_FIRST_BYTES[1]
+    return bool(data) and data[0] in _ARRAY_FIRST_BYTES
 
 
 def is_of_kind(data: bytes, kind: int) -> bool:
@@ -89,26 +92,41 @@ def unpack(
         raise PayloadError("the data is not MessagePack") from None
     if not isinstance(values, list) or not values or type(values[0]) is not int:
         raise PayloadError("the data is not in e2d's format")
-    if values[0] != FORMAT:
-        raise UnknownPayloadVersion(values[0])
-    if len(values) <= count:
+    format_number, *payload = values
+    if format_number != FORMAT:
+        raise UnknownPayloadVersion(format_number)
+    if len(payload) < count:
         raise PayloadError("the data has too few values")
-    known = values[1 : count + optional_count + 1]
-    return [*known, *[None] * (count + optional_count - len(known))]
+    fields = Cursor(payload)
+    return [fields.pull() for _ in range(count + optional_count)]
 
 
-def read_record(value: object, what: str, count: int) -> Sequence[object]:
+class Cursor:
+    """Reads the fields of a record one by one, in their order on the wire."""
+
+    def __init__(self, values: Sequence[object]) -> None:
+        self._values = iter(values)
+
+    def pull(self, default: object = None) -> object:
+        """The next field, or ``default`` if an older version did not write it."""
+        return next(self._values, default)
+
+    def pull_optional(self, read: Callable[[object], _T]) -> _T | None:
+        """The next field, decoded by ``read``; None if it is nil or missing."""
+        value = self.pull()
+        return None if value is None else read(value)
+
+
+def read_record(value: object, what: str, count: int) -> Cursor:
     """
-    Check that a value is a list of at least ``count`` values, which are read by
-    position.
+    Check that a value is a list of at least ``count`` fields.
 
     :param what: its name, for the error.
-    :return: the first ``count`` values. Those that a newer version added are left out.
     :raises PayloadError: it is not.
     """
     if not isinstance(value, list) or len(value) < count:
         raise PayloadError(f"{what} is not a list of at least {count} values")
-    return value[:count]
+    return Cursor(value)
 
 
 def read_list(value: object, what: str, maximum: int) -> Sequence[object]:

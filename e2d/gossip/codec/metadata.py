@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d.gossip.codec.arrays import (
+    Cursor,
     pack,
     read_bytes,
     read_number,
@@ -47,7 +48,7 @@ _STATUSES = {number: status for status, number in _STATUS_NUMBERS.items()}
 
 def encode_meta(meta: NodeMeta) -> bytes:
     """Encode metadata. `check_length` says whether gossip carries it."""
-    return pack((*_outer_values(meta), *_inner_values(meta)))
+    return pack((meta.name, meta.client_url, meta.peer_url, *_inner_values(meta)))
 
 
 def encode_inner_meta(meta: NodeMeta) -> bytes:
@@ -55,7 +56,7 @@ def encode_inner_meta(meta: NodeMeta) -> bytes:
     Encode metadata without the name and the URLs, which an original's metadata
     contains.
     """
-    return pack((*[None] * _OUTER_COUNT, *_inner_values(meta)))
+    return pack((None, None, None, *_inner_values(meta)))
 
 
 def decode_meta(data: bytes) -> NodeMeta:
@@ -108,10 +109,6 @@ def check_length(metadata: bytes, meta: NodeMeta) -> None:
     )
 
 
-def _outer_values(meta: NodeMeta) -> Sequence[object]:
-    return (meta.name, meta.client_url, meta.peer_url)
-
-
 def _inner_values(meta: NodeMeta) -> Sequence[object]:
     version, data, cluster = meta.etcd_version, meta.data, meta.cluster
     return (
@@ -127,47 +124,29 @@ def _inner_values(meta: NodeMeta) -> Sequence[object]:
 
 
 def _read_meta(values: Sequence[object]) -> NodeMeta:
-    (
-        name,
-        client_url,
-        peer_url,
-        status,
-        node_id,
-        e2d_version,
-        etcd_version,
-        cluster_name,
-        lineage,
-        cluster_id,
-        member_id,
-    ) = values
+    fields = Cursor(values)
     return NodeMeta(
-        name=NodeName(read_text(name, "the name")),
-        client_url=read_url(client_url, "the client URL"),
-        peer_url=read_url(peer_url, "the peer URL"),
+        name=NodeName(read_text(fields.pull(), "the name")),
+        client_url=read_url(fields.pull(), "the client URL"),
+        peer_url=read_url(fields.pull(), "the peer URL"),
         # None for a status that only a newer version knows.
-        status=_STATUSES.get(read_number(status, "the status")),
-        node_id=NodeID(read_bytes(node_id, "the node id", _ID_BYTES).hex()),
-        e2d_version=read_text(e2d_version, "the version of e2d"),
-        etcd_version=_read_etcd_version(etcd_version),
+        status=_STATUSES.get(read_number(fields.pull(), "the status")),
+        node_id=NodeID(read_bytes(fields.pull(), "the node id", _ID_BYTES).hex()),
+        e2d_version=read_text(fields.pull(), "the version of e2d"),
+        etcd_version=fields.pull_optional(_read_etcd_version),
         cluster=ClusterMark(
-            name=read_bytes(cluster_name, "the hash of the cluster's name", _ID_BYTES),
-            lineage=_read_lineage(lineage),
+            name=read_bytes(fields.pull(), "the hash of the cluster's name", _ID_BYTES),
+            lineage=fields.pull_optional(_read_lineage),
         ),
-        data=_read_data_summary(cluster_id, member_id),
+        data=_read_data_summary(cluster_id=fields.pull(), member_id=fields.pull()),
     )
 
 
-def _read_lineage(value: object) -> bytes | None:
-    return (
-        None
-        if value is None
-        else read_bytes(value, "the hash of the lineage", _ID_BYTES)
-    )
+def _read_lineage(value: object) -> bytes:
+    return read_bytes(value, "the hash of the lineage", _ID_BYTES)
 
 
-def _read_etcd_version(value: object) -> EtcdVersion | None:
-    if value is None:
-        return None
+def _read_etcd_version(value: object) -> EtcdVersion:
     if not isinstance(value, list) or len(value) != _VERSION_PARTS:
         raise PayloadError("the version of etcd is not three numbers")
     return EtcdVersion(*(read_number(each, "the version of etcd") for each in value))

@@ -19,6 +19,7 @@ from attrs import evolve
 
 from e2d.cluster.recovery.documents import state_from_json, state_to_json
 from e2d.gossip.codec.arrays import (
+    Cursor,
     read_bytes,
     read_list,
     read_number,
@@ -104,9 +105,6 @@ _PHASE_NUMBERS = {
 }
 _PHASES = {number: phase for phase, number in _PHASE_NUMBERS.items()}
 
-_DEFAULTS_OF_OLDER_VERSIONS: tuple[object, ...] = ([], [], None, False, 1, None, False)
-"""The values that older versions do not write, in their order."""
-
 _NO_VALUE = 0
 """The number for None, where numbers stand for words."""
 
@@ -149,13 +147,16 @@ def peer_state_values(state: PeerState) -> Sequence[object]:
 
 def _optional_values(state: PeerState) -> Sequence[object]:
     """The last values, without those at the end that have their default."""
-    recovery = None if state.recovery is None else _recovery_value(state.recovery)
-    trust = None if state.trust is None else state.trust.values()
-    maintenance = None if state.maintenance is None else state.maintenance.values()
-    values = [recovery, state.follows_restarts, trust, state.instance_id, maintenance]
-    values.append(None if state.change_log is None else state.change_log.values())
-    values.append(None if state.summary is None else state.summary.values())
-    values.append(state.knows_clones)
+    values = [
+        None if state.recovery is None else _recovery_value(state.recovery),
+        state.follows_restarts,
+        None if state.trust is None else state.trust.values(),
+        state.instance_id,
+        None if state.maintenance is None else state.maintenance.values(),
+        None if state.change_log is None else state.change_log.values(),
+        None if state.summary is None else state.summary.values(),
+        state.knows_clones,
+    ]
     while values and (values[-1] is None or values[-1] is False):
         values.pop()
     return values
@@ -167,50 +168,33 @@ def read_peer_state(value: object) -> PeerState:
 
     :raises PayloadError: the values are invalid.
     """
-    data, member, size, record, store, paused, unanswered, invitation = read_record(
-        value, "the peer state", 8
-    )
-    assert isinstance(value, list)
-    later_values = [*value[8:], *_DEFAULTS_OF_OLDER_VERSIONS[len(value) - 8 :]]
-    seen, holders, voter_list, cannot_act, learners, recovery, follows = later_values[
-        : len(_DEFAULTS_OF_OLDER_VERSIONS)
-    ]
-    if not isinstance(paused, bool) or not isinstance(cannot_act, bool):
-        raise PayloadError("the flag 'paused' or 'cannot act' is not a boolean")
+    fields = read_record(value, "the peer state", 8)
     return PeerState(
         # None for a kind that only a newer version knows.
-        data=_DATA_KINDS.get(read_number(data, "the kind of data")),
-        member=None if member is None else _read_data_summary(member),
-        required_size=read_number(size, "the required size"),
-        bootstrap_record=None if record is None else _read_bootstrap_record(record),
-        store=None if store is None else read_text(store, "the store", MAX_STORE_BYTES),
-        paused=paused,
-        unanswered=tuple(
-            MemberID(_read_nonzero(each, "the id of an unreachable member"))
-            for each in read_list(
-                unanswered, "the members that do not answer", _MAX_UNANSWERED
-            )
+        data=_DATA_KINDS.get(read_number(fields.pull(), "the kind of data")),
+        member=fields.pull_optional(_read_data_summary),
+        required_size=read_number(fields.pull(), "the required size"),
+        bootstrap_record=fields.pull_optional(_read_bootstrap_record),
+        store=fields.pull_optional(_read_store),
+        paused=_read_flag(fields.pull()),
+        unanswered=_read_unanswered(fields.pull()),
+        invitation=fields.pull_optional(_read_invitation),
+        # The record of an older version may end anywhere from here on.
+        seen_positions=_read_log_positions(fields.pull(default=[])),
+        data_holders=_read_data_holders(fields.pull(default=[])),
+        voter_list=fields.pull_optional(_read_voter_list),
+        cannot_act=_read_flag(fields.pull(default=False)),
+        max_learners=read_number(
+            fields.pull(default=1), "the maximum number of learners"
         ),
-        invitation=None if invitation is None else _read_invitation(invitation),
-        seen_positions=tuple(
-            _read_log_position(each)
-            for each in read_list(seen, "the log positions", _MAX_LOG_POSITIONS)
-        ),
-        data_holders=tuple(
-            NodeName(read_text(each, "the name of a node with data", _MAX_HOLDER_BYTES))
-            for each in read_list(holders, "the nodes with data", _MAX_HOLDERS)
-        ),
-        voter_list=None if voter_list is None else _read_voter_list(voter_list),
-        cannot_act=cannot_act,
-        max_learners=read_number(learners, "the maximum number of learners"),
-        recovery=_read_recovery(recovery),
-        follows_restarts=follows is True,
-        trust=TrustReport.from_values(next(iter(value[15:]), None)),
-        instance_id=read_instance_id(next(iter(value[16:]), None)),
-        maintenance=MaintenanceReport.from_values(next(iter(value[17:]), None)),
-        change_log=ChangeLogState.from_values(next(iter(value[18:]), None)),
-        summary=NodeSummary.from_values(next(iter(value[19:]), None)),
-        knows_clones=next(iter(value[20:]), None) is True,
+        recovery=_read_recovery(fields.pull()),
+        follows_restarts=fields.pull() is True,
+        trust=TrustReport.from_values(fields.pull()),
+        instance_id=read_instance_id(fields.pull()),
+        maintenance=MaintenanceReport.from_values(fields.pull()),
+        change_log=ChangeLogState.from_values(fields.pull()),
+        summary=NodeSummary.from_values(fields.pull()),
+        knows_clones=fields.pull() is True,
     )
 
 
@@ -300,56 +284,72 @@ def _voter_list_values(voter_list: VoterList) -> list[object]:
 # -- reading ----------------------------------------------------------------------
 
 
+def _read_store(value: object) -> str:
+    return read_text(value, "the store", MAX_STORE_BYTES)
+
+
+def _read_flag(value: object) -> bool:
+    if not isinstance(value, bool):
+        raise PayloadError("the flag 'paused' or 'cannot act' is not a boolean")
+    return value
+
+
+def _read_unanswered(value: object) -> tuple[MemberID, ...]:
+    return tuple(
+        MemberID(_read_nonzero(each, "the id of an unreachable member"))
+        for each in read_list(value, "the members that do not answer", _MAX_UNANSWERED)
+    )
+
+
+def _read_data_holders(value: object) -> tuple[NodeName, ...]:
+    return tuple(
+        NodeName(read_text(each, "the name of a node with data", _MAX_HOLDER_BYTES))
+        for each in read_list(value, "the nodes with data", _MAX_HOLDERS)
+    )
+
+
 def _read_data_summary(value: object) -> MemberRef:
-    cluster_id, member_id = read_record(value, "the identity of the node's data", 2)
+    fields = read_record(value, "the identity of the node's data", 2)
     return MemberRef(
-        cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
-        member_id=MemberID(_read_nonzero(member_id, "the member id")),
+        cluster_id=ClusterID(_read_nonzero(fields.pull(), "the cluster id")),
+        member_id=MemberID(_read_nonzero(fields.pull(), "the member id")),
     )
 
 
 def _read_bootstrap_record(value: object) -> BootstrapRecord | None:
     """Decode a bootstrap record; None if only a newer version knows its phase."""
-    proposal, phase, withdrawn = read_record(value, "the bootstrap record", 3)
-    ids = tuple(
-        read_bytes(each, "a proposal's id", _PROPOSAL_ID_BYTES).hex()
-        for each in read_list(withdrawn, "the withdrawn proposals", MAX_WITHDRAWN)
-    )
-    phase_number = read_number(phase, "the phase of a proposal")
+    fields = read_record(value, "the bootstrap record", 3)
+    proposal = fields.pull_optional(_read_bootstrap_proposal)
+    phase_number = read_number(fields.pull(), "the phase of a proposal")
+    withdrawn = read_list(fields.pull(), "the withdrawn proposals", MAX_WITHDRAWN)
+    ids = tuple(_read_proposal_id(each) for each in withdrawn)
     if (proposal is None) != (phase_number == _NO_VALUE):
         raise PayloadError(
             "the bootstrap record has a proposal without a phase, or the reverse"
         )
     if proposal is None:
         return BootstrapRecord(withdrawn=ids)
-    decoded_proposal = _read_bootstrap_proposal(proposal)
     if phase_number not in _PHASES:
         return None
     return BootstrapRecord(
-        proposal=decoded_proposal, phase=_PHASES[phase_number], withdrawn=ids
+        proposal=proposal, phase=_PHASES[phase_number], withdrawn=ids
     )
+
+
+def _read_proposal_id(value: object) -> str:
+    return read_bytes(value, "a proposal's id", _PROPOSAL_ID_BYTES).hex()
 
 
 def _read_bootstrap_proposal(value: object) -> BootstrapProposal:
-    proposal_id, cluster_name, lineage, generation, size, proposer, member_values = (
-        read_record(value, "the bootstrap proposal", 7)
-    )
-    members = tuple(
-        _read_member(each)
-        for each in read_list(
-            member_values, "the proposed members", MAX_INITIAL_MEMBERS
-        )
-    )
+    fields = read_record(value, "the bootstrap proposal", 7)
     proposal = BootstrapProposal(
-        proposal_id=read_bytes(
-            proposal_id, "a proposal's id", _PROPOSAL_ID_BYTES
-        ).hex(),
-        cluster_name=read_text(cluster_name, "the proposal's cluster"),
-        lineage=read_bytes(lineage, "the lineage", _PROPOSAL_LINEAGE_BYTES).hex(),
-        generation=read_number(generation, "the generation"),
-        required_size=read_number(size, "the proposal's size"),
-        proposer=_read_node_id(proposer, "the proposer's id"),
-        members=members,
+        proposal_id=_read_proposal_id(fields.pull()),
+        cluster_name=read_text(fields.pull(), "the proposal's cluster"),
+        lineage=read_bytes(fields.pull(), "the lineage", _PROPOSAL_LINEAGE_BYTES).hex(),
+        generation=read_number(fields.pull(), "the generation"),
+        required_size=read_number(fields.pull(), "the proposal's size"),
+        proposer=_read_node_id(fields.pull(), "the proposer's id"),
+        members=_read_members(fields.pull()),
     )
     problem = proposal_problem(proposal)
     if problem is not None:
@@ -357,36 +357,34 @@ def _read_bootstrap_proposal(value: object) -> BootstrapProposal:
     return proposal
 
 
-def _read_member(value: object) -> InitialMember:
-    node_id, name, peer_url = read_record(value, "a proposed member", 3)
-    checked_name, checked_url = _read_name_and_url(name, peer_url)
-    return InitialMember(
-        node_id=_read_node_id(node_id, "a proposed member's id"),
-        name=checked_name,
-        peer_url=checked_url,
-    )
+def _read_members(value: object) -> tuple[InitialMember, ...]:
+    members = []
+    for each in read_list(value, "the proposed members", MAX_INITIAL_MEMBERS):
+        fields = read_record(each, "a proposed member", 3)
+        node_id = _read_node_id(fields.pull(), "a proposed member's id")
+        name, peer_url = _pull_name_and_url(fields)
+        members.append(InitialMember(node_id=node_id, name=name, peer_url=peer_url))
+    return tuple(members)
 
 
 def _read_invitation(value: object) -> Invitation:
-    node_id, cluster_id, member_id, lineage, peers = read_record(
-        value, "the invitation", 5
-    )
+    fields = read_record(value, "the invitation", 5)
     return Invitation(
-        node_id=_read_node_id(node_id, "the invited node's id"),
+        node_id=_read_node_id(fields.pull(), "the invited node's id"),
         joining=Joining(
-            cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
-            member_id=MemberID(_read_nonzero(member_id, "the member id")),
-            lineage=(
-                None
-                if lineage is None
-                else read_text(lineage, "the lineage", _MAX_LINEAGE_BYTES)
-            ),
+            cluster_id=ClusterID(_read_nonzero(fields.pull(), "the cluster id")),
+            member_id=MemberID(_read_nonzero(fields.pull(), "the member id")),
+            lineage=fields.pull_optional(_read_lineage),
             peers=tuple(
-                _read_name_and_url(*read_record(each, "a member to join", 2))
-                for each in read_list(peers, "the members to join", _MAX_PEERS)
+                _pull_name_and_url(read_record(each, "a member to join", 2))
+                for each in read_list(fields.pull(), "the members to join", _MAX_PEERS)
             ),
         ),
     )
+
+
+def _read_lineage(value: object) -> str:
+    return read_text(value, "the lineage", _MAX_LINEAGE_BYTES)
 
 
 def _read_recovery(value: object) -> RecoveryState | None:
@@ -397,45 +395,50 @@ def _read_recovery(value: object) -> RecoveryState | None:
         return None
 
 
+def _read_log_positions(value: object) -> tuple[SeenPosition, ...]:
+    positions = read_list(value, "the log positions", _MAX_LOG_POSITIONS)
+    return tuple(_read_log_position(each) for each in positions)
+
+
 def _read_log_position(value: object) -> SeenPosition:
-    cluster_id, member_id, term, index = read_record(value, "a log position", 4)
+    fields = read_record(value, "a log position", 4)
     return SeenPosition(
-        cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
-        member_id=MemberID(_read_nonzero(member_id, "the member id")),
-        term=read_number(term, "a Raft term"),
-        index=read_number(index, "a Raft index"),
+        cluster_id=ClusterID(_read_nonzero(fields.pull(), "the cluster id")),
+        member_id=MemberID(_read_nonzero(fields.pull(), "the member id")),
+        term=read_number(fields.pull(), "a Raft term"),
+        index=read_number(fields.pull(), "a Raft index"),
     )
 
 
 def _read_voter_list(value: object) -> VoterList:
-    cluster_id, term, index, voter_values = read_record(value, "the voter list", 4)
-    voters = tuple(
-        _read_voter(each) for each in read_list(voter_values, "the voters", _MAX_VOTERS)
+    fields = read_record(value, "the voter list", 4)
+    cluster_id = ClusterID(_read_nonzero(fields.pull(), "the cluster id"))
+    last = LogPosition(
+        term=read_number(fields.pull(), "a Raft term"),
+        index=read_number(fields.pull(), "a Raft index"),
     )
-    if len({each.member_id for each in voters}) < max(1, len(voters)):
+    voter_values = read_list(fields.pull(), "the voters", _MAX_VOTERS)
+    voters = tuple(_read_voter(each) for each in voter_values)
+    distinct_ids = {each.member_id for each in voters}
+    if not voters or len(distinct_ids) < len(voters):
         raise PayloadError("the voter list is empty or contains a voter twice")
-    return VoterList(
-        cluster_id=ClusterID(_read_nonzero(cluster_id, "the cluster id")),
-        last=LogPosition(
-            term=read_number(term, "a Raft term"),
-            index=read_number(index, "a Raft index"),
-        ),
-        voters=voters,
-    )
+    return VoterList(cluster_id=cluster_id, last=last, voters=voters)
 
 
 def _read_voter(value: object) -> Voter:
-    member_id, name, peer_urls = read_record(value, "a voter", 3)
+    fields = read_record(value, "a voter", 3)
     return Voter(
-        member_id=MemberID(_read_nonzero(member_id, "a voter's id")),
-        name=None
-        if name is None
-        else read_text(name, "a voter's name", _MAX_VOTER_BYTES),
+        member_id=MemberID(_read_nonzero(fields.pull(), "a voter's id")),
+        name=fields.pull_optional(_read_voter_name),
         peer_urls=tuple(
             _read_voter_url(each)
-            for each in read_list(peer_urls, "a voter's peer URLs", _MAX_VOTER_URLS)
+            for each in read_list(fields.pull(), "a voter's peer URLs", _MAX_VOTER_URLS)
         ),
     )
+
+
+def _read_voter_name(value: object) -> str:
+    return read_text(value, "a voter's name", _MAX_VOTER_BYTES)
 
 
 def _read_voter_url(value: object) -> str:
@@ -443,14 +446,14 @@ def _read_voter_url(value: object) -> str:
     return read_text(url, "a voter's peer URL", _MAX_VOTER_BYTES)
 
 
-def _read_name_and_url(name: object, peer_url: object) -> tuple[NodeName, str]:
-    checked_name = read_text(name, "a member's name", _MAX_MEMBER_BYTES)
-    checked_url = read_url(peer_url, "a member's peer URL")
-    if len(checked_name.encode()) + len(checked_url.encode()) > _MAX_MEMBER_BYTES:
+def _pull_name_and_url(fields: Cursor) -> tuple[NodeName, str]:
+    name = read_text(fields.pull(), "a member's name", _MAX_MEMBER_BYTES)
+    peer_url = read_url(fields.pull(), "a member's peer URL")
+    if len(name.encode()) + len(peer_url.encode()) > _MAX_MEMBER_BYTES:
         raise PayloadError(
             f"a member's name and URL have over {_MAX_MEMBER_BYTES} bytes"
         )
-    return NodeName(checked_name), checked_url
+    return NodeName(name), peer_url
 
 
 def _read_node_id(value: object, what: str) -> NodeID:

@@ -131,7 +131,12 @@ class ValueTests(SynchronousTestCase):
 
     def test_lists(self) -> None:
         """Lists are read by position, or have a bound."""
-        self.assertEqual([1, 2], read_record([1, 2, 3], "it", 2))
+        fields = read_record([1, 2, None], "it", 2)
+        self.assertEqual(1, fields.pull())
+        self.assertEqual("2", fields.pull_optional(str))
+        self.assertIsNone(fields.pull(default=4))
+        self.assertEqual(4, fields.pull(default=4))
+        self.assertIsNone(fields.pull_optional(str))
         self.assertEqual([1, 2], read_list([1, 2], "they", 2))
         self.assertEqual([], read_list([], "they", 2))
         for wrong in (None, b"ab", "ab", [1], {1: 2, 2: 3}):
