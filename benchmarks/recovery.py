@@ -76,12 +76,12 @@ RESTORE_FLAGS = (
 )
 
 PART_ENDS = {
-    "start and choose": "fetch snapshot",
+    "start and choose": "Fetching snapshot",
     "fetch and replay": r"Fetched snapshot \w+ with the changes",
-    "restore": "propose to restore",
-    "agree": "commit the restore",
-    "boot and clear": "delete the volatile keys",
-    "second voter": "open the restored cluster to clients",
+    "restore": "Proposing to restore",
+    "agree": "Committing the restore",
+    "boot and clear": "Deleting the volatile keys",
+    "second voter": "Opening the restored cluster to clients",
 }
 """The line of the restorer's log with which each part ends."""
 
@@ -240,7 +240,7 @@ def restorer_writes(machines: Path) -> bool:
     the restorer's etcd is restarted.
     """
     log = (machines / "log").read_text()
-    found = re.search(r"start n(\d) on its data .*closed to clients", log)
+    found = re.search(r"Starting n(\d) on its data .*closed to clients", log)
     return found is not None and writes(NODES[int(found[1])])
 
 

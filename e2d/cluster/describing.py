@@ -59,7 +59,7 @@ def plan_of(step: Step, look_again: float) -> Plan:
 
 
 def describe(step: Step) -> str:
-    """A step in a line, for logs and people."""
+    """What e2d is doing: "starting n1". The imperative is for an operator's tasks."""
     match step:
         case AddMember() | PromoteLearner() | RemoveMember() | UpdatePeerURL():
             return describe_change(step)
@@ -84,7 +84,7 @@ def describe(step: Step) -> str:
         ):
             return describe_restart(step)
         case Wait() | Halt():
-            word = "wait" if isinstance(step, Wait) else "halt"
+            word = ("waiting") if isinstance(step, Wait) else ("halted")
             return f"{word} ({step.code.value}): {step.reason}"
         case _:
             return _describe_other(step)
@@ -114,15 +114,17 @@ def _describe_other(
         case SetAside():
             line = _describe_set_aside(step)
         case EndDaemon():
-            line = f"stop e2d: {step.reason}"
+            line = f"stopping e2d: {step.reason}"
         case RestartMember():
-            line = f"start {step.name} on its data (member {format_id(step.member_id)})"
+            line = (
+                f"starting {step.name} on its data (member {format_id(step.member_id)})"
+            )
             line += ", closed to clients" if step.quarantined else ""
         case FinishSwap():
-            line = "finish an interrupted swap of data directories"
+            line = "finishing an interrupted swap of data directories"
         case RecordMember():
             line = (
-                "record in the data directory that it belongs to member"
+                "recording in the data directory that it belongs to member"
                 f" {format_id(step.member_id)}"
             )
         case _:
@@ -133,11 +135,11 @@ def _describe_other(
 def _describe_set_aside(step: SetAside) -> str:
     member = f"member {format_id(step.member_id)}"
     if step.replaced:
-        return f"set aside the data of {member}: {step.because}"
+        return f"setting aside the data of {member}: {step.because}"
     if step.rollback is None:
-        return f"set aside the data of removed {member}"
+        return f"setting aside the data of removed {member}"
     return (
-        f"set aside the data of {member}, which was rolled back to an older state:"
+        f"setting aside the data of {member}, which was rolled back to an older state:"
         f" {step.rollback}"
     )
 
@@ -147,22 +149,22 @@ def _describe_record_keeping(
 ) -> str:
     match step:
         case RecordCluster():
-            line = f"record in etcd that the cluster's target size is {step.size}"
+            line = f"recording in etcd that the cluster's target size is {step.size}"
         case RecordLineage():
             line = (
-                "record in etcd that the cluster's lineage (the id it keeps across"
+                "recording in etcd that the cluster's lineage (the id it keeps across"
                 f" restores) is {step.lineage}, in generation {step.generation}"
             )
         case ClearLeaving():
             line = (
-                f"record in etcd that member {format_id(step.member_id)} is back after"
-                " a clean stop"
+                f"recording in etcd that member {format_id(step.member_id)} is back"
+                " after a clean stop"
             )
         case ForgetMembers():
             gone = ", ".join(format_id(each) for each in sorted(step.member_ids))
-            line = f"delete the records of removed members: {gone}"
+            line = f"deleting the records of removed members: {gone}"
         case MoveLeader():
-            line = f"transfer leadership to member {format_id(step.target)}"
+            line = f"transferring leadership to member {format_id(step.target)}"
         case _:
             assert_never(step)
     return line
@@ -185,16 +187,16 @@ def _describe_bootstrap(
             proposal = step.record.proposal
             assert proposal is not None
             names = ", ".join(each.name for each in proposal.members)
-            line = f"bootstrap a new cluster of {names}"
+            line = f"bootstrapping a new cluster of {names}"
         case JoinCluster():
             line = (
-                f"join cluster {format_id(step.joining.cluster_id)} as"
-                f" {step.name} (member {format_id(step.joining.member_id)})"
+                f"joining cluster {format_id(step.joining.cluster_id)} as {step.name}"
+                f" (member {format_id(step.joining.member_id)})"
             )
         case AbandonBootstrap():
             line = (
-                f"abandon bootstrap attempt {step.proposal_id}, because a majority of"
-                " its nodes withdrew"
+                f"abandoning bootstrap attempt {step.proposal_id}, because a majority"
+                " of its nodes withdrew"
             )
         case _:
             assert_never(step)
@@ -205,15 +207,17 @@ def _describe_record(record: BootstrapRecord) -> str:
     proposal = record.proposal
     if proposal is None:
         return (
-            "withdraw from an unfinished bootstrap, so that this node can take part in"
-            " another"
+            "withdrawing from an unfinished bootstrap, so that this node can take part"
+            " in another"
         )
     names = ", ".join(each.name for each in proposal.members)
     if record.phase is BootstrapPhase.COMMITTED:
-        return f"confirm the bootstrap of a cluster of {names}: all of them have agreed"
+        return (
+            f"confirming the bootstrap of a cluster of {names}: all of them have agreed"
+        )
     if proposal.proposal_id in record.withdrawn:
-        return f"withdraw from the unfinished bootstrap of a cluster of {names}"
+        return f"withdrawing from the unfinished bootstrap of a cluster of {names}"
     proposer = next(
         each.name for each in proposal.members if each.node_id == proposal.proposer
     )
-    return f"agree to bootstrap a cluster of {names}, as proposed by {proposer}"
+    return f"agreeing to bootstrap a cluster of {names}, as proposed by {proposer}"

@@ -129,7 +129,7 @@ def record_member(situation: Situation) -> Plan | None:
         return None
     return Plan(
         steps=(RecordMember(member_id=status.member_id),),
-        reason="etcd is serving: record this node's member ID on disk",
+        reason="recording this node's member ID on disk, now that etcd is serving",
         look_again=situation.policy.turn_interval,
     )
 

@@ -122,17 +122,17 @@ def describe_change(step: MembershipChange) -> str:
     match step:
         case AddMember():
             kind = "voter" if step.voter else "learner"
-            line = f"add {step.name} at {step.peer_url} as a {kind}"
+            line = f"adding {step.name} at {step.peer_url} as a {kind}"
         case PromoteLearner():
-            line = f"promote learner {format_id(step.member_id)}: it has caught up"
+            line = f"promoting learner {format_id(step.member_id)}: it has caught up"
         case RemoveMember():
             line = (
-                f"remove member {format_id(step.member_id)}"
-                f" ({step.reason.value}): {step.evidence}"
+                f"removing member {format_id(step.member_id)} ({step.reason.value}):"
+                f" {step.evidence}"
             )
         case UpdatePeerURL():
             line = (
-                f"update the peer URL of member {format_id(step.member_id)} to"
+                f"updating the peer URL of member {format_id(step.member_id)} to"
                 f" {step.peer_url}"
             )
         case _:

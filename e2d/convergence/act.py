@@ -105,7 +105,7 @@ class StepFailed(Exception):
     """
 
     def __init__(self, step: Step, reason: str) -> None:
-        super().__init__(f"could not {describe(step)}: {reason}")
+        super().__init__(f"failed while {describe(step)}: {reason}")
         self.step = step
 
 

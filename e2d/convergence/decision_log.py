@@ -306,9 +306,9 @@ class PlanLog:
         steps = tuple(COUNTERS.sub("", each) for each in report.steps)
         if steps not in recent:
             self._last_content = None
-            self._log.info(
-                "{reason}", reason=report.reason, step="; ".join(report.steps)
-            )
+            # It begins with a verb. Other reasons may begin with a name.
+            reason = report.reason[:1].upper() + report.reason[1:]
+            self._log.info("{reason}", reason=reason, step="; ".join(report.steps))
         self._steps = {**recent, steps: now}
 
     def _write_problem(self, report: PlanReport, code: str, now: float) -> None:

@@ -112,17 +112,19 @@ LINES: dict[Step, str] = {
         successor=None,
         request=OFFLINE,
         in_use_bytes=1,
-    ): "defragment n1 offline: much",
-    DefragSpare(OFFLINE): "stop this spare",
-    AbortDefrag("n2 is down"): "start etcd: n2 is down",
-    WriteRestartRecord(RestartRecord(), "store it"): "store it",
+    ): "defragmenting n1 offline: much",
+    DefragSpare(OFFLINE): "stopping this spare",
+    AbortDefrag("n2 is down"): "starting etcd: n2 is down",
+    WriteRestartRecord(RestartRecord(), "storing it"): "storing it",
     ReleaseRestartLock(member=RESTARTING, record=RestartRecord()): "lock: n1",
-    StartJob(RestoreClaim.of(PROPOSAL)): "record the restore (generation 2)",
-    RecordRecovery(record=RecoveryRecord(), before=RecoveryRecord(), what="x"): "x",
-    StopEtcd(because="it was replaced"): "stop etcd: it was replaced",
+    StartJob(RestoreClaim.of(PROPOSAL)): "recording the restore (generation 2)",
+    RecordRecovery(
+        record=RecoveryRecord(), before=RecoveryRecord(), what="noting x"
+    ): "noting x",
+    StopEtcd(because="it was replaced"): "stopping etcd: it was replaced",
     InstallRestored(PROPOSAL): "generation 2 begins at revision 1000000007",
     ClearVolatile(PROPOSAL, NOON): "/_e2d/",
-    RaiseNoSpace(member_id(1)): "raise the alarm NOSPACE: the restored data fills"
+    RaiseNoSpace(member_id(1)): "raising the alarm NOSPACE: the restored data fills"
     " etcd's quota",
     RecordBootstrap(record=acknowledged(TRIO), before=NOTHING): (
         "n1, n2, n3, as proposed by n1"
@@ -133,7 +135,7 @@ LINES: dict[Step, str] = {
         unreached_seeds=(Address("10.0.0.7", 7980), Address("10.0.0.8", 7980)),
     ): ("10.0.0.7:7980, 10.0.0.8:7980"),
     RecordBootstrap(record=withdrawn(TRIO), before=acknowledged(TRIO)): (
-        "withdraw from the"
+        "withdrawing from the"
     ),
     RecordBootstrap(record=released(TRIO), before=withdrawn(TRIO)): (
         "take part in another"
@@ -146,13 +148,13 @@ LINES: dict[Step, str] = {
         joining=Joining(
             cluster_id=CLUSTER_ID, member_id=member_id(4), lineage=LINEAGE, peers=()
         ),
-    ): "join cluster c1 as n1 (member a4)",
+    ): "joining cluster c1 as n1 (member a4)",
     AbandonBootstrap(proposal_id="f00d"): "f00d",
     SetAside(member_id=member_id(1)): "removed member a1",
-    EndDaemon(reason="it was removed"): "stop e2d: it was removed",
+    EndDaemon(reason="it was removed"): "stopping e2d: it was removed",
     RestartMember(
         name=NAME, member_id=member_id(1)
-    ): "start n1 on its data (member a1)",
+    ): "starting n1 on its data (member a1)",
     FinishSwap(): "swap",
     RecordMember(member_id=member_id(1)): "belongs to member a1",
     RecordCluster(lineage=LINEAGE, size=3, configured=3, before=None): ("size is 3"),
@@ -160,23 +162,23 @@ LINES: dict[Step, str] = {
     ClearLeaving(member_id=member_id(1)): "a1 is back",
     ForgetMembers(member_ids=member_ids(5, 4)): ("a4, a5"),
     MoveLeader(target=member_id(2)): "leadership to member a2",
-    ADD: "add n3 at http://10.0.0.3:2380 as a learner",
-    evolve(ADD, voter=True): "add n3 at http://10.0.0.3:2380 as a voter",
+    ADD: "adding n3 at http://10.0.0.3:2380 as a learner",
+    evolve(ADD, voter=True): "adding n3 at http://10.0.0.3:2380 as a voter",
     PromoteLearner(member_id=member_id(3), expected_members=member_ids(3)): (
-        "promote learner a3: it has caught up"
+        "promoting learner a3: it has caught up"
     ),
     RemoveMember(
         member_id=member_id(3),
         reason=RemovalReason.DEAD,
         evidence="nobody hears it",
         expected_members=member_ids(3),
-    ): "remove member a3 (dead): nobody hears it",
+    ): "removing member a3 (dead): nobody hears it",
     UpdatePeerURL(
         member_id=member_id(1), peer_url=URL, expected_members=member_ids(1)
     ): "a1 to http://10.0.0.1:2380",
-    Wait(code=Code.STARTING, reason="it starts"): "wait (E2D-W01): it starts",
+    Wait(code=Code.STARTING, reason="it starts"): "waiting (E2D-W01): it starts",
     Halt(code=Code.LOST, reason="it is gone", remedy="put it back"): (
-        "halt (E2D-H03): it is gone"
+        "halted (E2D-H03): it is gone"
     ),
 }
 
@@ -188,6 +190,11 @@ class DescribeTests(SynchronousTestCase):
         """For logs and people."""
         for step, line in LINES.items():
             self.assertIn(line, describe(step))
+
+    def test_not_an_order(self) -> None:
+        """A line says what e2d is doing, so that nobody takes it for advice."""
+        for step in LINES:
+            self.assertRegex(describe(step), r"^([a-z]+ing|halted) ")
 
     def test_each_kind(self) -> None:
         """None is left out above."""

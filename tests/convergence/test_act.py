@@ -147,8 +147,8 @@ class PlanTests(StepsCase):
         )
         self.assertEqual(
             str(failed.value),
-            "could not agree to bootstrap a cluster of fresh, as proposed by fresh:"
-            " /d: disk full; free it",
+            "failed while agreeing to bootstrap a cluster of fresh, as proposed by"
+            " fresh: /d: disk full; free it",
         )
 
     def test_end(self) -> None:

@@ -28,9 +28,9 @@ CONTENT = PlanReport(
     look_again_seconds=TURN,
 )
 RESTARTS = evolve(
-    CONTENT, kind="acting", reason="start n1 on its data", steps=("start n1",)
+    CONTENT, kind="acting", reason="starting n1 on its data", steps=("starting n1",)
 )
-ADDS = evolve(CONTENT, kind="acting", reason="add n4", steps=("add n4",))
+ADDS = evolve(CONTENT, kind="acting", reason="adding n4", steps=("adding n4",))
 STARTING = evolve(
     CONTENT, kind="wait", code="E2D-W01", reason="etcd has been starting for 0 s"
 )
@@ -157,7 +157,7 @@ class PlanLogTests(SynchronousTestCase):
 
     def test_a_start(self) -> None:
         """A start without a long wait logs its step and its result, and no code."""
-        self.assertEqual(self.tell(RESTARTS, STARTING), [RESTARTS.reason])
+        self.assertEqual(self.tell(RESTARTS, STARTING), ["Starting n1 on its data"])
         self.clock.advance(4)
         self.assertEqual(self.tell(STARTING, USUAL), [])
         self.clock.advance(4)
@@ -194,7 +194,7 @@ class PlanLogTests(SynchronousTestCase):
             said += self.tell(FAILED)
             self.clock.advance(2)
             said += self.tell(RESTARTS, starting)
-        self.assertEqual([each[:7] for each in said], ["E2D-W03", "start n", "E2D-W01"])
+        self.assertEqual([each[:7] for each in said], ["E2D-W03", "Startin", "E2D-W01"])
 
     def test_back_to_a_cause(self) -> None:
         """What was told before is told again once it has stood for a while."""
@@ -205,10 +205,12 @@ class PlanLogTests(SynchronousTestCase):
 
     def test_a_step_that_fails(self) -> None:
         """It is tried with every turn, and said to fail once."""
-        failed = evolve(FAILED, code="E2D-W09", reason="could not add n4: no answer")
+        failed = evolve(
+            FAILED, code="E2D-W09", reason="failed while adding n4: no answer"
+        )
         self.assertEqual(len(self.tell(ADDS, failed)), 2)
         self.assertEqual(self.tell(ADDS, failed, ADDS, failed), [])
-        other = evolve(failed, reason="could not add n4: refused")
+        other = evolve(failed, reason="failed while adding n4: refused")
         self.assertEqual(len(self.tell(ADDS, other)), 1)
 
     def test_a_step_with_an_age(self) -> None:

@@ -119,8 +119,8 @@ class LoopTests(NodeCase):
             (report.plan.code, report.plan.reason),
             (
                 "E2D-W09",
-                "could not bootstrap a new cluster of fresh:"
-                " /d/e2d/name.json: disk full; free it",
+                "failed while bootstrapping a new cluster of fresh: /d/e2d/name.json:"
+                " disk full; free it",
             ),
         )
         self.assertEqual(report.plan.usual_seconds, 0.0)  # a warning at once

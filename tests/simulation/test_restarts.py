@@ -231,7 +231,7 @@ class OrderTests(SynchronousTestCase):
         """The member that restarts has the key for changes."""
         roll, _ = self.under_way(3)
         keys = keys_of(*roll.simulation.world.clusters.values())
-        self.assertIn("restart its etcd", str(keys and keys.change))
+        self.assertIn("restarting its etcd", str(keys and keys.change))
 
     def test_not_back(self) -> None:
         """No other member restarts, though one could; not after its removal either."""

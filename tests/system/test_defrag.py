@@ -47,7 +47,7 @@ class DefragCase(FullTestCase):
         self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
         self.assertEqual(self.term(nodes[0]), term + 1)
         for node in nodes:
-            self.assertEqual(len(re.findall("defragment n. offline", node.log())), 1)
+            self.assertEqual(len(re.findall("Defragmenting n. offline", node.log())), 1)
             flags = Path(f"/proc/{node.etcd_pid()}/cmdline").read_text()
             self.assertNotRegex(flags, "(?i)initial-?corrupt")
             self.assertNotIn("restart to apply", str(node.status()["warnings"]))

@@ -56,7 +56,7 @@ class LostMemberTests(MaintainedTestCase):
         running = self.begin(leader, "defrag")
         first = await_held(*nodes)
         let_go(first)
-        until("its turn ends", lambda: "release the restart" in first.log(), FORMING)
+        until("its turn ends", lambda: "Releasing the restart" in first.log(), FORMING)
         first.crash()
         cluster.await_removal(first.name)
         let_go(*nodes)

@@ -106,7 +106,7 @@ class TogetherCase(MaintainedTestCase):
             return any(words in each.log() for each in voters)
 
         until("the alarm of n4 is disarmed", disarmed, FORMING)
-        self.assertIn("stop this spare to defragment it", spare.log())
+        self.assertIn("Stopping this spare to defragment it", spare.log())
         self.assertEqual(until("n4 is a learner", learner), before)
         cluster.check(*voters)
 
@@ -154,7 +154,7 @@ class GuardedTests(TogetherCase):
         cluster.await_voters("n1", "n2", "n3")
         command(first, "defrag", "--yes")
         for node in nodes:
-            self.assertEqual(node.log().count(f"defragment {node.name} offline"), 2)
+            self.assertEqual(node.log().count(f"Defragmenting {node.name} offline"), 2)
         cluster.check(*nodes)
         cluster.check_logs()
 

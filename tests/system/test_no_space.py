@@ -33,7 +33,7 @@ class NoSpaceCase(FullTestCase):
         self.assertEqual([each.etcd_pid() for each in nodes], pids)
         # A member whose file lags behind may be under 90 %, and is left alone.
         logs = "".join(each.log() for each in nodes)
-        self.assertGreaterEqual(logs.count("defragmenting"), 2)
+        self.assertGreaterEqual(logs.count("defragmenting this"), 2)
         self.assertNotIn("all history", logs)
         cluster.check_logs("E2D-W12")
 
@@ -81,8 +81,8 @@ class LostVoterCase(NoSpaceCase):
         cluster.await_voters(*(each.name for each in nodes), seconds=2 * RESEATING)
         self.await_writes()
         cluster.check(*nodes)
-        [log] = [each.log() for each in nodes if "remove member" in each.log()]
-        self.assertIn("Repair of the full", log.partition("remove member")[2])
+        [log] = [each.log() for each in nodes if "Removing member" in each.log()]
+        self.assertIn("Repair of the full", log.partition("Removing member")[2])
 
 
 @on_newest_line
@@ -143,7 +143,7 @@ class ThreeNodeTests(NoSpaceCase):
         command(coordinator, "resume")
         until("writes go on", lambda: first.etcdctl("put", "a", "b").code == 0, FORMING)
         cluster.check(*nodes)
-        self.assertIn("defragmenting", "".join(each.log() for each in nodes))
+        self.assertIn("defragmenting this", "".join(each.log() for each in nodes))
 
     @long
     def test_lease_and_flood(self, etcd) -> None:
@@ -169,7 +169,7 @@ class ThreeNodeTests(NoSpaceCase):
         self.fill()
         acting = until(
             "a node defragments",
-            lambda: next((e for e in nodes if "defragmenting" in e.log()), None),
+            lambda: next((e for e in nodes if "defragmenting this" in e.log()), None),
             FORMING,
             0.005,
         )
@@ -254,9 +254,9 @@ class LongTests(NoSpaceCase):
         """Nothing is deleted and nothing loops; it goes on when there is room."""
         cluster, [node] = self.small(etcd, 1)
         self.fill_until("Delete keys", node)
-        before = node.log().count("defragmenting")
+        before = node.log().count("defragmenting this")
         cluster.await_looks(15, node)  # longer than the first rest
-        self.assertEqual(node.log().count("defragmenting"), before)
+        self.assertEqual(node.log().count("defragmenting this"), before)
         self.assertIn("large/0", node.ctl("get", "large/0", "--keys-only"))
         node.ctl("del", "--prefix", "large/")
         self.await_writes()

@@ -134,7 +134,7 @@ class StoppedTests(OldMachinesTestCase):
             self.lose_all(store, new_ca=new_ca)
             self.restore(*(("--key", self.escrow, "--unsigned") if new_ca else ()))
             self.assert_serve_nobody()
-            early = sum("stop etcd" in each.log() for each in self.old)
+            early = sum("Stopping etcd: " in each.log() for each in self.old)
             for each in (self.before, self.after):
                 each.close()
                 each.nodes.clear()

@@ -51,7 +51,7 @@ def new_order(situation: Situation, kind: OrderKind, by: str | None) -> Recovery
 def give_up(situation: Situation, order: RecoveryOrder, why: str) -> RecordRecovery:
     """See Note [An order that fails]."""
     stop = evolve(new_order(situation, OrderKind.STOP, order.by), problem=as_text(why))
-    return _record(situation, stop, f"cancel the recovery: {why}")
+    return _record(situation, stop, f"cancelling the recovery: {why}")
 
 
 def _record(
@@ -67,7 +67,9 @@ def update_order(situation: Situation) -> RecordRecovery | None:
     own, order = view.record.order, view.order
     if own is not None and (own != order or _is_over(situation, own)):
         return _record(
-            situation, None, "clear the last recovery request, which no longer applies"
+            situation,
+            None,
+            "clearing the last recovery request, which no longer applies",
         )
     if own is not None:
         why = broken_premise(situation, own)
@@ -77,7 +79,7 @@ def update_order(situation: Situation) -> RecordRecovery | None:
     if _is_needless(situation, order):
         return give_up(situation, order, _QUORUM_IS_BACK)
     if order.kind is OrderKind.STOP and not _has_quorum(situation):
-        return _record(situation, order, "record that the recovery was stopped")
+        return _record(situation, order, "recording that the recovery was stopped")
     return None
 
 
@@ -176,7 +178,9 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         )
         return give_up(situation, order, or_keep(view, why))
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
-    return _record(situation, newer, f"use {backup.title}: the survivors are behind it")
+    return _record(
+        situation, newer, f"using {backup.title}: the survivors are behind it"
+    )
 
 
 def other_history(situation: Situation) -> str | None:
@@ -240,7 +244,7 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         replaces=(cluster_id,),
     )
     what = (
-        "restore the cluster from its surviving members: the old voters can never"
+        "restoring the cluster from its surviving members: the old voters can never"
         " regain quorum"
     )
     return _record(situation, order, what)

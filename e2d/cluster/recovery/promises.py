@@ -36,15 +36,15 @@ def learn_outcome(situation: Situation) -> RecordRecovery | None:
         return RecordRecovery(
             record=with_commit(record, committed),
             before=record,
-            what=f"record that {committed.restorer.name} has restored this cluster as"
-            f" generation {committed.generation}",
+            what=f"recording that {committed.restorer.name} has restored this cluster"
+            f" as generation {committed.generation}",
         )
     for each in record.promises:
         if each.proposal_id in view.withdrawn:
             return RecordRecovery(
                 record=without(record, each),
                 before=record,
-                what=f"record that {each.restorer.name} has cancelled its restore",
+                what=f"recording that {each.restorer.name} has cancelled its restore",
             )
     return None
 
@@ -91,7 +91,7 @@ def promise(situation: Situation) -> RecordRecovery | None:
     if (proposal.source, proposal.ordered) != (choice.source, view.has_work):
         return None
     source = describe_source(situation, proposal.source)
-    what = f"agree that {proposal.restorer.name} restores {source}"
+    what = f"agreeing that {proposal.restorer.name} restores {source}"
     return record_promise(view, proposal, what)
 
 

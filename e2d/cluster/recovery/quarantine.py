@@ -40,7 +40,7 @@ def install(situation: Situation) -> Step | None:
         return _enter(
             situation,
             None,
-            "end the restore on this node: the restored data is gone from the data"
+            "ending the restore on this node: the restored data is gone from the data"
             " directory",
         )
     return None
@@ -74,7 +74,7 @@ def finish_restore(situation: Situation) -> Step | None:
         return _enter(
             situation,
             None,
-            "end the restore on this node: the data directory now holds another"
+            "ending the restore on this node: the data directory now holds another"
             " cluster",
         )
     if record.phase is RestorePhase.COMPARE:
@@ -93,15 +93,15 @@ def _let_clients_in(situation: Situation) -> Step | None:
         return _enter(
             situation,
             RestorePhase.COMPARE,
-            "open the restored cluster to clients, for reads and deletes only: its data"
-            " fills etcd's quota",
+            "opening the restored cluster to clients, for reads and deletes only: its"
+            " data fills etcd's quota",
         )
     if status is not None and is_full(status.db_size_bytes, observation.quota_bytes):
         return RaiseNoSpace(status.member_id)
     copied = len(membership.voters) > 1
     if copied or membership.size == 1 or situation.policy.serves_at_once:
         return _enter(
-            situation, RestorePhase.COMPARE, "open the restored cluster to clients"
+            situation, RestorePhase.COMPARE, "opening the restored cluster to clients"
         )
     return None
 
@@ -115,7 +115,7 @@ def _compare(situation: Situation) -> Step | None:
     equal = len(voters) == 1 or (job is not None and job.result == ())
     if equal and len(voters) >= membership.size:
         return _enter(
-            situation, None, "finish the restore: all voters have the same keys"
+            situation, None, "finishing the restore: all voters have the same keys"
         )
     if equal or any(each.answer is None for each in voters):
         return None

@@ -85,7 +85,7 @@ def restore(situation: Situation) -> Step | None:
             if isinstance(wanted, Wait | Halt)
             else "the nodes or the data to restore have changed"
         )
-        what = f"cancel the proposed restore (generation {own.generation}): {why}"
+        what = f"cancelling the proposed restore (generation {own.generation}): {why}"
         return RecordRecovery(
             record=without(view.record, own), before=view.record, what=what
         )
@@ -372,7 +372,7 @@ def _proposal(
 
 def _announce(situation: Situation, proposal: RestoreProposal) -> str:
     return (
-        f"propose to restore {describe_source(situation, proposal.source)} as"
+        f"proposing to restore {describe_source(situation, proposal.source)} as"
         f" generation {proposal.generation}; old voters:"
         f" {describe_fences(fences(situation))}"
     )
@@ -407,8 +407,8 @@ def _claim_and_commit(situation: Situation, proposal: RestoreProposal) -> Step:
     return claiming or RecordRecovery(
         record=evolve(with_commit(record, proposal), phase=RestorePhase.INSTALL),
         before=record,
-        what=f"commit the restore as generation {proposal.generation}: all nodes have"
-        " agreed",
+        what=f"committing the restore as generation {proposal.generation}: all nodes"
+        " have agreed",
     )
 
 

@@ -111,19 +111,19 @@ def describe_recovery(step: RecoveryStep) -> str:
         case RecordRecovery():
             line = step.what
         case StopEtcd():
-            line = f"stop etcd: {step.because}"
+            line = f"stopping etcd: {step.because}"
         case InstallRestored(proposal):
             line = (
-                f"move the restored data into place: generation {proposal.generation}"
+                f"moving the restored data into place: generation {proposal.generation}"
                 f" begins at revision {proposal.first_revision}"
             )
         case ClearVolatile():
             line = (
-                "delete the volatile keys under /_e2d/, and record the restored"
+                "deleting the volatile keys under /_e2d/, and recording the restored"
                 " cluster's generation in etcd"
             )
         case RaiseNoSpace():
-            line = "raise the alarm NOSPACE: the restored data fills etcd's quota"
+            line = "raising the alarm NOSPACE: the restored data fills etcd's quota"
         case _:
             assert_never(step)
     return line
@@ -132,21 +132,21 @@ def describe_recovery(step: RecoveryStep) -> str:
 def _describe_job(request: JobRequest) -> str:
     match request:
         case RestoreRequest(source=SnapshotSource() as source):
-            line = f"fetch {source.title}, and restore it into a working directory"
+            line = f"fetching {source.title}, and restoring it into a working directory"
         case RestoreRequest():
-            line = "make a snapshot from a copy of this node's data, and restore it"
+            line = "making a snapshot from a copy of this node's data, and restoring it"
         case DiscardRestore():
-            line = "delete the working files of a restore"
+            line = "deleting the working files of a restore"
         case RestoreClaim():
-            verb = "withdraw the record of" if request.withdrawn else "record"
+            verb = ("withdrawing the record of") if request.withdrawn else ("recording")
             line = (
                 f"{verb} the restore (generation {request.generation}) in the snapshot"
                 " store"
             )
         case FoundingClaim():
-            line = "reserve the snapshot store for a new cluster"
+            line = "reserving the snapshot store for a new cluster"
         case CompareKeys():
-            line = "check that all voters of the restored cluster have the same keys"
+            line = "checking that all voters of the restored cluster have the same keys"
         case _:
             assert_never(request)
     return line

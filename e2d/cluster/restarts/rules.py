@@ -103,7 +103,7 @@ def rolling_restart(situation: Situation) -> RestartStep | Wait | None:
     if local is None or child.quarantined:
         return None
     if record.unstored and observation.alarms == () and _stores(membership):
-        return WriteRestartRecord(record, "store the restart record in etcd")
+        return WriteRestartRecord(record, "recording the state of restarts in etcd")
     reasons, holds = observation.restart_reasons, record.holder == local.member_id
     task = record.holder_task if holds else next((e.task for e in reasons), None)
     reasons = tuple(each for each in reasons if each.task is task)
@@ -154,7 +154,7 @@ def _take_turn(
     no_room = defrag.disk_problem(observation, in_use)
     if ordered and no_room:
         ended = evolve(record, ended=f"on {local.member.name}, {no_room}")
-        return WriteRestartRecord(ended, f"give up the defragmentation: {no_room}")
+        return WriteRestartRecord(ended, f"giving up the defragmentation: {no_room}")
     waits = not ordered and record.holder is None
     obstacle = (
         obstacle

@@ -131,11 +131,14 @@ def describe_restart(step: RestartStep) -> str:
             reasons = "; ".join(each.value for each in step.reasons)
             line = f"{_describe_turn(step)}: {reasons}"
         case DefragSpare():
-            line = f"stop this spare to defragment it: {RestartReason.FRAGMENTED.value}"
+            line = (
+                "stopping this spare to defragment it:"
+                f" {RestartReason.FRAGMENTED.value}"
+            )
         case AbortDefrag():
-            line = f"abort the defragmentation and start etcd: {step.because}"
+            line = f"aborting the defragmentation and starting etcd: {step.because}"
         case ReleaseRestartLock():
-            line = f"release the restart lock: {step.member.name} is serving"
+            line = f"releasing the restart lock: {step.member.name} is serving"
         case WriteRestartRecord():
             line = step.what
         case _:
@@ -146,7 +149,7 @@ def describe_restart(step: RestartStep) -> str:
 def _describe_turn(step: StopForRestart | StartDefrag) -> str:
     name = step.member.name
     if step.only_asks:
-        return f"ask the other nodes to confirm that it is the turn of {name}"
+        return f"asking the other nodes to confirm that it is {name}'s turn"
     if isinstance(step, StopForRestart):
-        return f"stop etcd on {name} for a restart"
-    return f"defragment {name} {'offline' if step.request.offline else 'online'}"
+        return f"stopping etcd on {name} for a restart"
+    return f"defragmenting {name} {'offline' if step.request.offline else 'online'}"

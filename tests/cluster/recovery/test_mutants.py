@@ -53,7 +53,7 @@ COPIED = modules_in(
     "cluster/recovery",
     *(f"cluster.recovery.{each}" for each in ("steps", "view", "documents")),
 )
-PROPOSES = "propose to restore"
+PROPOSES = "proposing to restore"
 
 
 def decided(rules, quarantine, situation):
@@ -110,13 +110,13 @@ class MutantTests(SynchronousTestCase):
         seen = with_empty(
             lost(store(1, 2, 3), promises=(first,)), 0, promises=(second,)
         )
-        self.caught(("promises", "and all(", "or all("), "agree that n0", seen)
+        self.caught(("promises", "and all(", "or all("), "agreeing that n0", seen)
 
     def test_quorum_is_back(self):
         """An order for survivors stops no member that has a quorum."""
         seen = with_holder(HEALTHY, 3, record=typed(survivor()).record)
         self.caught(
-            ("orders", "situation.observation.quorum", "False"), "stop etcd", seen
+            ("orders", "situation.observation.quorum", "False"), "stopping etcd", seen
         )
 
     def test_cut_off(self):
