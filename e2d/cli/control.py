@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import click
+from attrs import frozen
 
 from e2d import shell
 from e2d.cli.daemon.access import (
@@ -18,6 +19,7 @@ from e2d.cli.daemon.access import (
     save_snapshot_first,
     socket_candidates,
 )
+from e2d.cli.daemon.answers import Cancellation
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import restart_all
 from e2d.cli.terminal import Failed, confirm, print_json, same_daemon, understood
@@ -75,7 +77,7 @@ def _cancel_rolling(where: DaemonLocation, *, as_json: bool) -> None:
     answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts())
     if as_json:
         print_json(answer)
-    elif answer.get("cancelled"):
+    elif understood(Cancellation, answer).cancelled:
         click.echo("the rolling restart is cancelled: no more members are restarted")
     else:
         click.echo("no rolling restart was under way")
@@ -108,17 +110,22 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
         return
     click.echo("etcd was restarted and serves")
     if not_applied:
-        keys = printable(", ".join(map(str, not_applied)))
+        keys = printable(", ".join(not_applied))
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")
 
 
-async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
+@frozen
+class _Stopped:
+    not_applied: tuple[str, ...] = ()
+
+
+async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
     """Return the new status, and changed keys that need a restart of e2d itself."""
     starts = (await daemon.status()).etcd.starts
     limit = SERVE_TIMEOUT_SECONDS + daemon.disk_seconds
     await save_snapshot_first(daemon)
 
-    async def follow(answer: Document) -> tuple[Status, list[object]]:
+    async def follow(answer: Document) -> tuple[Status, Sequence[str]]:
         turns = (await daemon.status()).loop.turns
         status: Status = await poll_status(
             daemon,
@@ -128,7 +135,7 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, list[object]]:
             too_long="etcd was stopped and still does not serve after"
             f" {duration_text(limit)}: see e2d status",
         )
-        return status, answer.get("not_applied", [])
+        return status, understood(_Stopped, answer).not_applied
 
     return await follow_order(
         daemon.reactor,

@@ -12,6 +12,7 @@ from e2d.cli.daemon.access import (
     ask_daemon,
     daemon_options,
 )
+from e2d.cli.daemon.answers import Cancellation
 from e2d.cli.rolling_restart import DEFRAG, order_and_follow
 from e2d.cli.terminal import (
     confirm_with_reactor,
@@ -110,7 +111,7 @@ def _cancel(where: DaemonLocation, *, as_json: bool) -> None:
     answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts(DEFRAG.task))
     if as_json:
         print_json(answer)
-    elif answer.get("cancelled"):
+    elif understood(Cancellation, answer).cancelled:
         click.echo("the defragmentation is cancelled: no other member gets a turn")
     else:
         click.echo("no defragmentation was ordered")

@@ -17,6 +17,7 @@ from e2d.cli.daemon.access import (
 from e2d.cli.daemon.following import Interrupted
 from e2d.cli.status.ring_table import member_lines
 from e2d.cli.terminal import (
+    NotUnderstood,
     WrongUsage,
     confirm,
     print_json,
@@ -102,9 +103,7 @@ def add(
 def use(where: DaemonLocation, name: str, *, as_json: bool) -> None:
     """Make all nodes encrypt with a key that they accept already."""
     answer = _request_keys(where, "use", {"name": name})
-    _print_answer(
-        answer, as_json, f"all nodes use the key {printable(answer.get('used'))}"
-    )
+    _print_answer(answer, as_json, f"all nodes use the key {_key_name(answer, 'used')}")
 
 
 @keys.command()
@@ -125,7 +124,7 @@ def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> Non
             " Go on?",
         )
     answer = _request_keys(where, "remove", {"name": name})
-    removed = printable(answer.get("removed"))
+    removed = _key_name(answer, "removed")
     _print_answer(answer, as_json, f"no node accepts the key {removed} any more")
 
 
@@ -136,7 +135,7 @@ def abort(where: DaemonLocation, *, as_json: bool) -> None:
     """Abort a change of keys, and go back to the old key."""
     answer = _request_keys(where, "abort", {})
     _print_answer(
-        answer, as_json, f"all nodes use the key {printable(answer.get('used'))} again"
+        answer, as_json, f"all nodes use the key {_key_name(answer, 'used')} again"
     )
 
 
@@ -150,13 +149,13 @@ def _change_key(
     key = _read_or_generate_key(key_file, generate=generate)
     try:
         answer = _request_keys(where, command, {"key": key})
-    except Interrupted:
+        name = _key_name(answer, "used" if command == "rotate" else "added")
+    except (Interrupted, NotUnderstood):
         if generate:  # the nodes may change to it, and nobody else has it
             click.echo(f"the key itself, for gossip.keys: {key}", err=as_json)
         raise
     if generate:
         answer["key"] = key
-    name = printable(answer.get("used") or answer.get("added"))
     done = "use" if command == "rotate" else "accept"
     _print_answer(answer, as_json, f"all nodes {done} the key {name}")
     if generate and not as_json:
@@ -184,6 +183,10 @@ def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
 
 def _request_keys(where: DaemonLocation, command: str, body: Document) -> Document:
     return ask_daemon(where, lambda daemon: daemon.change_keys(command, body))
+
+
+def _key_name(answer: Document, field: str) -> str:
+    return printable(understood(str, answer.get(field)))
 
 
 def _print_answer(answer: Document, as_json: bool, line: str) -> None:

@@ -11,6 +11,7 @@ import click
 from attrs import frozen
 
 from e2d.cli.daemon.access import save_snapshot_first
+from e2d.cli.daemon.answers import RestartOrder
 from e2d.cli.daemon.following import (
     NoProgress,
     Pending,
@@ -24,7 +25,6 @@ from e2d.cluster.wording import duration_text
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
     from e2d.status.document import Status
-    from e2d.status.json_form import Document
 
 
 POLL_SECONDS = 0.5
@@ -114,18 +114,20 @@ def _judge_record(status: Status) -> Pending | None:
     return Pending() if status.restart is None and status.plan.kind != "halt" else None
 
 
-async def _withdraw(kind: Round, daemon: DaemonClient, answer: Document) -> str | None:
-    if not answer.get("new"):
+async def _withdraw(
+    kind: Round, daemon: DaemonClient, answer: RestartOrder
+) -> str | None:
+    if not answer.new:
         return None  # another command gave the order
     click.echo(f"cancelling the {kind.noun}; Ctrl-C again exits at once", err=True)
     try:
-        cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
+        cancelled = await daemon.withdraw_restarts(answer.order, kind.task)
     except click.ClickException:  # in its own turn this node has no etcd to write to
         click.echo("waiting for etcd on this node to answer", err=True)
         limit = kind.limit + daemon.disk_seconds
         with suppress(NoProgress):
             await poll_status(daemon, _judge_record, every=POLL_SECONDS, limit=limit)
-        cancelled = await daemon.withdraw_restarts(answer["order"], kind.task)
+        cancelled = await daemon.withdraw_restarts(answer.order, kind.task)
     if not cancelled:
         return f"the {kind.noun} had ended already; see e2d status"
     return (
@@ -135,16 +137,16 @@ async def _withdraw(kind: Round, daemon: DaemonClient, answer: Document) -> str 
 
 
 async def follow_restarts(
-    daemon: DaemonClient, answer: Document, kind: Round = RESTART
+    daemon: DaemonClient, answer: RestartOrder, kind: Round = RESTART
 ) -> Status:
     """Follow the order that the daemon has answered with this; see `restart_all`."""
-    if not answer.get("new"):
+    if not answer.new:
         click.echo(f"following the {kind.noun} that is under way", err=True)
     limit = kind.limit + daemon.disk_seconds
     return await poll_status(
         daemon,
-        partial(_judge, kind, answer["order"], Progress()),
-        news=partial(_news, kind, answer["order"]),
+        partial(_judge, kind, answer.order, Progress()),
+        news=partial(_news, kind, answer.order),
         every=POLL_SECONDS,
         limit=limit,
         too_long=f"no progress for {duration_text(limit)}: {{}}; {kind.stands}",

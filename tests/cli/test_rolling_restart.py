@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.cli.daemon.answers import RestartOrder
 from e2d.cli.rolling_restart import DEFRAG, follow_restarts, order_and_follow
 from e2d.status.document import Status, status_of
 from tests.cli.daemon.test_following import ShowingDaemon
@@ -31,7 +32,7 @@ class FollowTests(SynchronousTestCase):
         """Follow the second order."""
         self.daemon, self.printed = ShowingDaemon(), io.StringIO()
         self.command = Deferred.fromCoroutine(
-            follow_restarts(self.daemon, {"order": 2, "new": True})
+            follow_restarts(self.daemon, RestartOrder(2, new=True))
         )
 
     def show(self, seen: Status | None, seconds: float = 1.0) -> None:
@@ -97,9 +98,9 @@ class FollowTests(SynchronousTestCase):
 class OrderedDaemon(ShowingDaemon):
     """It takes an order, and withdraws it only while it can read the record."""
 
-    async def order_restarts(self, _task: str) -> dict[str, object]:
+    async def order_restarts(self, _task: str) -> RestartOrder:
         """The second order."""
-        return {"order": 2, "new": True}
+        return RestartOrder(2, new=True)
 
     async def withdraw_restarts(self, _order: int, _task: str) -> bool:
         """Refuse while etcd is away."""

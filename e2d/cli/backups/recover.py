@@ -10,6 +10,7 @@ import click
 from attrs import frozen
 
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.daemon.following import (
     Pending,
     Progress,
@@ -19,13 +20,13 @@ from e2d.cli.daemon.following import (
 )
 from e2d.cli.terminal import (
     Failed,
+    NotUnderstood,
     Unreachable,
     WrongUsage,
     confirm_with_reactor,
     for_same_daemon,
     print_json,
     require_terminal,
-    understood,
 )
 from e2d.shell import with_config
 from e2d.status.sentences import job_row
@@ -60,7 +61,7 @@ class RecoveryOptions:
         """Their part of a request."""
         return {"gone": list(self.gone), "now": self.now}
 
-    def confirm(self, preview: Document, config: str) -> bool:
+    def confirm(self, preview: RecoveryAnswer, config: str) -> bool:
         """
         Show a preview, with this configuration file in its commands, and ask.
 
@@ -69,11 +70,11 @@ class RecoveryOptions:
         """
         if self.dry_run and self.as_json:
             return False
-        for line in preview["preview"]:
+        for line in preview.preview:
             advice = for_same_daemon(with_config(line, config))
             click.echo(printable(advice), err=not self.dry_run)
-        if preview["refusal"] is not None:
-            raise Failed(preview["refusal"])
+        if preview.refusal is not None:
+            raise Failed(preview.refusal)
         if not (self.dry_run or self.yes):
             require_terminal("this command cannot be undone")
             confirm_with_reactor("Go on?")
@@ -152,7 +153,7 @@ def recover(
             raise Failed(with_config(refusal.message, config)) from None
         harmless = stop and not options.dry_run
         if not harmless and not options.confirm(preview, config):
-            return preview
+            return preview.sent
         return await order_recovery(daemon, body, preview)
 
     options.show(ask_daemon(where, give))
@@ -179,7 +180,7 @@ _OUTCOMES = {
 async def order_recovery(
     daemon: DaemonClient,
     body: Document,
-    preview: Document,
+    preview: RecoveryAnswer,
     discard: Callable[[], None] = lambda: None,
 ) -> Document:
     """
@@ -189,15 +190,15 @@ async def order_recovery(
     :param discard: called if the order is not taken, or is withdrawn.
     :raises click.ClickException: it was refused, given up or interrupted.
     """
-    request = {**body, "premise": preview["premise"]}
-    if preview["action"] in _TAKEN:
+    request = {**body, "premise": preview.premise}
+    if preview.action in _TAKEN:
         taken = await await_answer(
             daemon.reactor, daemon.recover("recover", request), advice="see e2d status"
         )
-        return {**taken, "message": _TAKEN[preview["action"]]}
+        return {**taken.sent, "message": _TAKEN[preview.action]}
     earlier = (await daemon.status()).recovery.order_id
 
-    async def give() -> Document:
+    async def give() -> RecoveryAnswer:
         try:
             return await daemon.recover("recover", request)
         except click.ClickException:
@@ -217,16 +218,16 @@ async def _withdraw(
     daemon: DaemonClient,
     earlier: str | None,
     discard: Callable[[], None],
-    taken: Document,
+    taken: RecoveryAnswer,
 ) -> str:
     """:param earlier: the id of the order that was under way before this command."""
     from twisted.internet.task import deferLater
 
-    if taken["order_id"] == earlier:
+    if taken.order_id == earlier:
         return f"the restore was ordered before this command, and goes on; {_ADVICE}"
     click.echo("withdrawing the order; Ctrl-C again exits at once", err=True)
     for _ in range(_WITHDRAWAL_POLLS):
-        outcome = str(await daemon.withdraw_recovery(taken))
+        outcome = await daemon.withdraw_recovery(taken)
         if outcome == "withdrawn":
             discard()
         if outcome in _OUTCOMES:
@@ -238,12 +239,12 @@ async def _withdraw(
     )
 
 
-async def _follow(daemon: DaemonClient, taken: Document) -> Document:
-    order, reasons, jobs = understood(_Order, taken), Progress(), Progress()
+async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
+    reasons, jobs = Progress(), Progress()
 
     def judge(status: Status) -> Document | Pending:
-        if (outcome := _outcome(status, order)) is not None:
-            return {**taken, **outcome}
+        if (outcome := _outcome(status, taken)) is not None:
+            return {**taken.sent, **outcome}
         if status.recovery.waits_for or not status.jobs:
             reasons.tell(status.recovery.waits_for or status.plan.reason)
         if status.jobs:
@@ -257,13 +258,9 @@ async def _follow(daemon: DaemonClient, taken: Document) -> Document:
         raise Unreachable(f"{error.message}. {stands}") from None
 
 
-@frozen
-class _Order:
-    order_id: str
-    after_generation: int
-
-
-def _outcome(status: Status, order: _Order) -> Document | None:
+def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
+    if order.order_id is None or order.after_generation is None:
+        raise NotUnderstood
     recovery, plan = status.recovery, status.plan
     generation = recovery.committed or 0
     if generation <= order.after_generation:

@@ -18,6 +18,7 @@ from e2d.cli.backups.origin import Origin
 from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.recover import RecoveryOptions, order_recovery
 from e2d.cli.daemon.access import DaemonLocation, save_snapshot_first, socket_candidates
+from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.daemon.client import DaemonClient, find_daemon
 from e2d.cli.daemon.following import Progress, follow_order
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
@@ -106,7 +107,9 @@ class RestoreByHand:
         data_dir = understood(Status, status).node.data_dir
         return daemon if data_dir == self._work.data_directory else None
 
-    async def _fetch(self, preview: Document, *, beside_etcd: bool = False) -> None:
+    async def _fetch(
+        self, preview: RecoveryAnswer, *, beside_etcd: bool = False
+    ) -> None:
         if not self._fetches_itself:
             return
         path, manifest = self._work.given_snapshot, self._backup.manifest
@@ -121,7 +124,7 @@ class RestoreByHand:
 
             await self._fetcher.fetch(self._backup, path, grown)
         self._work.give_to_owner(path)
-        replaced = [ClusterID(int(each, 16)) for each in preview.get("replaces", ())]
+        replaced = [ClusterID(int(each, 16)) for each in preview.replaces]
         self._work.put_signatures(self._fetcher.sign_replacement(replaced))
 
     async def _through(self, daemon: DaemonClient) -> Document:
@@ -136,9 +139,9 @@ class RestoreByHand:
         body = {**self._options.body, "snapshot": self._source.name}
         body |= {} if self._lineage is None else {"lineage": self._lineage}
         preview = await daemon.recover("recover/preview", body)
-        preview["preview"] += self._users
+        preview = preview.with_lines(self._users)
         if not self._options.confirm(preview, os.path.abspath(self._loaded.source)):
-            return preview
+            return preview.sent
         await self._fetch(preview, beside_etcd=status.ready)
         discard = self._work.remove_given
         try:
@@ -171,10 +174,9 @@ class RestoreByHand:
             now=self._options.now,
         )
         preview = await node.orders.preview(command)
-        shown = preview_document(preview)
-        shown["preview"] += self._users
+        shown = RecoveryAnswer.read(preview_document(preview)).with_lines(self._users)
         if not self._options.confirm(shown, os.path.abspath(self._loaded.source)):
-            return shown
+            return shown.sent
         await self._fetch(shown)
         tell = Progress().tell
 

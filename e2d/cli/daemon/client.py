@@ -30,6 +30,7 @@ from zope.interface import implementer
 
 from e2d import shell
 from e2d.api.control_socket import SocketRefused, check_owner
+from e2d.cli.daemon.answers import Cancellation, RecoveryAnswer, RestartOrder
 from e2d.cli.daemon.following import await_answer
 from e2d.cli.daemon.socket_candidate import SocketCandidate
 from e2d.cli.terminal import Failed, NotUnderstood, Unreachable, WrongUsage, understood
@@ -88,6 +89,11 @@ class _AnotherDaemon(_NoAnswer):
 
 class _NoSuchCommand(click.ClickException):
     """The daemon does not know the command, because it is older."""
+
+
+@frozen
+class _Withdrawal:
+    outcome: str
 
 
 @implementer(IAgentEndpointFactory)
@@ -159,13 +165,11 @@ class DaemonClient:
         """Ask what a defragmentation of all members would do."""
         return await self._post("defrag/preview", {}, STOP_TIMEOUT_SECONDS)
 
-    async def order_restarts(self, task: str = "restart") -> Document:
+    async def order_restarts(self, task: str = "restart") -> RestartOrder:
         """Order a ``restart`` or ``defrag`` of all. etcd may be stopping meanwhile."""
         path = "restart/rolling" if task == "restart" else task
         answer = await self._post(path, {}, STOP_TIMEOUT_SECONDS)
-        if not isinstance(answer.get("order"), int):
-            raise NotUnderstood
-        return answer
+        return understood(RestartOrder, answer)
 
     async def preview_rotation(self, step: str) -> Document:
         """Ask what a step in a rotation of the CA would do."""
@@ -185,7 +189,7 @@ class DaemonClient:
         """Cancel the order with this number; False if it is not under way."""
         body = {"order": order}
         answer = await self._post(f"{task}/withdraw", body, STOP_TIMEOUT_SECONDS)
-        return bool(answer.get("cancelled"))
+        return understood(Cancellation, answer).cancelled
 
     async def save_changes(self) -> None:
         """
@@ -236,28 +240,24 @@ class DaemonClient:
         except _NoSuchCommand:
             return {"leaving": []}
 
-    async def recover(self, command: str, body: Document) -> Document:
+    async def recover(self, command: str, body: Document) -> RecoveryAnswer:
         """
         Preview or order a recovery. The daemon may be stopping etcd meanwhile.
 
         :param command: ``recover/preview`` or ``recover``.
         """
         answer = await self._post(command, body, STOP_TIMEOUT_SECONDS)
-        if not answer.keys() >= {"action", "preview", "refusal", "premise"}:
-            raise NotUnderstood
-        return answer
+        return RecoveryAnswer.read(answer)
 
-    async def withdraw_recovery(self, taken: Document) -> object:
-        """
-        Withdraw the order for a recovery, and return the ``outcome``.
-
-        :param taken: the answer to that order.
-        """
+    async def withdraw_recovery(self, taken: RecoveryAnswer) -> str:
+        """Withdraw the order that got this answer, and return the outcome."""
         body = {
-            key: taken.get(key) for key in ("order_id", "serial", "after_generation")
+            "order_id": taken.order_id,
+            "serial": taken.serial,
+            "after_generation": taken.after_generation,
         }
         answer = await self._post("recover/withdraw", body, STOP_TIMEOUT_SECONDS)
-        return answer.get("outcome")
+        return understood(_Withdrawal, answer).outcome
 
     async def _command(self, command: str, body: Document, timeout: float) -> Document:
         """Post a request that changes something, and is done once it is answered."""

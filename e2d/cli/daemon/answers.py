@@ -1,0 +1,54 @@
+"""Answers of the daemon that several commands read."""
+
+from __future__ import annotations
+
+from attrs import evolve, field, frozen
+from attrs.validators import deep_iterable, matches_re
+
+from e2d.cli.terminal import understood
+from e2d.status.json_form import Document
+
+
+@frozen(kw_only=True)
+class RecoveryAnswer:
+    """
+    See `e2d.api.documents.preview_document`. Older daemons omit the optional fields.
+
+    :param sent: the JSON that it was read from, for ``--json``.
+    """
+
+    action: str
+    preview: tuple[str, ...]
+    refusal: str | None
+    premise: str
+    order_id: str | None
+    after_generation: int | None
+    serial: int | None = None
+    replaces: tuple[str, ...] = field(
+        default=(), validator=deep_iterable(matches_re("[0-9a-f]{1,16}"))
+    )
+    sent: Document = field(factory=dict, metadata={"json": False})
+
+    @classmethod
+    def read(cls, sent: Document) -> RecoveryAnswer:
+        """:raises NotUnderstood: it has another form."""
+        return evolve(understood(cls, sent), sent=sent)
+
+    def with_lines(self, lines: list[str]) -> RecoveryAnswer:
+        """The same answer with more lines in its preview."""
+        return self.read({**self.sent, "preview": [*self.preview, *lines]})
+
+
+@frozen
+class RestartOrder:
+    """The number of an order for all members, and whether this request gave it."""
+
+    order: int
+    new: bool
+
+
+@frozen
+class Cancellation:
+    """Whether there was such an order to cancel."""
+
+    cancelled: bool
