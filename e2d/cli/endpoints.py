@@ -27,7 +27,7 @@ from e2d.cli.terminal import (
 from e2d.config import ConfigurationError
 from e2d.config.needs import ENDPOINTS
 from e2d.model import EtcdMember, EtcdRole, MemberID, format_id
-from e2d.status.document import Member, Status
+from e2d.status.document import Status
 from e2d.status.endpoints import endpoints_of
 from e2d.status.text import printable
 
@@ -64,7 +64,7 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
     Without quorum it prints the newest list that a member knows, and the exit code is
     1. The exit code is 3 if there is neither a daemon nor a discovery.
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
-    given = None if config is None else _load(config)
+    given = None if config is None else load_for_client(config)
     members, is_confirmed = run_with_reactor(lambda r: _find(r, config, given))
     urls = endpoints_of(members)
     if as_json:
@@ -78,7 +78,8 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
         )
 
 
-def _load(path: str | None) -> Configuration:
+def load_for_client(path: str | None) -> Configuration:
+    """:raises WrongUsage: the settings that a client of etcd needs are not valid."""
     try:
         return load_quietly(path, ENDPOINTS).configuration
     except ConfigurationError as error:
@@ -92,7 +93,7 @@ async def _find(
     try:
         status = await _daemon_status(reactor, path, given)
     except Unreachable as error:
-        configuration, own = given or _load(file_or_packaged(None)), []
+        configuration, own = given or load_for_client(file_or_packaged(None)), []
         if not _has_discovery(configuration):
             raise Unreachable(
                 "without a daemon, give -c a file with discovery.initialPeers or"
@@ -101,7 +102,7 @@ async def _find(
     else:
         # Not /endpoints, which an older daemon lacks.
         if status.cluster.members is not None and status.loop.problem is None:
-            return [_etcd_member(each) for each in status.cluster.members], True
+            return members_of(status), True
         configuration, own = given or _daemon_file(status), [status.etcd.client_url]
     from e2d.tap.member_search import search_members
 
@@ -176,16 +177,20 @@ def _daemon_file(status: Status) -> Configuration:
             "the daemon on this machine has no current member list; run e2d status, or"
             " give -c a file with the cluster's discovery"
         )
-    return _load(status.node.config)
+    return load_for_client(status.node.config)
 
 
-def _etcd_member(member: Member) -> EtcdMember:
-    return EtcdMember(
-        member_id=MemberID(int(member.member_id, 16)),
-        name=member.name,
-        role=EtcdRole(member.role),
-        client_urls=member.client_urls,
-    )
+def members_of(status: Status) -> list[EtcdMember]:
+    """The members in a status; none if the daemon has no member list."""
+    return [
+        EtcdMember(
+            member_id=MemberID(int(each.member_id, 16)),
+            name=each.name,
+            role=EtcdRole(each.role),
+            client_urls=each.client_urls,
+        )
+        for each in status.cluster.members or ()
+    ]
 
 
 def _choose(

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d.cli.config import load_quietly
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.endpoints import load_for_client, members_of
 from e2d.cli.terminal import Failed, WrongUsage
-from e2d.config import ConfigurationError
-from e2d.config.needs import ENDPOINTS
+from e2d.status.endpoints import endpoints_of
 from e2d.support.files import explain_error
 
 if TYPE_CHECKING:
@@ -37,27 +36,25 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
     status = ask_daemon(where, lambda daemon: daemon.status())
-    voters = [each for each in status.cluster.members or () if each.role == "voter"]
-    urls = [url for each in voters for url in each.client_urls]
+    urls = endpoints_of(members_of(status))
     flags, program = {"endpoints": ",".join(urls) or status.etcd.client_url}, None
     given = {each.partition("=")[0] for each in words}
+    if where.config or os.path.isfile(status.node.config):
+        configuration = load_for_client(where.config or status.node.config)
+        flags |= _credentials(configuration)
+        beside = os.path.dirname(configuration.etcd.binary or "")
+        program = shutil.which("etcdctl", path=beside)
+    ours = {
+        f"ETCDCTL_{name.upper()}": value
+        for name, value in flags.items()
+        if f"--{name}" not in given
+    }
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
     try:
-        if where.config or os.path.isfile(status.node.config):
-            loaded = load_quietly(where.config or status.node.config, ENDPOINTS)
-            flags |= _credentials(loaded.configuration)
-            beside = os.path.dirname(loaded.configuration.etcd.binary or "")
-            program = shutil.which("etcdctl", path=beside)
-        ours = {
-            f"ETCDCTL_{name.upper()}": value
-            for name, value in flags.items()
-            if f"--{name}" not in given
-        }
-        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
         os.execvpe(program or "etcdctl", ["etcdctl", *words], ours | os.environ)  # noqa: S606 - no shell
-    except ConfigurationError as error:
-        raise WrongUsage(str(error.problems[0])) from None
     except OSError as error:
-        raise Failed(explain_error(error, "etcdctl", "use it")) from None
+        advice = "install it beside etcd.binary or in a directory on PATH"
+        raise Failed(f"could not run etcdctl: {error.strerror}; {advice}") from None
 
 
 def _credentials(configuration: Configuration) -> dict[str, str]:
@@ -70,5 +67,9 @@ def _credentials(configuration: Configuration) -> dict[str, str]:
         files = {"cacert": tls.ca, "cert": cert, "key": key}
     flags = {name: os.path.abspath(path) for name, path in files.items() if path}
     if login := etcd_login(configuration):
-        flags["user"] = f"{login.user}:{login.read_password()}"
+        try:
+            flags["user"] = f"{login.user}:{login.read_password()}"
+        except OSError as error:
+            why = explain_error(error, "etcd.auth", "read the password")
+            raise Failed(why) from None
     return flags

@@ -58,6 +58,9 @@ class PastedTests(UndoCase):
         self.assertEqual(done.returncode, 0, done.stdout)
         self.assertIn("-b", shell(f"{line} get a --endpoints={node.endpoint}").stdout)
         self.assertEqual(shell(f"ETCDCTL_ENDPOINTS= {line} del a").returncode, 2)
+        auth = {"user": "root", "passwordFile": str(node.root / "missing")}
+        node.configure(etcd={**node.keys["etcd"], "auth": auth})
+        self.assertIn("could not read the password", shell(f"{line} get a").stdout)
 
     @long
     def test_etcdctl(self) -> None:
