@@ -16,8 +16,10 @@ from e2d.cli.program import COMMANDS
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
 from e2d.cluster.recovery.choosing import log_advice
+from e2d.cluster.recovery.documents import state_from_json, state_to_json
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import parse_line
+from e2d.model import RecoveryState
 from e2d.shell import with_config
 from tests.cluster.restores import HEALTHY, SOURCE, typed
 from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
@@ -49,7 +51,9 @@ class PastedTests(SynchronousTestCase):
     def test_problem_of_an_older_node(self):
         """Its command is completed, too."""
         problem = "without the later changes, run e2d snapshot restore --revision 5"
-        self.assertEqual(advised(log_advice(problem))["config"], ODD_PATH)
+        sent = state_to_json(RecoveryState()) | {"problem": problem}
+        cause = state_from_json(sent).cause
+        self.assertEqual(advised(log_advice(cause))["config"], ODD_PATH)
 
     def test_key_files(self):
         """They may have any name."""

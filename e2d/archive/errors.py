@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from e2d import shell
+from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
 
 
 class ArchiveError(Exception):
@@ -14,9 +15,18 @@ class ArchiveError(Exception):
     The message is one line. It says what is wrong and, if possible, what to do.
     """
 
+    def __init__(self, message: str, *, lacks_key: bool = False) -> None:
+        super().__init__(message)
+        self.cause = FailureCause(lacks_key=lacks_key)
+
+    @property
+    def failure(self) -> RestoreFailure:
+        """The error as values, for a restore that it has ended."""
+        return RestoreFailure(str(self), cause=self.cause)
+
     def about(self, title: str) -> ArchiveError:
         """The same error, with the name of the backup in front."""
-        return ArchiveError(f"{title}: {self}")
+        return ArchiveError(f"{title}: {self}", lacks_key=self.cause.lacks_key)
 
 
 class KeyMissing(ArchiveError):
@@ -35,7 +45,8 @@ class KeyMissing(ArchiveError):
         self, reason: str, *, to_open: bool = False, to_check: bool = False
     ) -> None:
         self.reason, self.to_open, self.to_check = reason, to_open, to_check
-        super().__init__(f"{reason}; {self.advice('the same command with')}")
+        advice = self.advice("the same command with")
+        super().__init__(f"{reason}; {advice}", lacks_key=True)
 
     def about(self, title: str) -> KeyMissing:
         """See `ArchiveError.about`."""
@@ -44,6 +55,12 @@ class KeyMissing(ArchiveError):
 
     def advice(self, command: str, *arguments: str) -> str:
         """What to do; it ends with this command, and the options that it lacks."""
+        offer = self.offer()
+        whole = shell.command(command, *arguments, adding=offer.arguments)
+        return f"{offer.condition}, run {whole}"
+
+    def offer(self, *arguments: str) -> RestoreOffer:
+        """A restore with these arguments, and with the options that it lacks."""
         conditions = []
         words = [word for each in self.key_files for word in ("--key", each)]
         if self.to_open:
@@ -52,5 +69,4 @@ class KeyMissing(ArchiveError):
         if self.to_check:
             conditions.append("you trust everybody who can write to the snapshot store")
             words.append("--unsigned")
-        whole = shell.command(command, *arguments, adding=words)
-        return f"if {', and '.join(conditions)}, run {whole}"
+        return RestoreOffer(f"if {', and '.join(conditions)}", (*arguments, *words))

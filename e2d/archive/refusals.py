@@ -9,6 +9,7 @@ from attrs import frozen
 from e2d import shell
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
 
 
 @frozen
@@ -43,6 +44,15 @@ class Refusal(ArchiveError):
         self.reason, self.choices = reason, tuple(choices)
         super().__init__(self.with_advice(lambda each: shell.restore(*each.arguments)))
 
+    @property
+    def failure(self) -> RestoreFailure:
+        """See `ArchiveError.failure`."""
+        offers = tuple(
+            RestoreOffer(f"for {each.what}", tuple(each.arguments))
+            for each in self.choices
+        )
+        return RestoreFailure(self.reason, offers, self.cause)
+
     def with_advice(self, command: Callable[[Choice], str]) -> str:
         """The reason, and a command for each choice."""
         advice = (f"for {each.what}, run {command(each)}" for each in self.choices)
@@ -61,6 +71,7 @@ class LogBroken(Refusal):
             [Choice(what, revision=reached, generation=generation)],
         )
         self.reached = reached
+        self.cause = FailureCause(before_gap=tuple(self.choices[0].arguments))
 
 
 class NotListed(Refusal):

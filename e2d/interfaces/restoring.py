@@ -13,6 +13,7 @@ from e2d.model import (
     RestoredData,
     RestoreRequest,
 )
+from e2d.model.recovery import RestoreFailure
 
 __all__ = ["IClaims", "IRestorer", "JobFailed", "ReportProgress"]
 
@@ -22,6 +23,10 @@ ReportProgress = Callable[[JobProgress], None]
 
 class JobFailed(Exception):
     """A job failed. The message says where, what is wrong and what to do, in a line."""
+
+    def __init__(self, message: str, failure: RestoreFailure | None = None) -> None:
+        super().__init__(message)
+        self.failure = failure
 
 
 class IRestorer(Interface):

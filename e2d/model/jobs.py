@@ -6,6 +6,8 @@ from enum import Enum
 
 from attrs import frozen
 
+from e2d.model.recovery import RestoreFailure
+
 
 class JobKind(Enum):
     """What a job does. A node runs one job of each kind at most."""
@@ -47,6 +49,7 @@ class Job:
         reactor's clock.
     :param result: what it returned; None while it runs, or if it failed.
     :param problem: why it failed, in a line; None if it did not.
+    :param failure: that problem as values, if a backup could not be read.
     :param failures: how often in a row jobs with this request have failed.
     """
 
@@ -57,4 +60,5 @@ class Job:
     running: bool = True
     result: object = None
     problem: str | None = None
+    failure: RestoreFailure | None = None
     failures: int = 0

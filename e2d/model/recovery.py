@@ -114,6 +114,41 @@ class RestoredData:
     database_bytes: int = 0
 
 
+@frozen
+class RestoreOffer:
+    """
+    An ``e2d snapshot restore`` that an operator can run.
+
+    :param condition: when to run it, such as ``for generation 2``.
+    """
+
+    condition: str
+    arguments: tuple[str, ...] = ()
+
+
+@frozen
+class FailureCause:
+    """
+    The facts about a failed restore by which each node chooses the remedy.
+
+    :param lacks_key: whether a key is missing, which older backups need too.
+    :param before_gap: if the change log is broken, the arguments that restore the last
+        revision before the gap.
+    """
+
+    lacks_key: bool = False
+    before_gap: tuple[str, ...] = ()
+
+
+@frozen
+class RestoreFailure:
+    """Why a backup cannot be restored, and the commands to run instead."""
+
+    reason: str
+    offers: tuple[RestoreOffer, ...] = ()
+    cause: FailureCause = FailureCause()
+
+
 @frozen(kw_only=True)
 class RestoreProposal:
     """
@@ -190,6 +225,7 @@ class RecoveryOrder:
     :param now: whether not to wait for the old cluster's heartbeat.
     :param chosen: whether the person named that cluster, whatever backup is newer.
     :param problem: why the order before was given up, for `OrderKind.STOP`.
+    :param cause: of that problem. It is not compared, since an older e2d drops it.
     """
 
     order_id: str
@@ -206,6 +242,7 @@ class RecoveryOrder:
     now: bool = False
     chosen: bool = False
     problem: str | None = None
+    cause: FailureCause = field(default=FailureCause(), eq=False)
 
 
 class RestorePhase(Enum):
@@ -264,4 +301,5 @@ class RecoveryState:
     has_backups: bool = False
     failures: int = 0
     problem: str | None = None
+    cause: FailureCause = FailureCause()
     quota_bytes: int | None = None

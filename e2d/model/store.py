@@ -9,7 +9,7 @@ from attrs import field, frozen
 
 from e2d.model.etcd import EtcdMember
 from e2d.model.identities import ClusterID, MemberID
-from e2d.model.recovery import RestoreProposal, SnapshotSource
+from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 
 
 class StoreState(Enum):
@@ -128,8 +128,7 @@ class StoreAnswer:
     :param doubt: why there is none though the store holds something, in one line.
     :param advice: if that is only because a key is missing: what to do. It ends with a
         command.
-    :param choices: the states that an operator can choose from instead: what each is,
-        and the command that restores it.
+    :param choices: the states that an operator can choose from instead.
     :param only_seals: whether this node has only public keys for the backups.
     :param rivals: the generations that have written to the store side by side.
     :param unlisted: if that is only because a backup is not there: its name, or as much
@@ -145,7 +144,7 @@ class StoreAnswer:
     newest: NewestBackup | None = field(default=None, kw_only=True)
     doubt: str | None = field(default=None, kw_only=True)
     advice: str | None = field(default=None, kw_only=True)
-    choices: tuple[tuple[str, str], ...] = field(default=(), kw_only=True, eq=False)
+    choices: tuple[RestoreOffer, ...] = field(default=(), kw_only=True, eq=False)
     only_seals: bool = False
     rivals: tuple[int, ...] = field(default=(), kw_only=True)
     unlisted: str | None = field(default=None, kw_only=True)

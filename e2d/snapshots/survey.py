@@ -110,11 +110,10 @@ class StoreSurvey:
         try:
             newest = self._newest(contents, heartbeats, found.claims)
         except Refusal as error:
-            ways = ((e.what, shell.restore(*e.arguments)) for e in error.choices)
             return evolve(
                 found,
                 doubt=error.reason,
-                choices=tuple(ways),
+                choices=error.failure.offers,
                 unlisted=str(error.name) if isinstance(error, NotListed) else None,
                 has_lost=isinstance(error, LogBroken | NotListed),
             )

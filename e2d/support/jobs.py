@@ -109,6 +109,8 @@ class JobRunner:
     def _end(self, outcome: object, run: _Run) -> None:
         job = evolve(run.job, running=False, since=self._clock.seconds())
         if isinstance(outcome, Failure):
+            if isinstance(outcome.value, JobFailed):
+                job = evolve(job, failure=outcome.value.failure)
             problem = self._problem(outcome, job.kind)
             run.job = evolve(job, problem=problem, failures=job.failures + 1)
         else:

@@ -184,7 +184,9 @@ class FakeRestorer:
                 reader = self._reader(self._store, SnapshotKeys())
                 await reader.replay(StoreReplay(store, source.revision), name.folder)
                 keys = store.dump()
-        except (StoreError, ArchiveError) as error:
+        except ArchiveError as error:
+            raise JobFailed(str(error), error.failure) from None
+        except StoreError as error:
             raise JobFailed(str(error)) from None
         return keys, voters
 

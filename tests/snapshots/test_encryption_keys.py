@@ -18,7 +18,6 @@ from e2d.archive.recipients import Passphrase, parse_key
 from e2d.cluster.recovery.choosing import log_advice
 from e2d.config import HostFacts, load
 from e2d.interfaces import StoreError
-from e2d.shell import restore
 from e2d.snapshots.encryption_keys import SnapshotKeys, load_keys
 from tests.archive.test_sealing import CURVE, RSA
 from tests.pki.samples import ca_key
@@ -152,7 +151,8 @@ class KeyTests(SynchronousTestCase):
         wrapped = Passphrase("correct horse", bytes(16)).wrap(b"k" * 32)
         error = self.assertRaises(KeyMissing, keys.opening_keys.unwrap, [wrapped])
         self.assertTrue(error.reason.endswith("needs a different passphrase"))
-        self.assertIsNone(log_advice(error.advice(restore("--revision", "7"))))
+        self.assertIsNone(log_advice(error.cause))
+        self.assertTrue(error.about("a").failure.cause.lacks_key)
 
     def test_named_twice(self) -> None:
         """A configured key still signs if it is also given on the command line."""

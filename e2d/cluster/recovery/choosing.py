@@ -13,8 +13,6 @@ node id.
 
 from __future__ import annotations
 
-import re
-
 from attrs import frozen
 
 from e2d import shell
@@ -38,6 +36,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
+from e2d.model.recovery import FailureCause, RestoreOffer
 
 
 @frozen
@@ -117,23 +116,25 @@ _NAME_ONE = (
 )
 
 
-def log_advice(problem: str) -> str | None:
-    """
-    What to do if a problem is a broken change log. A snapshot alone has less.
+def offer_text(offer: RestoreOffer, *flags: str) -> str:
+    """When to run a restore, and its command with these flags."""
+    return f"{offer.condition}, run {shell.restore(*flags, *offer.arguments)}"
 
-    Other nodes' reports and stored orders carry a problem only as text.
-    """
-    found = re.search(r"changes, run e2d snapshot restore((?: --\w+ \d+)+)", problem)
-    return found and (
+
+def log_advice(cause: FailureCause) -> str | None:
+    """What to do if the cause is a broken change log. A snapshot alone has less."""
+    if not cause.before_gap:
+        return None
+    return (
         "put the missing or damaged object back if you have a copy, or accept the loss"
-        f" of the later changes and run {shell.restore(*found[1].split())}"
+        f" of the later changes and run {shell.restore(*cause.before_gap)}"
     )
 
 
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
     store, unreachable = situation.recovery.store, unaccounted(fences(situation))
-    ways = [f"for {what}, run {command}" for what, command in store.choices]
+    ways = [offer_text(each) for each in store.choices]
     ways += filter(None, [store.advice])
     if not ways or not unreachable:
         return "; ".join(ways) or None
@@ -154,7 +155,7 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
         why = order.problem or f"{order.by} ran e2d recover --stop"
-        return not_by_itself(view, why, log_advice(why) or _RECOVER)
+        return not_by_itself(view, why, log_advice(order.cause) or _RECOVER)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)
     if _is_too_old(situation):

@@ -6,6 +6,7 @@ They come from other nodes, so the decoders check every value. Unknown keys are 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -29,6 +30,7 @@ from e2d.model import (
     format_id,
 )
 from e2d.model.instances import read_instance_id
+from e2d.model.recovery import FailureCause
 
 MAX_ITEMS = 32
 """Of each list: more than a cluster has nodes."""
@@ -36,12 +38,17 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """Characters of a name, a URL or a message."""
 
+_OLDER_LOG_ADVICE = re.compile(
+    "changes, run e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
+)
+
 _number = check.number((1 << 64) - 1)
 _generation = check.number(MAX_GENERATION)
 _text = check.line(MAX_TEXT)
 _random_id = check.matching("[0-9a-f]{32}", "32 hex digits")
 _short_id = check.matching("[0-9a-f]{16}", "16 hex digits")
 _hex = check.matching("[0-9a-f]{1,16}", "1 to 16 hex digits")
+_argument = check.matching("--[a-z]{1,20}|[0-9]{1,20}", "an option or a number")
 _cluster_id = check.converted(
     _hex, "a cluster id", lambda word: ClusterID(int(word, 16))
 )
@@ -156,7 +163,7 @@ def state_to_json(state: RecoveryState) -> _Document:
         "willing": state.willing,
         "has_backups": state.has_backups,
         "failures": state.failures,
-        "problem": state.problem,
+        **_problem_to_json(state.problem, state.cause),
         **({} if state.quota_bytes is None else {"quota_bytes": state.quota_bytes}),
     }
 
@@ -178,6 +185,7 @@ def state_from_json(value: object) -> RecoveryState:
         failures=fields.required("failures", _number),
         quota_bytes=fields.optional("quota_bytes", _number),
         problem=fields.optional("problem", _text),
+        cause=_cause(fields),
     )
 
 
@@ -196,7 +204,7 @@ def _order_to_json(order: RecoveryOrder) -> _Document:
         "now": order.now,
         "chosen": order.chosen,
         "lineage": order.lineage,
-        "problem": order.problem,
+        **_problem_to_json(order.problem, order.cause),
     }
 
 
@@ -217,11 +225,30 @@ def _order(value: object) -> RecoveryOrder:
         chosen=fields.document.get("chosen") is True,
         lineage=fields.optional("lineage", _short_id),
         problem=fields.optional("problem", _text),
+        cause=_cause(fields),
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
     if subject is None and order.kind is not OrderKind.STOP:
         raise InvalidDocument("an order names neither a snapshot nor a cluster")
     return order
+
+
+def _problem_to_json(problem: str | None, cause: FailureCause) -> _Document:
+    details = {"lacks_key": cause.lacks_key, "before_gap": list(cause.before_gap)}
+    return {"problem": problem, **(details if problem else {})}
+
+
+def _cause(fields: Fields) -> FailureCause:
+    before_gap = fields.optional("before_gap", check.list_of(_argument, MAX_ITEMS))
+    if before_gap is not None:
+        return FailureCause(fields.required("lacks_key", check.boolean), before_gap)
+    # An older e2d writes only the text.
+    problem = fields.optional("problem", _text) or ""
+    found = _OLDER_LOG_ADVICE.search(problem)
+    return FailureCause(
+        lacks_key="--key" in problem or "--unsigned" in problem,
+        before_gap=tuple(found[1].split()) if found else (),
+    )
 
 
 def _source_to_json(source: SnapshotSource | SurvivorSource) -> _Document:

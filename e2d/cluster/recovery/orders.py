@@ -19,18 +19,22 @@ from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
+from e2d.cluster.recovery.choosing import offer_text
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
 from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
 from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
+from e2d.model.recovery import FailureCause, RestoreOffer
 
 ORDER_LIFETIME = timedelta(hours=1)
 """A node that was down for longer must not restore a cluster when it comes back."""
 
 STOP_LIFETIME = timedelta(minutes=1)
 """An order to stop lasts this long even with a quorum, so that all nodes hear it."""
+
+_OTHER = FailureCause()
 
 
 def new_order(situation: Situation, kind: OrderKind, by: str | None) -> RecoveryOrder:
@@ -48,9 +52,12 @@ def new_order(situation: Situation, kind: OrderKind, by: str | None) -> Recovery
     )
 
 
-def give_up(situation: Situation, order: RecoveryOrder, why: str) -> RecordRecovery:
+def give_up(
+    situation: Situation, order: RecoveryOrder, why: str, cause: FailureCause = _OTHER
+) -> RecordRecovery:
     """See Note [An order that fails]."""
-    stop = evolve(new_order(situation, OrderKind.STOP, order.by), problem=as_text(why))
+    stop = new_order(situation, OrderKind.STOP, order.by)
+    stop = evolve(stop, problem=as_text(why), cause=cause)
     return _record(situation, stop, f"cancelling the recovery: {why}")
 
 
@@ -173,10 +180,10 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         return give_up(situation, order, unusable_backup(view, saved))
     if saved <= revision and saved < stored.revision:
         why = (
-            "the survivors missed an election, and may lack writes that the backup has;"
-            f" for the backup, run {shell.restore()}"
+            "the survivors missed an election, and may lack writes that the backup has"
         )
-        return give_up(situation, order, or_keep(view, why))
+        why = or_keep(view, why, RestoreOffer("for the backup"))
+        return give_up(situation, order, why)
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
     return _record(
         situation, newer, f"using {backup.title}: the survivors are behind it"
@@ -192,34 +199,36 @@ def other_history(situation: Situation) -> str | None:
     has_rival = any(each.generation in view.store.rivals for each in found[:-1])
     if own == found[-1].generation and not has_rival:
         return None
-    ways = "".join(
-        f"; for generation {each.generation} (revision {each.backup_revision}), run"
-        f" {shell.restore('--generation', str(each.generation))}"
+    offers = (
+        RestoreOffer(
+            f"for generation {each.generation} (revision {each.backup_revision})",
+            ("--generation", str(each.generation)),
+        )
         for each in found[-2:]
     )
     why = "a backup and the survivors have different generations: either may be newer"
-    return or_keep(view, f"{why} (see e2d snapshot list){ways}")
+    return or_keep(view, f"{why} (see e2d snapshot list)", *offers)
 
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:
     """Why nothing is restored if the survivors are behind, and what to do."""
     store = view.store
     why = f"the survivors are behind a backup (revision {revision}) that is unusable"
-    ways = "".join(f"; for {what}, run {command}" for what, command in store.choices)
-    return or_keep(view, f"{why}: {store.doubt or store.words}{ways}")
+    return or_keep(view, f"{why}: {store.doubt or store.words}", *store.choices)
 
 
-def or_keep(view: RecoveryView, problem: str) -> str:
-    """Complete the commands in a problem, and add the one for the survivors' data."""
-    order, restore = view.order, "e2d snapshot restore"
+def or_keep(view: RecoveryView, reason: str, *offers: RestoreOffer) -> str:
+    """A reason, the commands for its offers, and the one for the survivors' data."""
+    order = view.order
     assert order is not None
-    flags = "--now" if order.now else shell.with_gone("", order.gone)
+    gone = ["--gone", ",".join(order.gone)] if order.gone else []
+    flags = ["--now"] if order.now else gone
     keep = shell.keep(view.holders(order.cluster_id)[0].name)
-    advice = f"; for the surviving data, run {keep} {flags}".rstrip()
-    problem = problem.replace(restore, f"{restore} {flags}".rstrip())
+    advice = f"; for the surviving data, run {shell.command(keep, *flags)}"
+    problem = "; ".join([reason, *(offer_text(each, *flags) for each in offers)])
     room = MAX_TEXT - len(advice)
     if len(problem) > room:  # half a command would be worse than none
-        problem = problem.partition("; ")[0][:room]
+        problem = reason.partition("; ")[0][:room]
     return problem + advice
 
 

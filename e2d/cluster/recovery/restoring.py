@@ -60,6 +60,7 @@ from e2d.model import (
     RestoreRequest,
     StoreState,
 )
+from e2d.model.recovery import FailureCause, RestoreFailure
 
 CLAIM_SECONDS = 8.0
 """
@@ -224,7 +225,7 @@ def _countdown(
 def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     name, problem = choice.restorer.name, choice.restorer.state.problem
     if problem is not None and not situation.recovery.has_work:
-        return _failed(name, problem)
+        return _failed(name, problem, choice.restorer.state.cause)
     source = describe_source(situation, choice.source)
     return Wait(
         code=Code.RESTORING,
@@ -232,17 +233,17 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     )
 
 
-def _failed(name: str, problem: str) -> Halt:
+def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
     other = (
         "run the command above"
-        if "--key" in problem or "--unsigned" in problem  # older ones need it too
+        if cause.lacks_key
         else "choose an older snapshot from e2d snapshot list and run e2d snapshot"
         " restore VERSION"
     )
     return Halt(
         code=Code.RESTORE_FAILED,
         reason=f"{name} could not restore the cluster: {problem}",
-        remedy=log_advice(problem) or f"fix the cause, and e2d retries; or {other}",
+        remedy=log_advice(cause) or f"fix the cause, and e2d retries; or {other}",
     )
 
 
@@ -273,11 +274,15 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     if data is not None and (request.old_serves or served):
         problem = problem or data.too_large or _too_large_elsewhere(situation, data)
     if problem is not None and order is not None:
-        why = f"{view.local.name} failed: {problem}"
-        instead = order.cluster_id and order.snapshot
-        return give_up(situation, order, or_keep(view, why) if instead else why)
+        failure = job.failure if job and job.failure else RestoreFailure(problem)
+        who = f"{view.local.name} failed"
+        why = f"{who}: {problem}"
+        if order.cluster_id and order.snapshot:
+            why = or_keep(view, f"{who}: {failure.reason}", *failure.offers)
+        return give_up(situation, order, why, failure.cause)
     if problem is not None:
-        return start_when_due(observation, request) or _failed(view.local.name, problem)
+        halt = _failed(view.local.name, problem, view.local.state.cause)
+        return start_when_due(observation, request) or halt
     reason = f"this node is restoring {describe_source(situation, choice.source)}"
     return (
         data

@@ -35,6 +35,7 @@ from e2d.model import (
     StoreState,
     VoterList,
 )
+from e2d.model.recovery import FailureCause
 
 _NOTHING = RecoveryState()
 _NO_ANSWER = StoreAnswer(StoreState.UNCLEAR, "the store has not answered yet")
@@ -169,6 +170,7 @@ class RecoveryView:
             has_backups=has_backups,
             failures=0 if job is None else job.failures,
             problem=as_text(job.problem) if job and job.problem else None,
+            cause=job.failure.cause if job and job.failure else FailureCause(),
             quota_bytes=self._observation.quota_bytes if self.has_work else None,
         )
 

@@ -246,13 +246,16 @@ class Restorer:
 
             await self._threads.run(partial(grown, 0))
             await fetcher.fetch_unsynced(backup, self._snapshot, grown)
-        except KeyMissing as error:
-            point = Choice("", source.version, source.revision)
-            advice = error.advice(shell.restore(), *point.arguments)
-            parts = [error.reason, advice, *keys.missing[:1]]
-            raise JobFailed("; ".join(parts)) from None
         except ArchiveError as error:
-            raise JobFailed("; ".join([str(error), *keys.missing[:1]])) from None
+            message, failure = str(error), error.failure
+            if isinstance(error, KeyMissing):
+                point = Choice("", source.version, source.revision).arguments
+                message = f"{error.reason}; {error.advice(shell.restore(), *point)}"
+                offers = (error.offer(*point),)
+                failure = evolve(failure, reason=error.reason, offers=offers)
+            unread = f"; {keys.missing[0]}" if keys.missing else ""
+            failure = evolve(failure, reason=failure.reason + unread)
+            raise JobFailed(message + unread, failure) from None
         except StoreError as error:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)

@@ -20,6 +20,7 @@ from e2d.model import (
     OrderKind,
     SnapshotSource,
 )
+from e2d.model.recovery import RestoreOffer
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
@@ -194,7 +195,7 @@ class OrderTests(SynchronousTestCase):
 class NewerBackupTests(SynchronousTestCase):
     """The only survivor's log ends in term 2, and the backup at revision 7."""
 
-    CHOICES = (("less", "e2d snapshot restore --revision 5"),)
+    CHOICES = (RestoreOffer("for less", ("--revision", "5")),)
     DAMAGED = evolve(store(1, 2, 3), newest=None, doubt="a hole", choices=CHOICES)
     GONE = ("n2", "n3")
 
@@ -254,7 +255,7 @@ class NewerBackupTests(SynchronousTestCase):
         """The order ends at once, with a whole command however long the reason is."""
         order = self.order(self.DAMAGED, 6)
         self.assertIs(order.kind, OrderKind.STOP)
-        self.assertIn("restore --gone n2,n3 --revision 5; ", order.problem)
+        self.assertIn("restore --gone n2,n3 --revision 5 -c CONFIG; ", order.problem)
         order = self.order(evolve(self.DAMAGED, doubt="x" * 350), 6)
         self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3$")
         self.assert_survivor(self.DAMAGED, 7)
@@ -262,8 +263,9 @@ class NewerBackupTests(SynchronousTestCase):
     def test_damage_inside(self):
         """So it does if the damage shows only when the backup is read."""
         folder = SnapshotName.parse(SOURCE.name).folder
-        seen, why = self.added(), str(LogBroken(folder, 5, "damaged"))
-        failed = with_job(seen, step(seen, POLICY).request, problem=why, failures=1)
+        seen, error = self.added(), LogBroken(folder, 5, "damaged")
+        outcome = {"problem": str(error), "failure": error.failure, "failures": 1}
+        failed = with_job(seen, step(seen, POLICY).request, **outcome)
         problem = step(failed, POLICY).record.order.problem
         self.assertRegex(
             problem, "--gone n2,n3 --revision 5 -c CONFIG;.* --keep n1 --gone n2,n3$"

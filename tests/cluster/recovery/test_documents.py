@@ -27,6 +27,7 @@ from e2d.model import (
     RestorePhase,
     SurvivorSource,
 )
+from e2d.model.recovery import FailureCause
 from tests.cluster.builders import CLUSTER_ID, LINEAGE, NOON, says
 from tests.cluster.restores import NEW_CLUSTER, PROPOSAL, SOURCE
 
@@ -86,6 +87,21 @@ class StateTests(SynchronousTestCase):
         values = peer_state_values(evolve(says(), recovery=STATE))
         self.assertEqual(read_peer_state(values).recovery, STATE)
         self.assertEqual(values[:-1], peer_state_values(says()))
+
+    def test_cause(self):
+        """The cause of a failure arrives as values, whatever its text says."""
+        cause = FailureCause(before_gap=("--revision", "5"))
+        failure = {"problem": "cannot read /a--key", "cause": cause}
+        record = RecoveryRecord(order=evolve(ORDER, **failure))
+        state = state_from_json(state_to_json(RecoveryState(record=record, **failure)))
+        self.assertEqual((state.cause, state.record.order.cause), (cause, cause))
+
+    def test_cause_from_older_node(self):
+        """It is read from the text, and an order without it is the same order."""
+        sent = state_to_json(RecoveryState()) | {"problem": "run it with --unsigned"}
+        cause = state_from_json(sent).cause
+        self.assertEqual(cause, FailureCause(lacks_key=True))
+        self.assertEqual(evolve(ORDER, cause=cause), ORDER)
 
     def test_not_understood(self):
         """The rest of a report counts without it."""

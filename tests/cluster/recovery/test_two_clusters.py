@@ -21,6 +21,7 @@ from e2d.model import (
     StoreAnswer,
     StoreState,
 )
+from e2d.model.recovery import RestoreOffer
 from e2d.status.recovery_status import recovery_report, recovery_warnings
 from tests.cluster.builders import NOON, NOW, code, member, step
 from tests.cluster.restores import (
@@ -233,7 +234,9 @@ class CloneTests(SynchronousTestCase):
 
     def test_same_name(self):
         """A new node is not told to make sure that it never runs itself."""
-        answer = evolve(store(4), newest=None, doubt="two", choices=(("a", "b"),))
+        answer = evolve(
+            store(4), newest=None, doubt="two", choices=(RestoreOffer("a"),)
+        )
         clone = evolve(answer.clusters[0], voters=(evolve(member(4), name="n1"),))
         remedy = step(lost(evolve(answer, clusters=(clone,))), POLICY).remedy
         self.assertIn("that the other machine named n1 will never run", remedy)

@@ -8,6 +8,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d import shell
 from e2d.archive.errors import ArchiveError
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Secret
@@ -365,7 +366,8 @@ class DamageTests(LogCase):
         )
         answer = self.log.survey()
         self.assertIsNone(answer.newest)
-        [(_, command)] = answer.choices
+        [offer] = answer.choices
+        command = shell.restore(*offer.arguments)
         self.assertEqual(
             command, f"e2d snapshot restore --revision {self.good} -c CONFIG"
         )
