@@ -41,7 +41,7 @@ class RunbookTests(SynchronousTestCase):
         """A page has all of its three parts."""
         for page in RUNBOOK.glob("E2D-*.rst"):
             text = page.read_text()
-            for part in ("What it means", "What e2d does", "What to do"):
+            for part in ("What happened", "What to do", "What e2d does"):
                 self.assertIn(part, text, page.name)
 
 

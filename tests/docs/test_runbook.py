@@ -1,4 +1,4 @@
-"""Which test follows the advice of which page of the runbook, to its good end."""
+"""The runbook's advice is easy to find, and a test follows it to its good end."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.api.runbook import blocks_of, read_pages
 from e2d.status.warnings import WarningCode
 
 ROOT = Path(__file__).parents[2]
@@ -114,3 +115,26 @@ class RunbookTests(SynchronousTestCase):
         """A test that was renamed or removed is missed."""
         missing = {name for name in FOLLOWED.values() if not exists(name)}
         self.assertEqual(missing, set())
+
+
+class LayoutTests(SynchronousTestCase):
+    """A reader in a hurry finds what to do."""
+
+    def test_order(self) -> None:
+        """A page says what happened and what to do before anything else."""
+        for code, source in read_pages().items():
+            _title, *blocks = blocks_of(source)
+            headings = [each.texts[0] for each in blocks if each.kind == "heading"]
+            self.assertEqual(headings[:2], ["What happened", "What to do"], code)
+
+    def test_advice_comes_early(self) -> None:
+        """The advice starts within the first 100 words, the title included."""
+        for code, source in read_pages().items():
+            before, _advice = source.split("\nWhat to do\n")
+            self.assertLess(len(before.split()), 100, code)
+
+    def test_one_click(self) -> None:
+        """The index of the disasters links to the page of every code."""
+        index = (ROOT / "docs/disasters/index.rst").read_text()
+        missing = [code for code in read_pages() if f"runbook/{code}>" not in index]
+        self.assertEqual(missing, [])

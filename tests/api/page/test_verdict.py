@@ -92,7 +92,7 @@ class SentenceTests(SynchronousTestCase):
         report = waiting("E2D-W05", remedy="run e2d recover -c CONFIG")
         page = self.says(report, "This node has no quorum, and does not serve.")
         self.assertIn("run e2d recover -c /etc/e2d/config.yaml.", page["remedy"])
-        self.assertIn("Runbook E2D-W05: no quorum What it means", page["remedy"])
+        self.assertIn("Runbook E2D-W05: no quorum What happened", page["remedy"])
 
     def test_cut_off(self):
         """A node speaks for the cluster only if no majority can serve without it."""
