@@ -92,7 +92,6 @@ from e2d.cluster.steps import (
 from e2d.cluster.wording import list_names, list_with_states
 from e2d.model import (
     ClusterID,
-    GossipMember,
     HoldsMember,
     NeverWritten,
     NodeMeta,
@@ -303,7 +302,7 @@ def must_not_run(
         return Wait(
             code=Code.RESTORING,
             reason="etcd stays stopped here because this node has agreed to a restore"
-            f" by {name}, which replaces its cluster",
+            f" by {name}, which replaces cluster {format_id(cluster_id)}",
             remedy=None
             if heard
             else f"start e2d on {name}; if that node is gone for good, run"
@@ -327,15 +326,16 @@ def _replaced(
             reason=f"{restored} cluster {new} (generation {successor.generation}) to"
             f" replace this node's cluster {old}: this node joins the new cluster next",
         )
+    later = generation_of(situation, successor.cluster_id)
     return Halt(
         code=Code.REPLACED,
-        reason=f"{restored} {generation_of(situation, successor.cluster_id)} to replace"
-        f" this node's {generation_of(situation, cluster_id)}: etcd stays stopped here,"
-        " and its data is kept",
-        remedy="to keep the restored cluster, do nothing or switch this machine off. If"
-        f" old and new nodes are in one gossip ring, {shell.keep(new)} lets this"
-        " node join it. To go back to the old data, first stop e2d on the new nodes,"
-        f" then run {shell.keep(old)}",
+        reason=f"{restored} {later} to replace this node's"
+        f" {generation_of(situation, cluster_id)}: etcd stays stopped here, and its"
+        " data is kept",
+        remedy=f"to keep cluster {new}, do nothing or switch this machine off. If both"
+        f" clusters are in one gossip ring, {shell.keep(new)} lets this node join"
+        f" {new}. To go back to cluster {old}, first stop e2d on all nodes of"
+        f" {later.title}, then run {shell.keep(old)}",
     )
 
 
@@ -386,56 +386,61 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
 
     :return: None if the ring holds data of one cluster at most.
     """
-    other = holder_of_other_data(situation)
-    if other is None:
+    holders = _holders_by_cluster(situation)
+    if len(holders) <= 1:
         return None
     view = situation.recovery
     old = [each for each in view.nodes if view.successor(each.holds)]
     if old and view.committed is not None:
         return _two_generations(view.committed, old)
+    sides = " and ".join(
+        f"cluster {format_id(cluster_id)} on {list_names(sorted(nodes))}"
+        for cluster_id, nodes in sorted(holders.items())
+    )
     return Halt(
         code=Code.TWO_LINEAGES,
-        reason=f"{other.name} ({other.address}) holds data of a different etcd cluster"
-        " than other nodes with the same cluster.name: e2d creates no cluster, joins"
-        " none, changes no membership and sets no data aside",
-        remedy="decide which data to keep. On each node with the other data, stop e2d,"
-        " move the data directory away, start e2d, and remove the file that e2d status"
-        " then names; or give that cluster another cluster.name",
+        reason=f"different etcd clusters have the same cluster.name: {sides}; e2d"
+        " creates no cluster, joins none, changes no membership and sets no data aside",
+        remedy="decide which cluster to give up. On each of its nodes, stop e2d, move"
+        " the data directory away, start e2d, and remove the file that e2d status then"
+        " names; or, to keep both, give one cluster another cluster.name",
     )
 
 
 def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait | Halt:
+    new_id, old_names = format_id(new.cluster_id), list_names(n.name for n in old)
     reason = (
-        f"the cluster was restored as generation {new.generation}, and the old data is"
-        f" still on {list_names(each.name for each in old)}: restores, joins,"
-        " membership changes and snapshot pruning wait until that data is set aside"
+        f"the cluster was restored as {new_id} (generation {new.generation}), and the"
+        f" old data is still on {old_names}: restores, joins, membership changes and"
+        " snapshot pruning wait until that data is set aside"
     )
     if all(new.names(each.node_id) for each in old):
         return Wait(code=Code.RESTORING, reason=reason)
     return Halt(
         code=Code.REPLACED,
         reason=reason,
-        remedy="a minority of the old voters does that automatically. Otherwise run"
-        f" {shell.keep(format_id(new.cluster_id))} to keep the restored cluster, or"
-        f" {shell.keep(old[0].name)} to keep the old one",
+        remedy="e2d sets it aside automatically if only a minority of the old voters"
+        f" has it. Otherwise run {shell.keep(new_id)} to keep the restored cluster on"
+        f" {list_names(n.name for n in new.nodes)}, or {shell.keep(old[0].name)} to"
+        f" keep the old cluster on {old_names}",
     )
 
 
-def holder_of_other_data(situation: Situation) -> GossipMember | None:
+def _holders_by_cluster(situation: Situation) -> dict[ClusterID, list[str]]:
     """
-    A live node of this cluster name that holds data of another cluster; None if there
-    is none.
+    The live nodes of this cluster name, by the cluster whose data they hold.
 
     Only nodes with data are compared: a node without data belongs to whatever cluster
     it joins.
     """
     observation = situation.observation
-    holders: dict[ClusterID, GossipMember | None] = {}
+    holders: dict[ClusterID, list[str]] = {}
     status, data = observation.status, observation.data
+    here = f"{observation.local_name} (this node)"
     if status is not None:
-        holders[status.cluster_id] = None
+        holders[status.cluster_id] = [here]
     elif isinstance(data, HoldsMember):
-        holders[data.cluster_id] = None
+        holders[data.cluster_id] = [here]
     for each in observation.gossip or ():
         meta = each.meta
         if (
@@ -445,9 +450,9 @@ def holder_of_other_data(situation: Situation) -> GossipMember | None:
             and meta.cluster.name == situation.policy.cluster_mark
             and meta.data is not None
         ):
-            holders.setdefault(meta.data.cluster_id, each)
-    others = [each for each in holders.values() if each is not None]
-    return others[-1] if len(holders) > 1 and others else None
+            nodes = holders.setdefault(meta.data.cluster_id, [])
+            nodes.append(f"{each.name} ({each.address})")
+    return holders
 
 
 # -- what cannot be decoded ---------------------------------------------------------

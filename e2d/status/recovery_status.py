@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from e2d.cluster.codes import Code
 from e2d.cluster.guards import two_clusters
+from e2d.cluster.recovery.generations import generation_of
 from e2d.cluster.recovery.rules import what_recovery_awaits
 from e2d.cluster.recovery.two_clusters import other_generation
 from e2d.cluster.situation import Situation
@@ -60,12 +61,13 @@ def recovery_warnings(
 
     :param code: that of the plan, whose reason is not repeated.
     """
-    other = other_generation(situation)
-    if other is not None and code != Code.TWO_IN_STORE.value:
+    other, holds = other_generation(situation), situation.recovery.local.holds
+    if other and holds is not None and code != Code.TWO_IN_STORE.value:
+        own = generation_of(situation, holds).title
         yield StatusWarning(
             Code.TWO_IN_STORE,
-            f"{other} also uses this cluster's snapshot store, so old snapshots are not"
-            " pruned",
+            f"{other} uses the same snapshot store as this node's {own}, so old"
+            " snapshots are not pruned",
             remedy="decide which cluster to keep, with e2d recover --keep",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)

@@ -180,7 +180,7 @@ class NotStoppedTests(OldMachinesTestCase):
         """One command stops all old nodes for good, and the new ones calm down."""
         kept = self.new[0].identity()[0]
         refused = command(self.new[0], "recover", "--keep", kept, "--yes", code=1)
-        self.assertIn("run the command on one of them", refused.err)
+        self.assertIn("run this command on one of those nodes", refused.err)
         follow(self.old[1], "E2D-H26", "e2d recover --keep CLUSTER", CLUSTER=kept)
         for each in self.old:
             await_code(each, "E2D-H25")

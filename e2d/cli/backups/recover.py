@@ -162,8 +162,8 @@ def recover(
 _TAKEN = {
     "stop": "stopped: nothing is restored until you run e2d recover again, or until"
     " quorum has returned",
-    "keep": "the other cluster stops; its nodes join the one that you kept if they are"
-    " in the same gossip ring",
+    "keep": "keeping the data of {keep}; the cluster that you gave up stops, and its"
+    " nodes join {keep} if they are in the same gossip ring",
     "serve": "e2d restarts etcd and opens it to clients",
 }
 
@@ -195,7 +195,7 @@ async def order_recovery(
         taken = await await_answer(
             daemon.reactor, daemon.recover("recover", request), advice="see e2d status"
         )
-        return {**taken.sent, "message": _TAKEN[preview.action]}
+        return {**taken.sent, "message": _TAKEN[preview.action].format_map(body)}
     earlier = (await daemon.status()).recovery.order_id
 
     async def give() -> RecoveryAnswer:

@@ -41,6 +41,13 @@ class Generation:
         where += f" at {self.peer_url}" if self.peer_url else ""
         return f"cluster {format_id(self.cluster_id)}{where} ({known})"
 
+    @property
+    def title(self) -> str:
+        """The cluster and its nodes, for advice. It does not change with each write."""
+        clone = self.peer_url and f"generation {self.number} at {self.peer_url}"
+        nodes = "; ".join(filter(None, (list_names(self.names), clone)))
+        return f"cluster {format_id(self.cluster_id)} ({nodes or 'nodes unknown'})"
+
 
 def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
     """Describe a cluster by its heartbeat, or else by the restore that has made it."""

@@ -29,11 +29,12 @@ def keep_unreachable(
         return None
     claim = next((p for p in view.claimed if p.cluster_id == kept.cluster_id), None)
     if claim is None or not set(view.held) <= set(claim.replaces):
+        here = " and ".join(generation_of(situation, c).title for c in view.held)
         return Refusal(
             f"{kept} is not in this gossip ring, and the snapshot store does not show"
-            " that it replaces this node's cluster. To keep it, stop e2d on all nodes"
-            " of this node's cluster. If it then still reports two clusters, run the"
-            " command on one of its own nodes"
+            f" that it replaces {here}. To keep cluster {format_id(kept.cluster_id)},"
+            f" stop e2d on all nodes of {here}. Then run e2d status on a node of"
+            f" {kept.title}; if that still shows two clusters, run this command there"
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept.cluster_id)
 
@@ -51,14 +52,15 @@ def keep_beside(
     may_be_clone = bool(view.store.rivals) and not is_restored
     if not is_related or (is_earlier and not may_be_clone):
         return Refusal(
-            f"{other} is not in this gossip ring, so it cannot be stopped from here."
-            " Stop e2d on its nodes permanently, or run the command on one of them"
+            f"{other} is not in this gossip ring, so it cannot be stopped from here. To"
+            f" keep {own.title}, stop e2d permanently on all nodes of {other.title}, or"
+            " run this command on one of those nodes"
         )
     alive = (each for each in situation.peers if each.alive)
     older = sorted(p.name for p in alive if not (p.state and p.state.knows_clones))
     if older and rival == order.cluster_id:
         return Refusal(
-            "an older e2d cannot tell this cluster from its clone, and would cancel the"
+            f"an older e2d cannot tell {own.title} from its clone, and would cancel the"
             f" command: update e2d on {list_names(older)} first"
         )
     return evolve(order, replaces=(*order.replaces, rival))
@@ -67,9 +69,10 @@ def keep_beside(
 def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     """Whatever would hold such an order up has to be known before anything stops."""
     observation, view = situation.observation, situation.recovery
+    other = other_generation(situation) or "the cluster that you give up"
     if view.store.state is StoreState.UNCLEAR and not order.now:
         return Refusal(
-            "cannot check in the snapshot store that the other cluster has stopped:"
+            f"cannot check in the snapshot store that {other} has stopped:"
             f" {view.store.words}; add --now to continue without the store"
         )
     size_bytes = 0 if observation.status is None else observation.status.db_size_bytes
@@ -82,7 +85,7 @@ def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     if not seconds:
         return None
     return Refusal(
-        f"{other_generation(situation) or 'the other cluster'} may still be running."
-        " Stop e2d on its nodes, and run the command again once it has written no"
-        f" heartbeat to the store for another {duration_text(ceil(seconds))}"
+        f"{other} may still be running. Stop e2d on all nodes of that cluster, and run"
+        " this command again once they have written no heartbeat to the store for"
+        f" another {duration_text(ceil(seconds))}"
     )

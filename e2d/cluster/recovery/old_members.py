@@ -83,11 +83,12 @@ def set_aside_replaced(situation: Situation) -> SetAside | None:
         and member.cluster_id in order.replaces
         and _runs(situation, order.cluster_id)
     ):
-        because = f"{order.by} chose to keep the other cluster"
+        assert order.cluster_id is not None
+        because = f"{order.by} chose to keep cluster {format_id(order.cluster_id)}"
     elif successor is not None and _yields_to(situation, successor, member.cluster_id):
         because = (
-            "a restore has replaced its cluster with cluster"
-            f" {format_id(successor.cluster_id)}"
+            f"a restore has replaced cluster {format_id(member.cluster_id)} with"
+            f" cluster {format_id(successor.cluster_id)}"
         )
     else:
         return None

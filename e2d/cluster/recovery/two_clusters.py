@@ -30,7 +30,6 @@ from e2d.cluster.recovery.generations import (
 from e2d.cluster.recovery.quarantine import needs_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Plan, Wait
-from e2d.cluster.wording import list_names
 from e2d.model import Serving, StoredCluster, format_id
 
 LATE_SECONDS = 10.0
@@ -108,7 +107,7 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
     halt = Halt(
         code=Code.TWO_IN_STORE,
         reason="two clusters use the snapshot store, so no snapshots are pruned: this"
-        f" node is in {own}, the other is {other}{also}",
+        f" node is in {own}, not in {other}{also}",
         remedy=_remedy(situation, own, other),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)
@@ -119,16 +118,19 @@ def _remedy(situation: Situation, *both: Generation) -> str:
     old_id, new_id = format_id(old.cluster_id), format_id(new.cluster_id)
     claims = (p for p in situation.recovery.claimed if p.cluster_id == new.cluster_id)
     if not any(old.cluster_id in each.replaces for each in claims):
-        stop = "choose one cluster, and stop e2d permanently on all nodes of the other"
+        stop = (
+            f"choose the cluster to give up, {old.title} or {new.title}, and stop e2d"
+            " permanently on all of its nodes"
+        )
         if not situation.recovery.store.rivals and old_id != new_id:
             return stop
         return (
             f"{stop}. Then run e2d recover --keep NODE on a node of the cluster that"
-            " stays, with that node's name"
+            " you keep, with that node's name"
         )
     return (
-        f"choose one cluster. To keep {new_id}, run {shell.keep(new_id)} on a"
-        f" node of {old_id} ({list_names(old.names)}). To keep {old_id}, first stop e2d"
-        f" on {list_names(new.names)}, then run {shell.keep(old_id)} on one of"
-        " its own nodes, and name the stopped ones with --gone"
+        f"choose one cluster. To keep {new_id}, run {shell.keep(new_id)} on a node of"
+        f" {old.title}. To keep {old_id}, first stop e2d on all nodes of {new.title},"
+        f" then run {shell.keep(old_id)} on a node of {old.title}, and name the stopped"
+        " nodes with --gone"
     )

@@ -282,7 +282,8 @@ class LineagesTests(MembershipTests):
         """No member is added or removed."""
         other = node(9, data=member_ref(9, ClusterID(0xC2)))
         seen = with_node(with_candidate(LACKING, 3), other)
-        self.assertIn("n9", self.waits(seen, code=Code.TWO_LINEAGES))
+        reason = self.waits(seen, code=Code.TWO_LINEAGES)
+        self.assertRegex(reason, r"c1 on n1 \(this node\), n2 .* and cluster c2 on n9")
 
     def test_on_each_node(self) -> None:
         """Every node reports it, not only the coordinator."""

@@ -86,7 +86,7 @@ class ReportTests(SynchronousTestCase):
     def test_older(self):
         """The message says what each side holds."""
         self.assert_reported(OLDER)
-        own, other = step(OLDER, POLICY).reason.split("other")
+        own, other = step(OLDER, POLICY).reason.split("not in")
         self.assertRegex(own, "c1 on n1, n2, n3 .*generation 1, at revision 9,.* 5 s")
         self.assertRegex(other, "c2 on n4, n5, n6 .*generation 2.* 1000000020,.* 3 m")
 
@@ -123,7 +123,7 @@ class ReportTests(SynchronousTestCase):
         forked = evolve(clone, store=evolve(clone.store, rivals=(1, 2)))
         self.assert_reported(forked)
         self.assertRegex(
-            step(forked, POLICY).reason, "generation 2.*other.*generation 1"
+            step(forked, POLICY).reason, "generation 2.*not in.*generation 1"
         )
         self.assertIn("--keep", step(forked, POLICY).remedy)
 
@@ -162,8 +162,16 @@ class KeepTests(SynchronousTestCase):
     def test_wrong_side(self):
         """On a new node, it says where to go."""
         seen = newer(NOW - 70)
-        self.assertIn("on one of them", typed(seen, keep="n1").reason)
-        self.assertIn("stop e2d on all nodes", typed(seen, keep="n4").reason)
+        self.assertIn(
+            "To keep cluster c1 (n1, n2, n3), stop e2d permanently on all nodes of"
+            " cluster c2 (n4, n5, n6), or run this command on one of those nodes",
+            typed(seen, keep="n1").reason,
+        )
+        self.assertIn(
+            "To keep cluster c2, stop e2d on all nodes of cluster c1 (n1, n2, n3). Then"
+            " run e2d status on a node of cluster c2 (n4, n5, n6)",
+            typed(seen, keep="n4").reason,
+        )
 
     def test_keep_the_older(self):
         """A cluster that serves is stopped only when the other's heartbeat is still."""
