@@ -84,7 +84,7 @@ def describe(step: Step) -> str:
         ):
             return describe_restart(step)
         case Wait() | Halt():
-            word = ("waiting") if isinstance(step, Wait) else ("halted")
+            word = "waiting" if isinstance(step, Wait) else "halted"
             return f"{word} ({step.code.value}): {step.reason}"
         case _:
             return _describe_other(step)
@@ -212,9 +212,7 @@ def _describe_record(record: BootstrapRecord) -> str:
         )
     names = ", ".join(each.name for each in proposal.members)
     if record.phase is BootstrapPhase.COMMITTED:
-        return (
-            f"confirming the bootstrap of a cluster of {names}: all of them have agreed"
-        )
+        return f"confirming the bootstrap of a cluster of {names}: all have agreed"
     if proposal.proposal_id in record.withdrawn:
         return f"withdrawing from the unfinished bootstrap of a cluster of {names}"
     proposer = next(

@@ -209,8 +209,8 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.CORRUPT,
             reason="etcd refuses writes because its members' data differs (alarm"
             f" CORRUPT on member {corrupt})",
-            remedy="find out which members have the correct data (etcdctl endpoint"
-            " hashkv) before you disarm the alarm or remove a member",
+            remedy="run e2d etcdctl endpoint hashkv, and find out which members have"
+            " the correct data before you disarm the alarm or remove a member",
         )
     full = _raised(situation.observation, Alarm.NO_SPACE)
     if full:
@@ -219,8 +219,8 @@ def alarm_raised(situation: Situation) -> Step | None:
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
             remedy="if your keys fill it (see e2d keys top), delete some, or raise"
-            " etcd.quotaBackendBytes and run e2d restart --rolling. e2d does the rest"
-            " unless maintenance.onNoSpace is report; then run e2d etcdctl compact"
+            " etcd.quotaBackendBytes and run e2d restart --rolling. e2d does the rest."
+            " Only if maintenance.onNoSpace is report, also run e2d etcdctl compact"
             " REVISION, e2d defrag and e2d etcdctl alarm disarm",
         )
     return None

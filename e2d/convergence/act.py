@@ -278,7 +278,7 @@ class StepRunner:
     async def _record_bootstrap(self, step: RecordBootstrap) -> None:
         if await self._directory.bootstrap_record() != step.before:
             raise StepRefused(
-                "this node's bootstrap record changed after this step was planned"
+                "the state of the bootstrap changed after this step was planned"
             )
         proposal = step.record.proposal
         if proposal is not None:
@@ -358,7 +358,7 @@ class StepRunner:
         proposal = (await self._directory.bootstrap_record()).proposal
         if proposal is None or proposal.proposal_id != step.proposal_id:
             raise StepRefused(
-                "this node's bootstrap record changed after this step was planned"
+                "the state of the bootstrap changed after this step was planned"
             )
         # An etcd that had quorum here isn't stopped, whatever other nodes report.
         await self._directory.check_can_abandon_bootstrap()

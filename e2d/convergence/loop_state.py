@@ -107,7 +107,7 @@ class LoopState:
         except Exception:  # noqa: BLE001 - awaits nothing; etcd must be looked after
             self._summarize = lambda: None
             _LOG.failure(
-                "Other nodes get no warnings of this one until e2d is restarted"
+                "Other nodes cannot show this node's warnings until e2d restarts"
             )
             return None
 

@@ -89,8 +89,8 @@ class RecoveryOrders:
                 )
             situation = await self._situation()
         raise ClusterChangeRefused(
-            "the order could not be withdrawn, because this node's recovery record"
-            " keeps changing: check with e2d status whether the recovery is running"
+            "the order could not be withdrawn, because the state of the recovery keeps"
+            " changing: check with e2d status whether the recovery is running"
         )
 
 

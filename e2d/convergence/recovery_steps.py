@@ -114,7 +114,7 @@ class RecoveryRunner:
         """
         async with self._lock:
             if await self._directory.recovery_record() != before:
-                raise StepRefused("this node's recovery record changed in the meantime")
+                raise StepRefused("another recovery step or command ran at that moment")
             await self._directory.record_recovery(after)
 
     async def _stop(self, step: StopEtcd) -> None:

@@ -280,14 +280,13 @@ class RestartOrders:
                 self._wake()
                 return record.order, True
         raise ClusterChangeRefused(
-            "other nodes keep changing the restart record in etcd: run the command"
-            " again"
+            "other nodes keep updating the state of restarts: run the command again"
         )
 
 
 def _require_unchanged(written: bool) -> None:
     if not written:
-        raise StepRefused("the restart record changed after this step was planned")
+        raise StepRefused("another node or command updated the state of restarts first")
 
 
 async def _write(

@@ -161,7 +161,13 @@ def order_rows(status: Status) -> list[str]:
     if recovery.problem is not None:
         rows.append(f"the last recovery was given up: {recovery.problem}")
     elif recovery.order is not None:
-        rows.append(f"ordered by {recovery.by or 'recovery.mode'}: {recovery.order}")
+        what = {
+            "snapshot": "restoring a backup",
+            "survivors": "restoring the cluster from its surviving members",
+            "keep": "keeping one of two clusters",
+            "stop": "restoring nothing until you run e2d recover or quorum returns",
+        }.get(recovery.order, recovery.order)
+        rows.append(f"ordered by {recovery.by or 'recovery.mode'}: {what}")
     if recovery.waits_for not in (None, status.plan.reason):
         rows += filter(None, (recovery.waits_for, recovery.remedy))
     return [with_config(each, status.node.config) for each in rows]

@@ -135,7 +135,7 @@ class PlanTests(StepsCase):
         bind = RecordBootstrap(record=BOUND, before=BootstrapRecord())
         again = RecordBootstrap(record=BootstrapRecord(), before=BootstrapRecord())
         free = RecordBootstrap(record=BootstrapRecord(), before=BOUND)
-        self.assertIn("record changed", self.refused(bind, again, free))
+        self.assertIn("bootstrap changed", self.refused(bind, again, free))
         self.assertEqual(self.disk.agreement, BOUND)
 
     def test_what_failed(self) -> None:
@@ -176,7 +176,7 @@ class AgreeTests(StepsCase):
         """Not after any other record than the one that it follows."""
         self.disk.agreement = BootstrapRecord(withdrawn=("f",))
         why = self.refused(RecordBootstrap(record=BOUND, before=BootstrapRecord()))
-        self.assertIn("record changed", why)
+        self.assertIn("bootstrap changed", why)
         self.assertEqual(self.disk.agreement, BootstrapRecord(withdrawn=("f",)))
 
 
@@ -401,7 +401,7 @@ class AbandonTests(StepsCase):
     def test_another(self) -> None:
         """Etcd runs on for a founding that nobody withdrew."""
         why = self.refused(AbandonBootstrap(proposal_id=OTHER.proposal_id))
-        self.assertIn("record changed", why)
+        self.assertIn("bootstrap changed", why)
         self.assertEqual(self.server.stops, 0)
         self.assertEqual(self.disk.agreement, STARTED)
 

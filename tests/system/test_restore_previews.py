@@ -59,4 +59,4 @@ class PreviewTests(LogCase):
         self.mark(node)
         said = self.preview(node, f"--time={moment.isoformat()}")
         self.assertIn(f"state is that of revision {revision}", said)
-        self.assertNotIn("does not say", said)
+        self.assertNotIn("do not record", said)

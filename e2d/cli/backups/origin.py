@@ -143,7 +143,7 @@ async def describe_users(
                 lines += _differences("Users", now.users, then.users)
                 lines += _differences("Roles", now.roles, then.roles)
     except (ArchiveError, StoreError, UndoError, OSError, BboltError) as error:
-        lines.append(f"WARNING: cannot tell the snapshot's users and roles: {error}")
+        lines.append(f"WARNING: cannot read the snapshot's users and roles: {error}")
     finally:
         await client.close()
     lines = lines or ["Users and roles stay the same."]

@@ -33,7 +33,7 @@ generation_option = click.option(
     "--generation",
     metavar="N",
     type=click.IntRange(1, 999_999),
-    help="Of this generation of the cluster, where several may be meant.",
+    help="Use the backups of this generation of the cluster, if there are several.",
 )
 
 
@@ -87,14 +87,14 @@ def state_lines(point: Point, wanted: int | datetime | None) -> list[str]:
     lines = [f"{asked} state is that of revision {point.revision}{at}."]
     if point.is_replaced:
         lines.append(
-            f"It is of generation {point.base.folder.generation}, and the store has a"
-            " later generation."
+            f"That revision belongs to generation {point.base.folder.generation}; the"
+            " store also has a later generation."
         )
     if following := point.after_hole:
         lines.append(
-            "The store does not say when the next changes were made. The next known"
-            f" point is revision {following.revision}, at"
-            f" {local_time(following.ended_at)}."
+            "The backups do not record the times of the writes between this revision"
+            f" and revision {following.revision} ({local_time(following.ended_at)})."
+            " This state lacks those writes, even if they preceded your --time."
         )
     return lines
 
@@ -108,8 +108,8 @@ def point_lines(point: Point, wanted: int | datetime | None) -> list[str]:
         and not point.following
     ):
         lines.append(
-            "The store has no later changes. If the backups were behind, some from"
-            " before that time are missing."
+            "The store has no later changes. If the backups were lagging, writes from"
+            " before the time that you gave are missing."
         )
     if point.newest > point.revision:
         later = format_count(point.newest - point.revision, "later revision")

@@ -47,7 +47,7 @@ _PREVIEWS = {
     "issue": "Each node changes to certificates of the CA {new}. Clients that do not"
     " trust it can no longer connect. First restart each client that reads its CA file"
     " only when it starts, such as kube-apiserver: its open connections would hide the"
-    " fault until drop restarts etcd.",
+    " fault until the step drop restarts etcd.",
     "drop": "Each node drops the CA {old}, and restarts its etcd in turn. Clients with"
     " its certificates are refused, and so are clients that have not loaded the CA"
     " {new}. e2d certs rotate --abort undoes this.",

@@ -301,6 +301,6 @@ def restore(
 def _require_exact(past: Past, *, overwrite: bool) -> None:
     if overwrite and past.may_be_early:
         raise Failed(
-            "--overwrite would undo writes from before that time, too: find the"
-            " revision with e2d keys history, and give --revision"
+            "--overwrite might also undo writes from before the time that you gave:"
+            " find the revision with e2d keys history, and give --revision"
         )

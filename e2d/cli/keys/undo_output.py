@@ -101,7 +101,7 @@ def print_history(
     for each in others:
         number, end = each.reader.generation, each.reader.span[1]
         heading = (
-            f"Generation {number}, before a disk was set back or restored by hand:"
+            f"Generation {number}, before a disk was rolled back or restored by hand:"
         )
         lines += [Line(heading, Tone.CAUTION), *_found_lines(each, diff)]
         lines += [
@@ -175,7 +175,7 @@ def _source_lines(reader: HistoryReader, missing: Iterable[Span]) -> Iterator[Li
                 " That may have undone changes before it."
             )
         else:
-            yield Line(f"Nothing is known of {_revisions(span)}.", Tone.CAUTION)
+            yield Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)
 
 
 def _history_table(entries: list[Entry]) -> Iterator[Line]:
@@ -235,12 +235,12 @@ def print_source(past: Past, wanted: int | datetime) -> None:
     lines = [] if point is None else state_lines(point, wanted)
     if past.may_be_early:
         lines.append(
-            "WARNING: keys may have changed between then and the time that you gave."
+            "WARNING: keys may have changed between that revision and your --time."
         )
     if past.unchecked is not None:
         lines.append(
             "WARNING: an earlier generation of the cluster may have a revision with the"
-            f" same number, and the backups cannot tell: {printable(past.unchecked)}"
+            f" same number, and the check for it failed: {printable(past.unchecked)}"
         )
     source = "the cluster"
     if backup is not None:

@@ -193,7 +193,7 @@ def repair_step(
     queue = [view for each in alarms if (view := membership.find(each)) and view.voter]
     if queue and not queue[0].local:
         name = title(queue[0].member)
-        return Hold(f"it is the turn of {name}; if this lasts, run e2d status there")
+        return Hold(f"{name} is repaired first; if this lasts, run e2d status there")
     turn = _own_turn if queue else _for_learners
     return turn(membership, progress, compacts=compacts)
 
@@ -253,7 +253,7 @@ def _for_learners(
     names = list_names(title(each.member) for each in membership.learners)
     return (Recount if helps else Hold)(
         f"waiting for a learner ({names}) to be defragmented; if this lasts, run e2d"
-        " status there, or remove it with etcdctl member remove, and e2d adds it again"
+        " status there, or run e2d etcdctl member remove ID, and e2d adds it again"
     )
 
 
@@ -314,6 +314,6 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
         f"current keys take {sizes}. Delete keys that you do not need"
         if compacts
         else f"keys and their history take {sizes}, and compactionInterval is 0. Run"
-        " etcdctl compact and etcdctl defrag"
+        " e2d etcdctl compact REVISION, then e2d etcdctl defrag"
     )
     return f"{cause}, {_RAISE}; e2d then continues"

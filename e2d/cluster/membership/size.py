@@ -87,10 +87,10 @@ def size_warning(membership: Membership) -> str | None:
         return None
     listed = ", ".join(f"{name} {size}" for name, size in sorted(configured.items()))
     return (
-        f"the cluster's target size is {keys.size.size}, but requiredClusterSize on"
-        f" its nodes is: {listed} (after a change of that key, the cluster grows once"
-        " a majority has the new number and shrinks once all have it; e2d scale sets"
-        " the size at once)"
+        f"the cluster's target size is {keys.size.size}, but requiredClusterSize on its"
+        f" nodes is: {listed} (after a change of that setting, the cluster grows once a"
+        " majority has the new number and shrinks once all have it; e2d scale sets the"
+        " size at once)"
     )
 
 

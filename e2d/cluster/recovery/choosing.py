@@ -208,7 +208,7 @@ def describe_source(
             f" (term {source.last_entry.term}, entry {source.last_entry.index})"
         )
     if source.name == GIVEN_FILE:
-        return "the snapshot that the command hands over"
+        return "the snapshot from the restore command"
     newest = situation.recovery.store.newest
     if newest is None or newest.source != source or newest.taken_at is None:
         return source.title

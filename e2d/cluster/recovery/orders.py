@@ -74,9 +74,7 @@ def update_order(situation: Situation) -> RecordRecovery | None:
     own, order = view.record.order, view.order
     if own is not None and (own != order or _is_over(situation, own)):
         return _record(
-            situation,
-            None,
-            "clearing the last recovery request, which no longer applies",
+            situation, None, "clearing a recovery request that no longer applies"
         )
     if own is not None:
         why = broken_premise(situation, own)
@@ -185,9 +183,7 @@ def prefer_backup(situation: Situation, revision: int) -> RecordRecovery | None:
         why = or_keep(view, why, RestoreOffer("for the backup"))
         return give_up(situation, order, why)
     newer = evolve(order, serial=order.serial + 1, snapshot=backup)
-    return _record(
-        situation, newer, f"using {backup.title}: the survivors are behind it"
-    )
+    return _record(situation, newer, f"using {backup.title}: the survivors are behind")
 
 
 def other_history(situation: Situation) -> str | None:

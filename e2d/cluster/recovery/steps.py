@@ -138,7 +138,7 @@ def _describe_job(request: JobRequest) -> str:
         case DiscardRestore():
             line = "deleting the working files of a restore"
         case RestoreClaim():
-            verb = ("withdrawing the record of") if request.withdrawn else ("recording")
+            verb = "withdrawing the record of" if request.withdrawn else "recording"
             line = (
                 f"{verb} the restore (generation {request.generation}) in the snapshot"
                 " store"

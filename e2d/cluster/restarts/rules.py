@@ -235,8 +235,8 @@ def restart_obstacle(
         return f"a membership change is under way ({membership.keys.change})"
     if membership.observation.alarms != () and not record.read_only:
         return (
-            "etcd has an active alarm, or its alarms cannot be read (see etcdctl alarm"
-            " list)"
+            "etcd has an active alarm, or its alarms cannot be read: see e2d etcdctl"
+            " alarm list"
         )
     needed = _needed_for_quorum if task is Task.RESTART else defrag.cluster_obstacle
     return _unconfirmed(record, membership) or needed(view, membership)

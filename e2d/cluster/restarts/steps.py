@@ -131,10 +131,8 @@ def describe_restart(step: RestartStep) -> str:
             reasons = "; ".join(each.value for each in step.reasons)
             line = f"{_describe_turn(step)}: {reasons}"
         case DefragSpare():
-            line = (
-                "stopping this spare to defragment it:"
-                f" {RestartReason.FRAGMENTED.value}"
-            )
+            why = RestartReason.FRAGMENTED.value
+            line = f"stopping this spare to defragment it: {why}"
         case AbortDefrag():
             line = f"aborting the defragmentation and starting etcd: {step.because}"
         case ReleaseRestartLock():

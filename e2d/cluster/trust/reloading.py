@@ -26,7 +26,7 @@ def reload_warnings(situation: Situation) -> tuple[str, ...]:
     why = None if file is None or file.report.loaded else _obstacle(file, situation)
     if why is None:
         return ()
-    return (f"caCert has changed, and etcd is not restarted for it: {why}",)
+    return (f"caCert has changed, but e2d does not restart etcd to load it: {why}",)
 
 
 def _obstacle(file: CAFile, situation: Situation) -> str | None:

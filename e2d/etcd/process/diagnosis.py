@@ -131,8 +131,8 @@ _RULES = (
         r"|error=version \"[\d.]+\" is not supported",
         ProblemKind.DATA_TOO_NEW,
         _quoted("the data was written by a newer etcd than this one"),
-        "install the etcd version that wrote it (etcd can be downgraded by one minor"
-        " version at most, and only after etcdctl downgrade)",
+        "install the etcd version that wrote it; etcd can be downgraded by one minor"
+        " version at most, and only after e2d etcdctl downgrade enable VERSION",
     ),
     _rule(
         r"disallowed (?:v2 WAL|custom content)|non-metadata legacy v2 request",

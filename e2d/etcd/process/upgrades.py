@@ -141,10 +141,10 @@ def _data_format_problem(
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
         return _problem(
-            f"etcd {version} would use the peer URLs from before the switch to TLS,"
-            " which 3.5.19 and older keep",
+            f"etcd {version} would use the peer URLs from before the switch to TLS: up"
+            " to 3.5.19, etcd does not record a new peer URL in its database",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " set each voter's peer URL again: etcdctl member update ID"
+            " set each voter's peer URL again: e2d etcdctl member update ID"
             " --peer-urls=URL",
         )
     return None
@@ -207,9 +207,9 @@ def _skipped_version_problem(
 def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     major, minor = line
     back = f"{major}.{minor - 1}"
-    how = f"etcdctl downgrade enable {back}, which takes effect within seconds"
+    how = f"e2d etcdctl downgrade enable {back}, which takes effect within seconds"
     if line == (3, 5):
-        how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, from 3.4.32 on"
+        how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, in 3.4.32 or later"
     return _problem(
         f"the data was written by etcd {_text(line)}, and the installed etcd {version}"
         " is older",

@@ -55,7 +55,7 @@ class LinesTests(SynchronousTestCase):
             following=Mark(later, later, 12),
         )
         text = " ".join(point_lines(point, NOW))
-        self.assertRegex(text, "revision 7.*next known point is revision 12.*13 later")
+        self.assertRegex(text, "revision 7.*do not record.*revision 12.*13 later")
 
     def test_early(self) -> None:
         """The end of the store is in doubt if it is well before the time."""

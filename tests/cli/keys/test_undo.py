@@ -145,7 +145,8 @@ class HistoryTests(SynchronousTestCase):
         history.cover((5, 10))
         self.assertRegex(
             self.shown(history, (1, 10**9 + 10)),
-            "Nothing is known of revisions 2 to 5.\n.*restored between revisions 10 ",
+            "No history is available for revisions 2 to 5.\n.*restored between"
+            " revisions 10 ",
         )
 
 

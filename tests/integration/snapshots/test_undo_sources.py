@@ -55,7 +55,7 @@ class SourceTests(UndoCase):
         self.node.ctl("compact", "--physical", str(deleted))
         refused = self.keys("diff", f"--revision={written}", code=1)
         self.assertIn("no backups", refused.err)
-        self.assertIn("Nothing is known", self.keys("history", PREFIX).out)
+        self.assertIn("No history is available", self.keys("history", PREFIX).out)
 
     @long
     def test_large_history(self, etcd) -> None:
@@ -112,7 +112,7 @@ class SourceTests(UndoCase):
             history,
             rf"(?s)was restored.*revision {written} +put 20.*{deleted} +deleted",
         )
-        self.assertNotIn("Nothing is known", history)
+        self.assertNotIn("No history is available", history)
         self.assertIn("20 deleted", self.keys("diff", PREFIX, f"--time={moment}").out)
         self.compact()
         self.restore(f"--revision={deleted - 1}", "store")
