@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 from collections.abc import Awaitable, Callable, Sequence
@@ -74,6 +75,10 @@ _LOST = "e2d has stopped or is too busy; see its log"
 
 class _NoAnswer(Exception):
     """No daemon of ours answers at a socket; the message says why."""
+
+    def __init__(self, reason: str, number: object = None) -> None:
+        super().__init__(reason)
+        self.is_denied = number == errno.EACCES
 
 
 class _AnotherDaemon(_NoAnswer):
@@ -278,7 +283,7 @@ class DaemonClient:
         try:
             return await self.ask_once(request, timeout)
         except _NoAnswer as error:
-            raise _unreachable([f"{self.path}: {error}"], _LOST) from None
+            raise _unreachable([(self.path, error)], _LOST) from None
 
     async def ask_once(
         self, request: Callable[[], Awaitable[IResponse]], timeout: float
@@ -297,7 +302,7 @@ class DaemonClient:
         except DeferredTimeout:
             raise _NoAnswer(f"no answer within {timeout:.0f} s") from None
         except CONNECTION_ERRORS as error:
-            raise _NoAnswer(_reason(error)) from None
+            raise _no_answer(error) from None
         return _parse_answer(code, body)
 
     async def probe(self) -> Document:
@@ -324,7 +329,7 @@ async def find_daemon(
     :raises Unreachable: no daemon answers; the message says where and why.
     :raises WrongUsage: several daemons answer at linked sockets.
     """
-    failures: list[str] = []
+    failures: list[tuple[str, _NoAnswer]] = []
     found: list[tuple[DaemonClient, Document]] = []
     for candidate in candidates:
         daemon = DaemonClient(candidate.path, reactor, _client(reactor, candidate.path))
@@ -334,7 +339,7 @@ async def find_daemon(
             _check_data_directory(candidate, status)
         except _NoAnswer as error:
             if _is_worth_saying(candidate, error):
-                failures.append(f"{candidate.path}: {error}")
+                failures.append((candidate.path, error))
             continue
         if not candidate.linked:
             return daemon, status
@@ -385,7 +390,7 @@ def _check_socket(candidate: SocketCandidate) -> None:
     except SocketRefused as error:
         raise _NoAnswer(error.message) from None
     except OSError as error:
-        raise _NoAnswer(str(error.strerror).lower()) from None
+        raise _NoAnswer(str(error.strerror).lower(), error.errno) from None
 
 
 def _check_data_directory(candidate: SocketCandidate, status: Document) -> None:
@@ -431,19 +436,18 @@ def _parse_answer(code: int, body: bytes) -> Document:
     raise Failed(message)
 
 
-def _reason(error: Exception) -> str:
-    errno = getattr(error, "osError", None)
-    if isinstance(errno, int):
-        return os.strerror(errno).lower()
+def _no_answer(error: Exception) -> _NoAnswer:
+    number = getattr(error, "osError", None)
+    if isinstance(number, int):
+        return _NoAnswer(os.strerror(number).lower(), number)
     reasons = getattr(error, "reasons", None)
     if reasons and reasons[0].check(CancelledError):
-        return "no answer in time"
-    if reasons:
-        return str(reasons[0].getErrorMessage())
-    return str(error)
+        return _NoAnswer("no answer in time")
+    return _NoAnswer(str(reasons[0].getErrorMessage() if reasons else error))
 
 
-def _unreachable(failures: Sequence[str], remedy: str) -> Unreachable:
-    if any("permission denied" in failure for failure in failures):
+def _unreachable(failures: Sequence[tuple[str, _NoAnswer]], remedy: str) -> Unreachable:
+    if any(error.is_denied for _, error in failures):
         remedy = "run this as the user that runs e2d, or as root"
-    return Unreachable(f"no daemon answers ({'; '.join(failures)}): {remedy}")
+    where = "; ".join(f"{path}: {error}" for path, error in failures)
+    return Unreachable(f"no daemon answers ({where}): {remedy}")

@@ -29,6 +29,10 @@ _MAX_FILE_BYTES = 1024 * 1024
 class CertificateError(Exception):
     """A file can't be used or made. The message is one line, and says what to do."""
 
+    def __init__(self, problem: str, remedy: str = "") -> None:
+        super().__init__(f"{problem}; {remedy}" if remedy else problem)
+        self.problem, self.remedy = problem, remedy
+
 
 def read_pem(path: str) -> CertificateFile:
     """
@@ -63,10 +67,8 @@ def read_content(path: str) -> bytes:
 
 
 def _unusable(path: str, problem: str) -> CertificateError:
-    return CertificateError(
-        f"{path} {problem}; put the correct file there, and make it readable by e2d's"
-        " user"
-    )
+    remedy = "put the correct file there, and make it readable by e2d's user"
+    return CertificateError(f"{path} {problem}", remedy)
 
 
 def read_certificates(path: str) -> tuple[x509.Certificate, ...]:
@@ -120,13 +122,13 @@ def load_authority(cert_path: str, key_path: str, now: datetime) -> Authority:
     begun = [each for each in own if each.not_valid_before_utc <= now]
     if not begun:
         raise CertificateError(
-            f"{cert_path} is not valid yet; check this machine's clock"
+            f"{cert_path} is not valid yet", "check this machine's clock"
         )
     certificate = max(begun, key=lambda each: each.not_valid_after_utc)
     if certificate.not_valid_after_utc <= now:
         raise CertificateError(
-            f"{cert_path} has expired; check this machine's clock, or renew the CA"
-            " with e2d certs init --renew"
+            f"{cert_path} has expired",
+            "check this machine's clock, or renew the CA with e2d certs init --renew",
         )
     if not may_sign(certificate):
         raise _unusable(cert_path, "is not a CA certificate")

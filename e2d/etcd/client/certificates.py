@@ -80,8 +80,8 @@ def _with_cause(
     try:
         load_authority(ca_cert, ca_key, now)
     except CertificateError as error:
-        cause, _, remedy = str(error).rpartition("; ")
-        first = evolve(missing[0], problem=f"can't be issued: {cause}", remedy=remedy)
+        problem = f"can't be issued: {error.problem}"
+        first = evolve(missing[0], problem=problem, remedy=error.remedy)
         return (first, *(each for each in findings if each not in missing))
     return findings
 

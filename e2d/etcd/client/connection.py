@@ -63,13 +63,14 @@ _T = TypeVar("_T")
 GRPC_EXTRA_SECONDS = 3600.0
 """gRPC's deadline is this much later than that of the call; see Note [Deadlines]."""
 
-NO_CREDENTIALS = "credentials: "
-"""Begins the reason of a call that failed because a file could not be used."""
-
 _CLOSED = "e2d has closed this connection"
 
 Redirect = Callable[[], Address | None]
 """Returns where this node's own etcd listens for now; None: at its usual address."""
+
+
+class NoCredentials(EtcdUnavailable):
+    """A certificate, key or password file could not be used."""
 
 
 def no_redirect() -> None:
@@ -338,6 +339,4 @@ class Connection:
                 self.endpoint, "the request timed out waiting for a free thread in e2d"
             ) from None
         except (OSError, ValueError) as problem:
-            raise EtcdUnavailable(
-                self.endpoint, f"{NO_CREDENTIALS}{problem}"
-            ) from problem
+            raise NoCredentials(self.endpoint, f"credentials: {problem}") from problem

@@ -20,7 +20,7 @@ from twisted.internet.task import deferLater
 
 from e2d.config.etcd_flags import known_as
 from e2d.config.sections.membership import MOST_SPARES
-from e2d.etcd.client.connection import NO_CREDENTIALS
+from e2d.etcd.client.connection import NoCredentials
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import Binary
 from e2d.etcd.process.command_line import NO_QUOTA, EtcdSettings, max_learners
@@ -175,7 +175,7 @@ class ScratchServer:
                 tls_failures = tls_failures + 1 if client.tls_error else 0
                 if (
                     program.exit_code is not None
-                    or error.reason.startswith(NO_CREDENTIALS)
+                    or isinstance(error, NoCredentials)
                     or tls_failures > _MAX_TLS_FAILURES
                     or self._clock.seconds() > deadline
                 ):
