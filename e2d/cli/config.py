@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from e2d.cli.options import config_option
 from e2d.cli.terminal import WrongUsage, warn_of_ignored
 from e2d.config import (
     ConfigurationError,
@@ -45,12 +46,8 @@ _WRONG_CONFIGURATION = 2
 ETC = "/etc"
 """Where the packaged service finds its file: see packaging/libexec/start."""
 
-file_option = click.option(
-    "-c",
-    "--config",
+file_option = config_option(
     "path",
-    metavar="FILE",
-    type=click.Path(readable=False),
     help="The configuration file; - for standard input. Default: ./config.yaml, else "
     "the packaged service's file, unless one of Go e2d's environment variables is set.",
 )
@@ -81,10 +78,15 @@ def check(path: str | None, *, as_json: bool) -> None:
     except ConfigurationError as error:
         errors = error.problems
     else:
-        errors, notice = (*_key_errors(loaded), *tls_errors(loaded)), loaded.notice
+        notice = loaded.notice
+        errors = (
+            *_key_errors(loaded),
+            *_mixed_tls_problems(loaded),
+            *_certificate_problems(loaded, errors=True),
+        )
         warnings = (
             *loaded.warnings,
-            *tls_warnings(loaded),
+            *_certificate_problems(loaded, errors=False),
             *snapshot_warnings(loaded),
             *_hook_warnings(loaded),
         )
@@ -254,10 +256,7 @@ def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
         problems = found.missing
     except StoreError as error:
         problems = (str(error),)
-    return tuple(
-        Problem(source=loaded.source, place=None, key="snapshot", message=each)
-        for each in problems
-    )
+    return tuple(_problem(loaded, "snapshot", each) for each in problems)
 
 
 def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
@@ -273,10 +272,7 @@ def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
             elif hook.url_file is not None:
                 read_url(hook)
         except HookFailed as error:
-            message = f"{hook.label(number)}: {error.reason}"
-            yield Problem(
-                source=loaded.source, place=None, key="hooks", message=message
-            )
+            yield _problem(loaded, "hooks", f"{hook.label(number)}: {error.reason}")
 
 
 def _key_errors(loaded: Loaded) -> Iterator[Problem]:
@@ -297,31 +293,17 @@ def _key_errors(loaded: Loaded) -> Iterator[Problem]:
             if content is not None:
                 parse(content)
         except ValueError as error:
-            yield Problem(
-                source=loaded.source,
-                place=None,
-                key=key,
-                message=f"{key} {path}: {error}",
-                suggestion="replace the file, or correct the path",
-            )
+            remedy = "replace the file, or correct the path"
+            yield _problem(loaded, key, f"{key} {path}: {error}", remedy)
 
 
-def tls_errors(loaded: Loaded) -> tuple[Problem, ...]:
-    """Find TLS problems that would keep etcd on this machine from serving clients."""
-    return (*_mixed_tls_problems(loaded), *_certificate_problems(loaded, errors=True))
-
-
-def tls_warnings(loaded: Loaded) -> tuple[Problem, ...]:
+def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
     """
-    Find TLS problems that are less severe, or may not exist where e2d will run.
+    Find the errors that would keep etcd here from serving, or else the warnings.
 
     The configuration may be for another machine, so missing files are only warnings. So
     are files that can't be read, since e2d may run as another user.
     """
-    return tuple(_certificate_problems(loaded, errors=False))
-
-
-def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
     from e2d.etcd.certs.pem_files import CertificateError
     from e2d.etcd.client.certificates import examine_certificates
 
@@ -339,7 +321,7 @@ def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
     except CertificateError as error:
         warnings[""] = f"no certificate can be issued: {error}"
     if not errors:
-        yield from (_tls_problem(loaded, each, "") for each in warnings.values())
+        yield from (_problem(loaded, "caCert", each) for each in warnings.values())
     node = loaded.configuration
     # With both files of the CA here, this is the machine that has to issue the rest.
     issues_here = all(os.access(e or "", os.R_OK) for e in (node.ca_cert, node.ca_key))
@@ -347,7 +329,7 @@ def _certificate_problems(loaded: Loaded, *, errors: bool) -> Iterator[Problem]:
         is_unissued = issues_here and "" in warnings and not os.path.lexists(each.path)
         is_known = is_unissued or each.path in coming or os.access(each.path, os.R_OK)
         if errors == (each.stops and is_known):
-            yield _tls_problem(loaded, f"{each.path} {each.problem}", each.remedy)
+            yield _problem(loaded, "caCert", f"{each.path} {each.problem}", each.remedy)
 
 
 def _to_be_issued(
@@ -372,14 +354,10 @@ def _mixed_tls_problems(loaded: Loaded) -> Iterator[Problem]:
     configuration = loaded.configuration
     refusal = skipped_stage(configuration.data_dir, configuration.tls_stage)
     if refusal is not None:
-        yield _tls_problem(loaded, refusal, "")
+        yield _problem(loaded, "caCert", refusal)
 
 
-def _tls_problem(loaded: Loaded, message: str, suggestion: str) -> Problem:
+def _problem(loaded: Loaded, key: str, message: str, remedy: str = "") -> Problem:
     return Problem(
-        source=loaded.source,
-        place=None,
-        key="caCert",
-        message=message,
-        suggestion=suggestion,
+        source=loaded.source, place=None, key=key, message=message, suggestion=remedy
     )

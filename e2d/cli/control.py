@@ -19,10 +19,15 @@ from e2d.cli.daemon.access import (
     save_snapshot_first,
     socket_candidates,
 )
-from e2d.cli.daemon.answers import Cancellation
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
-from e2d.cli.rolling_restart import restart_all
-from e2d.cli.terminal import Failed, confirm, print_json, same_daemon, understood
+from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all
+from e2d.cli.terminal import (
+    Failed,
+    confirm,
+    print_result,
+    same_daemon,
+    understood,
+)
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Paused, Status
@@ -66,21 +71,11 @@ def restart(
     if cancel and not rolling:
         raise click.UsageError("--cancel needs --rolling")
     if cancel:
-        _cancel_rolling(where, as_json=as_json)
+        cancel_round(RESTART, where, as_json=as_json)
     elif rolling:
         _restart_rolling(where, yes=yes, as_json=as_json)
     else:
         _restart_here(where, yes=yes, as_json=as_json)
-
-
-def _cancel_rolling(where: DaemonLocation, *, as_json: bool) -> None:
-    answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts())
-    if as_json:
-        print_json(answer)
-    elif understood(Cancellation, answer).cancelled:
-        click.echo("the rolling restart is cancelled: no more members are restarted")
-    else:
-        click.echo("no rolling restart was under way")
 
 
 def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
@@ -91,10 +86,7 @@ def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None
             "Restart the etcd of every member, one after the other?",
         )
     status = ask_at(candidates, restart_all)
-    if as_json:
-        print_json(status.sent)
-    else:
-        click.echo("all members were restarted")
+    print_result(status.sent, "all members were restarted", as_json=as_json)
 
 
 def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
@@ -105,11 +97,8 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
             "Restart etcd on this node? Its clients will be disconnected.",
         )
     status, not_applied = ask_at(candidates, _restart)
-    if as_json:
-        print_json(status.sent)
-        return
-    click.echo("etcd was restarted and serves")
-    if not_applied:
+    print_result(status.sent, "etcd was restarted and serves", as_json=as_json)
+    if not_applied and not as_json:
         keys = printable(", ".join(not_applied))
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")
 
@@ -201,12 +190,10 @@ def pause(
     """
     request = _pause_request(length, until, reason)
     answer = ask_daemon(where, lambda daemon: daemon.pause(request))
-    if as_json:
-        print_json(answer)
-        return
     until = to_json(understood(Paused, answer.get("pause")).until)
     resume = shell.command("e2d resume", *same_daemon())
-    click.echo(f"paused until {until}; run {resume} to end the pause sooner")
+    text = f"paused until {until}; run {resume} to end the pause sooner"
+    print_result(answer, text, as_json=as_json)
 
 
 @click.command()
@@ -215,12 +202,10 @@ def pause(
 def resume(where: DaemonLocation, *, as_json: bool) -> None:
     """End this node's pause. This does nothing if it is not paused."""
     status, answer = ask_daemon(where, _resume)
-    if as_json:
-        print_json(answer)
-        return
     ended = answer.get("ended")
     pause = None if ended is None else understood(Paused, ended)
-    click.echo(resumed_text(pause, status.cluster.paused_nodes))
+    text = resumed_text(pause, status.cluster.paused_nodes)
+    print_result(answer, text, as_json=as_json)
 
 
 def resumed_text(pause: Paused | None, others: Sequence[str] = ()) -> str:

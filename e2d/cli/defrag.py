@@ -12,11 +12,10 @@ from e2d.cli.daemon.access import (
     ask_daemon,
     daemon_options,
 )
-from e2d.cli.daemon.answers import Cancellation
-from e2d.cli.rolling_restart import DEFRAG, order_and_follow
+from e2d.cli.rolling_restart import DEFRAG, cancel_round, order_and_follow
 from e2d.cli.terminal import (
     confirm_with_reactor,
-    print_json,
+    print_result,
     require_terminal,
     understood,
 )
@@ -62,19 +61,13 @@ def defrag(
     if cancel and dry_run:
         raise click.UsageError("give --cancel or --dry-run, not both")
     if cancel:
-        _cancel(where, as_json=as_json)
+        cancel_round(DEFRAG, where, as_json=as_json)
     elif dry_run:
         answer = ask_daemon(where, lambda daemon: daemon.preview_defrag())
-        if as_json:
-            print_json(answer)
-        else:
-            click.echo(_preview_text(answer))
+        print_result(answer, _preview_text(answer), as_json=as_json)
     else:
         status = ask_daemon(where, partial(_defragment, yes=yes))
-        if as_json:
-            print_json(status.sent)
-        else:
-            click.echo("all voters were defragmented")
+        print_result(status.sent, "all voters were defragmented", as_json=as_json)
 
 
 async def _defragment(daemon: DaemonClient, *, yes: bool) -> Status:
@@ -105,13 +98,3 @@ def _member_lines(member: MemberDefrag) -> tuple[str, str]:
         sizes = f"{format_size(size)}, of which {format_size(size - in_use)} are unused"
     name = f"{member.name} (the leader)" if member.leader else member.name
     return f"{name}: {sizes}", f"  {_EFFECTS.get(member.method, member.method)}"
-
-
-def _cancel(where: DaemonLocation, *, as_json: bool) -> None:
-    answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts(DEFRAG.task))
-    if as_json:
-        print_json(answer)
-    elif understood(Cancellation, answer).cancelled:
-        click.echo("the defragmentation is cancelled: no other member gets a turn")
-    else:
-        click.echo("no defragmentation was ordered")

@@ -16,6 +16,7 @@ from e2d.cli.daemon.access import (
     socket_candidates,
 )
 from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     Failed,
     Unreachable,
@@ -41,12 +42,8 @@ _MAX_NAMED = 3
 
 
 @click.command()
-@click.option(
-    "-c",
-    "--config",
-    metavar="FILE",
-    type=click.Path(readable=False),
-    help="The daemon's configuration file, or a client's; - for standard input.",
+@config_option(
+    help="The daemon's configuration file, or a client's; - for standard input."
 )
 @json_option
 def endpoints(config: str | None, *, as_json: bool) -> None:

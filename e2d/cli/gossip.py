@@ -15,6 +15,7 @@ from e2d.cli.daemon.access import (
     daemon_options,
 )
 from e2d.cli.daemon.following import Interrupted
+from e2d.cli.options import path_option
 from e2d.cli.status.ring_table import member_lines
 from e2d.cli.terminal import (
     NotUnderstood,
@@ -22,6 +23,7 @@ from e2d.cli.terminal import (
     confirm,
     print_json,
     print_lines,
+    print_result,
     understood,
 )
 from e2d.model.text_files import encoding_of
@@ -32,10 +34,8 @@ KEY_BYTES = 32
 FILE_BYTES = 4096
 
 key_options = (
-    click.option(
+    path_option(
         "--key-file",
-        metavar="FILE",
-        type=click.Path(readable=False),
         help="A file with the key in base64 or hexadecimal; - for standard input.",
     ),
     click.option(
@@ -103,7 +103,8 @@ def add(
 def use(where: DaemonLocation, name: str, *, as_json: bool) -> None:
     """Make all nodes encrypt with a key that they accept already."""
     answer = _request_keys(where, "use", {"name": name})
-    _print_answer(answer, as_json, f"all nodes use the key {_key_name(answer, 'used')}")
+    text = f"all nodes use the key {_key_name(answer, 'used')}"
+    print_result(answer, text, as_json=as_json)
 
 
 @keys.command()
@@ -125,7 +126,8 @@ def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> Non
         )
     answer = _request_keys(where, "remove", {"name": name})
     removed = _key_name(answer, "removed")
-    _print_answer(answer, as_json, f"no node accepts the key {removed} any more")
+    text = f"no node accepts the key {removed} any more"
+    print_result(answer, text, as_json=as_json)
 
 
 @keys.command()
@@ -134,9 +136,8 @@ def remove(where: DaemonLocation, name: str, *, yes: bool, as_json: bool) -> Non
 def abort(where: DaemonLocation, *, as_json: bool) -> None:
     """Abort a change of keys, and go back to the old key."""
     answer = _request_keys(where, "abort", {})
-    _print_answer(
-        answer, as_json, f"all nodes use the key {_key_name(answer, 'used')} again"
-    )
+    text = f"all nodes use the key {_key_name(answer, 'used')} again"
+    print_result(answer, text, as_json=as_json)
 
 
 def _change_key(
@@ -157,7 +158,8 @@ def _change_key(
     if generate:
         answer["key"] = key
     done = "use" if command == "rotate" else "accept"
-    _print_answer(answer, as_json, f"all nodes {done} the key {name}")
+    text = f"all nodes {done} the key {name}"
+    print_result(answer, text, as_json=as_json)
     if generate and not as_json:
         click.echo(f"the key itself, for gossip.keys: {key}")
 
@@ -187,13 +189,6 @@ def _request_keys(where: DaemonLocation, command: str, body: Document) -> Docume
 
 def _key_name(answer: Document, field: str) -> str:
     return printable(understood(str, answer.get(field)))
-
-
-def _print_answer(answer: Document, as_json: bool, line: str) -> None:
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(line)
 
 
 @frozen

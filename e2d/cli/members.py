@@ -18,7 +18,7 @@ from e2d.cli.terminal import (
     WrongUsage,
     confirm,
     confirm_with_reactor,
-    print_json,
+    print_result,
     require_terminal,
     understood,
 )
@@ -182,7 +182,5 @@ def _change_member(
 
 
 def _show_answer(answer: Document, as_json: bool) -> None:
-    if as_json:
-        print_json(answer)
-    else:
-        click.echo(printable(understood(_Accepted, answer).message))
+    message = printable(understood(_Accepted, answer).message)
+    print_result(answer, message, as_json=as_json)

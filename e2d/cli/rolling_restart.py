@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d.cli.daemon.access import save_snapshot_first
-from e2d.cli.daemon.answers import RestartOrder
+from e2d.cli.daemon.access import DaemonLocation, ask_daemon, save_snapshot_first
+from e2d.cli.daemon.answers import Cancellation, RestartOrder
 from e2d.cli.daemon.following import (
     NoProgress,
     Pending,
@@ -19,7 +19,7 @@ from e2d.cli.daemon.following import (
     follow_order,
     poll_status,
 )
-from e2d.cli.terminal import Failed
+from e2d.cli.terminal import Failed, print_result, understood
 from e2d.cluster.wording import duration_text
 
 if TYPE_CHECKING:
@@ -47,6 +47,8 @@ class Round:
     done: str
     skipped: str
     limit: float
+    cancelled: str
+    not_ordered: str
 
     @property
     def stands(self) -> str:
@@ -62,6 +64,8 @@ RESTART = Round(
     done="restarted",
     skipped="it runs an older e2d, or is a learner",
     limit=120.0,  # to stop, start and catch up
+    cancelled="the rolling restart is cancelled: no more members are restarted",
+    not_ordered="no rolling restart was under way",
 )
 
 DEFRAG = Round(
@@ -72,6 +76,8 @@ DEFRAG = Round(
     done="defragmented",
     skipped="it is a learner",
     limit=900.0,
+    cancelled="the defragmentation is cancelled: no other member gets a turn",
+    not_ordered="no defragmentation was ordered",
 )
 
 _BETWEEN_RUNS = frozenset({"stopping", "absent", "starting"})
@@ -103,6 +109,14 @@ async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:
         withdraw=partial(_withdraw, kind, daemon),
         advice=f"{kind.command} --cancel stops it",
     )
+
+
+def cancel_round(kind: Round, where: DaemonLocation, *, as_json: bool) -> None:
+    """Cancel the order that is under way, and print whether there was one."""
+    answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts(kind.task))
+    was_ordered = understood(Cancellation, answer).cancelled
+    text = kind.cancelled if was_ordered else kind.not_ordered
+    print_result(answer, text, as_json=as_json)
 
 
 def _judge_local_etcd(status: Status) -> Pending | None:

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from e2d.cli.options import config_option
 from e2d.config.original_flags import FLAGS
 
 _SHORT = {"required-cluster-size": ["-n"]}
@@ -25,13 +26,9 @@ def _original_flags(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 @click.command()
-@click.option(
-    "-c",
-    "--config",
-    metavar="FILE",
-    type=click.Path(readable=False),
+@config_option(
     help="The configuration file; - for standard input. Default: config.yaml in the"
-    " working directory or, if there is none, a single node on loopback.",
+    " working directory or, if there is none, a single node on loopback."
 )
 @click.option(
     "--log-format",

@@ -135,6 +135,11 @@ def print_json(document: dict[str, Any]) -> None:
     click.echo(json.dumps(document))
 
 
+def print_result(document: dict[str, Any], text: str, *, as_json: bool) -> None:
+    """Print the document for ``--json``, and otherwise the text."""
+    click.echo(json.dumps(document) if as_json else text)
+
+
 def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
     """Print lines for people; in colours on a terminal, unless ``NO_COLOR`` is set."""
     in_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")

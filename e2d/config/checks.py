@@ -170,8 +170,7 @@ def _check_migration(node: Configuration, report: _Report) -> None:
         return
     report.refuse_both("certs.migration", "gossip.compat")
     gossip = node.gossip_ring.enabled and node.gossip_migrates
-    report.findings.warn(
-        report.settings.place("certs.migration"),
+    report.warn(
         "certs.migration",
         f"`certs.migration`: TLS protects nothing yet, since clients"
         f"{' and gossip' if gossip else ''} are still accepted in plaintext",

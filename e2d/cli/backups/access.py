@@ -212,25 +212,20 @@ def _command_for(choice: Choice) -> str:
     return shell.command("e2d", *words, adding=choice.arguments)
 
 
-def configuration_for(path: str | None, needed: needs.Needs) -> Configuration:
-    """As `load_for`, without what is known of the file."""
-    return load_for(path, needed).configuration
-
-
 def configuration_or_packaged(
     path: str | None, needed: needs.Needs, version: str | None = None
 ) -> Configuration:
     """
-    As `configuration_for`, and by default the packaged service's configuration.
+    As `load_for`, and by default the packaged service's configuration.
 
     :param version: a file needs no store, so it can do without that default.
     """
     try:
-        return configuration_for(file_or_packaged(path), needed)
+        return load_for(file_or_packaged(path), needed).configuration
     except WrongUsage:
         if path is not None or not os.path.isfile(version or ""):
             raise
-        return configuration_for(None, needed)
+        return load_for(None, needed).configuration
 
 
 def settings_to_open(

@@ -20,7 +20,6 @@ from e2d.archive.errors import KeyMissing
 from e2d.archive.histories import Histories
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
-    configuration_for,
     configuration_or_packaged,
     load_for,
     make_fetcher,
@@ -40,6 +39,7 @@ from e2d.cli.backups.output import (
 from e2d.cli.backups.points import Wanted, point_options
 from e2d.cli.backups.recover import RecoveryOptions, recovery_options
 from e2d.cli.config import json_option
+from e2d.cli.options import config_option, path_option
 from e2d.cli.terminal import (
     WrongUsage,
     confirm_with_reactor,
@@ -73,15 +73,11 @@ _FORKED = (
     " their snapshots stay: choose one as e2d explain E2D-H26 describes"
 )
 
-_config = click.option(
-    "-c",
-    "--config",
-    metavar="FILE",
-    type=click.Path(readable=False),
+_config = config_option(
     help="The configuration file that names the snapshot store. Default: "
     "./config.yaml, else the packaged service's file. The packaged file is not the "
     "default for restore, prune and rekey, or if one of Go e2d's "
-    "environment variables is set.",
+    "environment variables is set."
 )
 _version = click.argument("version", required=False)
 
@@ -227,13 +223,7 @@ def verify(
 
 @snapshot.command()
 @_version
-@click.option(
-    "--output",
-    required=True,
-    metavar="FILE",
-    type=click.Path(readable=False),
-    help="Where to write it.",
-)
+@path_option("--output", required=True, help="Where to write it.")
 @_config
 @json_option
 @key_options
@@ -337,7 +327,7 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     for its own cluster after each snapshot. Nothing is removed of a cluster and its
     copy if both have written to the store side by side.
     """
-    configuration = configuration_for(config, needs.PRUNE)
+    configuration = load_for(config, needs.PRUNE).configuration
 
     async def clear(_pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
         from e2d.tap.backups.building import make_pruner
@@ -387,7 +377,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     Give the old keys or passphrases with --key. The snapshots are not uploaded again:
     only their manifests change. The objects of the change log are.
     """
-    configuration = configuration_for(config, needs.REKEY)
+    configuration = load_for(config, needs.REKEY).configuration
     if not configuration.snapshot.encryption:
         raise WrongUsage(
             "snapshot.encryption is off, so there are no keys to change to; switch "

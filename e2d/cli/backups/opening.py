@@ -8,6 +8,8 @@ from typing import Any
 
 import click
 
+from e2d.cli.options import path_option
+
 KeyOptions = tuple[tuple[str, ...], bool]
 """The files of ``--key``, and whether ``--unsigned`` is set."""
 
@@ -24,11 +26,9 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
         is_flag=True,
         help="Accept a manifest without a signature, or signed by an unknown key.",
     )(called)
-    return click.option(
+    return path_option(
         "--key",
         "--open-with",
-        metavar="FILE",
-        type=click.Path(readable=False),
         multiple=True,
         help="A file with a key or passphrase that decrypts backups. Can be repeated.",
     )(decorated)

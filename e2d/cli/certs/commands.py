@@ -18,6 +18,7 @@ from e2d import config
 from e2d.cli.certs.ca_rotation import rotate
 from e2d.cli.certs.tls_migration import migration
 from e2d.cli.config import file_or_packaged, load_or_refuse
+from e2d.cli.options import config_option, path_option
 from e2d.cli.terminal import WrongUsage, print_json
 from e2d.cli.text import paragraph
 from e2d.config.configuration import Configuration
@@ -48,19 +49,13 @@ from e2d.status.text import format_days_left, format_time, printable
 
 _DAYS = click.IntRange(1, 36500)
 
-_directory_option = click.option(
+_directory_option = path_option(
     "--cert-dir",
     metavar="DIR",
-    type=click.Path(readable=False),
     help="The directory with the certificates. Default: the current one.",
 )
-_config_option = click.option(
-    "-c",
-    "--config",
-    "path",
-    metavar="FILE",
-    type=click.Path(readable=False),
-    help="Take the file paths and host names from this configuration instead.",
+_config_option = config_option(
+    "path", help="Take the file paths and host names from this configuration instead."
 )
 _key_option = click.option(
     "--key-type",
@@ -239,10 +234,9 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
     multiple=True,
     help="Additional DNS names and IP addresses for the certificates.",
 )
-@click.option(
+@path_option(
     "--out-dir",
     metavar="DIR",
-    type=click.Path(readable=False),
     help="Issue for another host: write the files and a copy of ca.crt to DIR, and"
     " leave out this host's names.",
 )

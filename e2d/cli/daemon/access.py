@@ -16,6 +16,7 @@ import click
 from attrs import evolve, frozen
 
 from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.options import config_option, path_option
 from e2d.cli.terminal import WrongUsage, run_with_reactor
 from e2d.status.text import printable
 
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
 
 
-F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 
@@ -41,28 +41,16 @@ class DaemonLocation:
     socket: str | None
 
 
-def daemon_options(command: F) -> F:
+def daemon_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add ``-c`` and ``--socket``; the command gets them as a `DaemonLocation`."""
 
+    @config_option(help="The daemon's configuration file, to find its socket.")
+    @path_option("--socket", metavar="PATH", help="The daemon's control socket.")
     @wraps(command)
     def called(config: str | None, socket: str | None, **others: object) -> object:
         return command(DaemonLocation(config, socket), **others)
 
-    # The option that is added last comes first in the help.
-    decorated: Any = called
-    decorated = click.option(
-        "--socket",
-        metavar="PATH",
-        type=click.Path(readable=False),
-        help="The daemon's control socket.",
-    )(decorated)
-    return click.option(  # type: ignore[no-any-return]
-        "-c",
-        "--config",
-        metavar="FILE",
-        type=click.Path(readable=False),
-        help="The daemon's configuration file, to find its socket.",
-    )(decorated)
+    return called
 
 
 def ask_daemon(
