@@ -127,9 +127,8 @@ class Driver:
             unpacked = unpack(packet, self._stream_options.framing())
         except WireError as error:
             self._traffic.count_dropped(error.fault)
-            address = address_of(source)
             reason = f"dropped a packet: {error.reason}"
-            self._warnings.warn(address.host, address.port, error.fault, reason)
+            self._warnings.warn(address_of(source), error.fault, reason)
             return
         for fault in unpacked.dropped:
             self._traffic.count_dropped(fault)
@@ -262,13 +261,8 @@ class Driver:
             self._udp.send(packet, effect.to)
         except SendFailed as error:
             self._traffic.count_dropped("unsent")
-            address = address_of(effect.to)
-            self._warnings.warn(
-                address.host,
-                address.port,
-                "unsent",
-                f"a packet could not be sent: {error.reason}",
-            )
+            reason = f"a packet could not be sent: {error.reason}"
+            self._warnings.warn(address_of(effect.to), "unsent", reason)
             self._effects.extend(self._swim.send_failed(effect.to, self._now()))
 
     def _task_done(self, result: object, task: Deferred[None]) -> object:

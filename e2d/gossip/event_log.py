@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from e2d.gossip.addresses import address_of
 from e2d.gossip.member_table import name_of
+from e2d.model import Address
 from e2d.swim.effects import (
     Event,
     PauseDetected,
@@ -55,16 +56,16 @@ class RateLimitedWarnings:
     _log: Logger
     _last_logged: dict[tuple[str, str], float] = field(factory=dict, init=False)
 
-    def warn(self, host: str, port: int, kind: str, reason: str) -> None:
+    def warn(self, source: Address, kind: str, reason: str) -> None:
         """
         Log a warning, unless it was logged recently.
 
-        :param host: the source. A port changes with each connection and does not count.
+        :param source: its port changes with each connection and does not count.
         :param kind: a word that distinguishes warnings of one host.
         :param reason: one line, without any received bytes.
         """
         now = self._clock.seconds()
-        key = (host, kind)
+        key = (source.host, kind)
         last_logged = self._last_logged.get(key)
         if last_logged is not None and now - last_logged < REPEAT_SECONDS:
             return
@@ -73,8 +74,8 @@ class RateLimitedWarnings:
         self._last_logged[key] = now
         self._log.warn(
             "Gossip with {host} port {port}: {reason}",
-            host=host,
-            port=port,
+            host=source.host,
+            port=source.port,
             reason=reason + _REMEDIES.get(kind, ""),
         )
 

@@ -124,8 +124,7 @@ class StreamServer(ServerFactory):
 
     def _count_failure(self, kind: str, reason: str, source: PeerAddress) -> None:
         self._traffic.count_failed(kind)
-        address = address_of(source)
-        self._warnings.warn(address.host, address.port, kind, reason)
+        self._warnings.warn(address_of(source), kind, reason)
 
     def _connection_closed(self, _cleanly: bool, connection: StreamConnection) -> None:
         self._connections.pop(connection, None)

@@ -263,17 +263,7 @@ class GossipService(Service):
             unreached_seeds=unreached.unreached_seeds,
             failed_discovery=unreached.failed_discovery,
         )
-        if session is None:
-            return view
-        return evolve(
-            view,
-            local=session.local_node.announcement.name,
-            members=session.members(),
-            reports=session.reports(),
-            clashes=session.clashes(),
-            health_score=session.health_score,
-            queue_length=session.queue_length,
-        )
+        return view if session is None else session.complete(view)
 
     def subscribe(self, listener: Callable[[], None]) -> None:
         """See `IGossipRing.subscribe`."""
@@ -304,14 +294,14 @@ class GossipService(Service):
         Push/pull with the nodes at these addresses that are not known to be alive.
         """
         if self._session is not None:
-            self._session.join(addresses)
+            self._session.driver.join(addresses)
 
     def push_pull(self, addresses: Iterable[PeerAddress]) -> None:
         """
         Push/pull with the nodes at these addresses, even if they are known to be alive.
         """
         if self._session is not None:
-            self._session.push_pull(addresses)
+            self._session.driver.push_pull(addresses)
 
     def unreached_peers_changed(self) -> None:
         """Notify the subscribers: `UnreachedPeers` changed."""
@@ -389,7 +379,7 @@ class GossipService(Service):
         if self._session is None:
             self._traffic.count_dropped("early")
         else:
-            self._session.handle_packet(packet, source)
+            self._session.driver.handle_packet(packet, source)
 
     def _handle_message(self, message: Message, source: PeerAddress) -> Message | None:
         return (

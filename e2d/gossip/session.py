@@ -8,10 +8,10 @@ it: the table of members, the synchronisation of reports, and direct messages.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from random import Random
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred
@@ -40,15 +40,7 @@ from e2d.gossip.streams import StreamClient, StreamFailed, StreamOptions
 from e2d.gossip.traffic import Traffic
 from e2d.gossip.udp import UDPProtocol
 from e2d.interfaces import IDaemonReactor, MessageUndelivered
-from e2d.model import (
-    Address,
-    GossipMember,
-    NameClash,
-    NodeID,
-    NodeMeta,
-    NodeName,
-    PeerReport,
-)
+from e2d.model import Address, NodeID, NodeMeta, NodeName, RingView
 from e2d.swim.effects import (
     BroadcastDone,
     BroadcastSubject,
@@ -136,7 +128,7 @@ class RingSession:
     _context: SessionContext
     _local_node: LocalNode
     _member_table: MemberTable = field(init=False)
-    _driver: Driver = field(init=False)
+    driver: Driver = field(init=False)
     _report_sync: ReportSync = field(init=False)
     _sender_verifier: SenderVerifier = field(init=False)
     _sent_messages: deque[bytes] = field(
@@ -160,7 +152,7 @@ class RingSession:
             packet_overhead=context.stream_options.framing().packet_overhead,
         )
         self._member_table = MemberTable(context.payloads, own_name)
-        self._driver = Driver(
+        self.driver = Driver(
             stream_options=context.stream_options,
             swim=swim,
             udp=context.udp,
@@ -180,12 +172,12 @@ class RingSession:
         )
         self._report_sync = ReportSync(
             clock=context.reactor,
-            send=self._driver.send_message,
+            send=self.driver.send_message,
             find_report=self._member_table.report,
             log=context.log,
         )
         self._sender_verifier = SenderVerifier(
-            context.reactor, lambda to: self._driver.push_pull([to]), self._driver.query
+            context.reactor, lambda to: self.driver.push_pull([to]), self.driver.query
         )
 
     # -- what the service reads ---------------------------------------------------
@@ -195,42 +187,25 @@ class RingSession:
         """What this node announces."""
         return self._local_node
 
-    @property
-    def health_score(self) -> int:
-        """See `RingView.health_score`."""
-        return self._driver.swim.health_score
-
-    @property
-    def queue_length(self) -> int:
-        """See `RingView.queue_length`."""
-        return self._driver.swim.queue_length
-
-    def members(self) -> tuple[GossipMember, ...]:
-        """All known members of the ring, by name."""
-        return self._member_table.members(self._driver.swim.peers())
-
-    def reports(self) -> tuple[PeerReport, ...]:
-        """The newest report of each node."""
-        return self._member_table.reports()
-
-    def clashes(self) -> tuple[NameClash, ...]:
-        """Names that two nodes claimed recently."""
-        return self._member_table.clashes(self._now())
+    def complete(self, view: RingView) -> RingView:
+        """Add the members and their reports to a view of the port."""
+        swim, table = self.driver.swim, self._member_table
+        return evolve(
+            view,
+            local=self._local_node.announcement.name,
+            members=table.members(swim.peers()),
+            reports=table.reports(),
+            clashes=table.clashes(self._now()),
+            health_score=swim.health_score,
+            queue_length=swim.queue_length,
+        )
 
     # -- what the service asks for ------------------------------------------------
 
     def start(self) -> None:
         """Join the ring, without knowing any other member yet."""
-        self._driver.start()
+        self.driver.start()
         self._publish_report()
-
-    def join(self, addresses: Iterable[PeerAddress]) -> None:
-        """See `GossipService.join`."""
-        self._driver.join(addresses)
-
-    def push_pull(self, addresses: Iterable[PeerAddress]) -> None:
-        """See `GossipService.push_pull`."""
-        self._driver.push_pull(addresses)
 
     def update(self, local_node: LocalNode) -> None:
         """
@@ -244,7 +219,7 @@ class RingSession:
         metadata = local_node.metadata(payloads)
         self._local_node = local_node
         if metadata != before.metadata(payloads):
-            self._driver.update(metadata)
+            self.driver.update(metadata)
         self._publish_report()
         if local_node.announcement.status is not before.announcement.status:
             self.rebroadcast_status()
@@ -260,7 +235,7 @@ class RingSession:
             announcement.name, announcement.status
         )
         if message is not None:
-            self._driver.broadcast(b"status", message)
+            self.driver.broadcast(b"status", message)
 
     async def send_message(self, to: NodeName, content: bytes) -> None:
         """See `IGossipRing.send_message`."""
@@ -275,7 +250,7 @@ class RingSession:
             raise MessageUndelivered(to, "the recipient is this node itself")
         self._sent_messages.append(message_fingerprint(message.payload, to))
         try:
-            await self._driver.send_message(peer.address, message)
+            await self.driver.send_message(peer.address, message)
         except StreamFailed as error:
             raise MessageUndelivered(to, error.reason) from None
 
@@ -284,7 +259,7 @@ class RingSession:
         left: Deferred[None] = Deferred()
         left.addTimeout(LEAVE_SECONDS, self._context.reactor)  # type: ignore[unused-awaitable]
         self._leave_broadcast = left
-        self._driver.leave()
+        self.driver.leave()
         try:
             await left
         except defer.TimeoutError:
@@ -298,14 +273,10 @@ class RingSession:
         """Stop without telling the ring. Returns when nothing is in progress."""
         self._report_sync.close()
         self._sender_verifier.close()
-        await self._driver.stop()
+        await self.driver.stop()
         await self._report_sync.wait_for_tasks()
 
     # -- received messages and events ---------------------------------------------
-
-    def handle_packet(self, packet: bytes, source: PeerAddress) -> None:
-        """Handle a UDP packet."""
-        self._driver.handle_packet(packet, source)
 
     def handle_message(self, message: Message, source: PeerAddress) -> Message | None:
         """
@@ -317,7 +288,7 @@ class RingSession:
         :return: the reply, None for none.
         """
         if not isinstance(message, UserMessage):
-            return self._driver.handle_message(message, source)
+            return self.driver.handle_message(message, source)
         payload = message.payload
         if is_sent_query(payload):
             return self._answer_sent_query(source, payload)
@@ -326,7 +297,7 @@ class RingSession:
         elif is_direct_message(payload):
             self._read_direct_message(source, payload)
         else:
-            return self._driver.handle_message(message, source)
+            return self.driver.handle_message(message, source)
         return None
 
     def _handle_events(self, events: Sequence[Event]) -> None:
@@ -401,7 +372,7 @@ class RingSession:
             fingerprint = message_fingerprint(
                 payload, self._local_node.announcement.name
             )
-            self._driver.spawn(self._verify_sender(peer, source, fingerprint, content))
+            self.driver.spawn(self._verify_sender(peer, source, fingerprint, content))
 
     async def _verify_sender(
         self, peer: Peer, source: PeerAddress, fingerprint: bytes, content: bytes
@@ -480,13 +451,13 @@ class RingSession:
         )
 
     def _find_peer(self, name: NodeName) -> Peer | None:
-        return self._driver.swim.peer(name.encode("utf-8", "surrogateescape"))
+        return self.driver.swim.peer(name.encode("utf-8", "surrogateescape"))
 
     def _report_target(self, name: bytes) -> ReportTarget | None:
         """
         A peer that reports are sent to: alive, of e2d, and with the same cluster name.
         """
-        peer = self._driver.swim.peer(name)
+        peer = self.driver.swim.peer(name)
         if peer is None or peer.state in _GONE or name == self._own_name:
             return None
         meta = self._member_table.meta(peer)
@@ -506,8 +477,7 @@ class RingSession:
         )
 
     def _warn(self, source: PeerAddress, kind: str, reason: str) -> None:
-        address = address_of(source)
-        self._context.warnings.warn(address.host, address.port, kind, reason)
+        self._context.warnings.warn(address_of(source), kind, reason)
 
     def _leave_broadcast_done(self) -> None:
         done, self._leave_broadcast = self._leave_broadcast, None
@@ -519,13 +489,13 @@ class RingSession:
         Publish this node's report if it changed. A new incarnation needs a new one,
         too, because others order reports by incarnation.
         """
-        incarnation = self._driver.swim.incarnation
+        incarnation = self.driver.swim.incarnation
         if self._last_reported == (incarnation, self._local_node):
             return
         self._last_reported = (incarnation, self._local_node)
         context = self._context
         report = self._local_node.report(incarnation, context.next_report_sequence())
-        self._driver.swim.set_user_state(
+        self.driver.swim.set_user_state(
             self._local_node.push_pull_state(context.payloads, report)
         )
         self._report_sync.publish(report)

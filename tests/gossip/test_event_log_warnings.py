@@ -7,6 +7,7 @@ from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.gossip.event_log import MAX_REMEMBERED, REPEAT_SECONDS, RateLimitedWarnings
+from e2d.model import Address
 
 
 class RateLimitedWarningsTests(SynchronousTestCase):
@@ -21,7 +22,7 @@ class RateLimitedWarningsTests(SynchronousTestCase):
 
     def about(self, host: str, why: str = "label", port: int = 1) -> None:
         """Something came from there."""
-        self.warnings.warn(host, port, why, "a reason")
+        self.warnings.warn(Address(host, port), why, "a reason")
 
     def test_said(self) -> None:
         """From where, why, and what to do."""

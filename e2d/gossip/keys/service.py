@@ -35,6 +35,7 @@ from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.keys.keyring import KeyOperationRefused, KeyringStore
 from e2d.gossip.keys.messages import (
     ID_BYTES,
+    NO_KEY,
     KeyAnswer,
     KeyOperation,
     KeyRequest,
@@ -158,9 +159,7 @@ class RingKeysService(Service):
         )
 
     async def _use(self, lock_owner: bytes, name: KeyName) -> None:
-        survey = await self._require_all(
-            KeyRequest(operation=KeyOperation.LOCK, lock_owner=lock_owner)
-        )
+        survey = await self._apply_on_all(lock_owner, KeyOperation.LOCK)
         lacking = survey.lacking(name)
         if lacking:
             raise KeyChangeRefused(
@@ -171,9 +170,7 @@ class RingKeysService(Service):
         await self._apply_on_all(lock_owner, KeyOperation.FINISH, name)
 
     async def _remove(self, lock_owner: bytes, name: KeyName) -> None:
-        survey = await self._require_all(
-            KeyRequest(operation=KeyOperation.LOCK, lock_owner=lock_owner)
-        )
+        survey = await self._apply_on_all(lock_owner, KeyOperation.LOCK)
         using = survey.using(name)
         if using:
             raise KeyChangeRefused(
@@ -183,9 +180,7 @@ class RingKeysService(Service):
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, name)
 
     async def _abort(self, lock_owner: bytes) -> KeyName:
-        survey = await self._require_all(
-            KeyRequest(operation=KeyOperation.LOCK, lock_owner=lock_owner)
-        )
+        survey = await self._apply_on_all(lock_owner, KeyOperation.LOCK)
         changes = {
             keys.change for keys in survey.answers.values() if keys and keys.change
         }
@@ -209,9 +204,9 @@ class RingKeysService(Service):
         return change.old
 
     async def _apply_on_all(
-        self, lock_owner: bytes, operation: KeyOperation, name: KeyName
-    ) -> None:
-        await self._require_all(
+        self, lock_owner: bytes, operation: KeyOperation, name: KeyName = NO_KEY
+    ) -> KeySurvey:
+        return await self._require_all(
             KeyRequest(operation=operation, lock_owner=lock_owner, name=name)
         )
 
@@ -227,9 +222,7 @@ class RingKeysService(Service):
         self._busy = True
         owner = self._nonce(ID_BYTES)
         try:
-            await self._require_all(
-                KeyRequest(operation=KeyOperation.LOCK, lock_owner=owner)
-            )
+            await self._apply_on_all(owner, KeyOperation.LOCK)
             return await change(owner)
         finally:
             await self._unlock(

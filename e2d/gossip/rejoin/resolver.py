@@ -141,15 +141,12 @@ class NameResolver:
 
     async def _look_up_in_turn(self, name: str, deadline: float) -> _Hosts | str:
         """The addresses of a name, or why they are unknown."""
-        await self._lookup_slots.acquire()
-        try:
+        async with self._lookup_slots:
             if self._clock.seconds() >= deadline:
                 return (
                     "the DNS lookup is postponed, because earlier lookups took too long"
                 )
             return await self._hosts_of(name)
-        finally:
-            self._lookup_slots.release()
 
     async def _hosts_of(self, name: str) -> _Hosts | str:
         if not _is_name(name):
