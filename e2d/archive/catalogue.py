@@ -121,6 +121,7 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
             snapshots.append(StoredSnapshot(name=name, stored_bytes=sizes[text]))
         else:
             unfinished.append(name)
+    claims = (RESTORE_CLAIM.fullmatch(each) for each in sizes)
     return Catalogue(
         snapshots=tuple(sorted(snapshots)),
         unfinished=tuple(unfinished),
@@ -128,7 +129,7 @@ def catalogue_of(objects: Iterable[tuple[str, int]]) -> Catalogue:
         missing=tuple(missing),
         log=tuple(log),
         with_heartbeat=frozenset(with_heartbeat),
-        claimed=frozenset(int(m[2]) for m in map(RESTORE_CLAIM.fullmatch, sizes) if m),
+        claimed=frozenset(int(claim["generation"]) for claim in claims if claim),
     )
 
 

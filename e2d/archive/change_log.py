@@ -14,12 +14,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from itertools import groupby
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from e2d.archive.names import TIME_FORMAT, ClusterFolder
+from e2d.archive.names import TIME_FORMAT, ClusterFolder, parse_time
 
 MAX_PART_BYTES = 16 * 1024 * 1024
 """A larger object is not merged with others: a part is held in memory."""
@@ -56,26 +56,18 @@ class LogName:
     def parse(cls, text: str) -> LogName | None:
         """Parse a path; None if e2d writes no such names."""
         found = _NAME.fullmatch(text)
-        folder = None if found is None else ClusterFolder.parse(found[1])
-        if found is None or folder is None or int(found[3]) > int(found[2]):
+        if found is None:
             return None
-        try:
-            ended_at = datetime.strptime(found[4], TIME_FORMAT).replace(tzinfo=UTC)
-        except ValueError:
+        place, last, first, time = found.groups()
+        folder, ended_at = ClusterFolder.parse(place), parse_time(time)
+        if folder is None or ended_at is None or int(first) > int(last):
             return None
-        last, first = int(found[2]), int(found[3])
-        return cls(folder=folder, last=last, first=first, ended_at=ended_at)
+        return cls(folder=folder, last=int(last), first=int(first), ended_at=ended_at)
 
     @classmethod
     def joined(cls, parts: Sequence[LogName]) -> LogName:
         """The name of an object that holds these, which follow each other."""
-        first, last = parts[0], parts[-1]
-        return cls(
-            folder=last.folder,
-            last=last.last,
-            first=first.first,
-            ended_at=last.ended_at,
-        )
+        return evolve(parts[-1], first=parts[0].first)
 
 
 @frozen(order=True)
@@ -99,12 +91,13 @@ Span = Sequence[LogObject]
 def spans_of(objects: Iterable[LogObject]) -> list[Span]:
     """Sort one cluster's objects into spans, without those that another one covers."""
     spans: list[list[LogObject]] = []
+    end = 0
     for each in sorted(objects, key=lambda each: (each.name.first, -each.name.last)):
-        end = spans[-1][-1].name.last if spans else None
-        if end is None or each.name.first > end + 1:
+        if not spans or each.name.first > end + 1:
             spans.append([each])
         elif each.name.last > end:
             spans[-1].append(each)
+        end = max(end, each.name.last)
     return list(spans)
 
 

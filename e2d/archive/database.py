@@ -161,11 +161,7 @@ class RevisionFinder:
 
     def finish(self) -> Revision | None:
         """The newest revision; None if the bytes are not a whole database of etcd's."""
-        if (
-            not 0
-            < self._page_size * self.page_count
-            <= self._page_size * len(self._last_keys)
-        ):
+        if not 0 < self.page_count <= len(self._last_keys):
             return None
         leaves = list(self._bucket_pages())
         found = [
@@ -177,14 +173,16 @@ class RevisionFinder:
 
     def auth(self) -> AuthState | None:
         """The state of users and roles, after `finish`; None if it was not found."""
-        return next(filter(None, map(self._auth.get, self._bucket_pages())), None)
+        for page in self._bucket_pages():
+            if page in self._auth:
+                return self._auth[page]
+        return None
 
     def _read_pages(self, data: bytes) -> bytes:
         """Read each page that has come, without its overflow; return the rest."""
-        if not self._last_keys and len(data) >= PAGE.size + META.size:
-            self._page_size = META.unpack_from(data, PAGE.size)[2]
-            if self._page_size not in PAGE_SIZES:
-                self._page_size = 0
+        if not self._last_keys and len(data) >= HEAD_BYTES:
+            _magic, _version, page_size, *_ = META.unpack_from(data, PAGE.size)
+            self._page_size = page_size if page_size in PAGE_SIZES else 0
         size, at = self._page_size, 0
         while size and at + size <= len(data):
             number, flags, count, _ = PAGE.unpack_from(data, at)
@@ -247,10 +245,8 @@ class RevisionFinder:
         _, key_bytes, child = BRANCH_ELEMENT.unpack_from(data, last)
         known = key_bytes in _REVISION_KEYS or len(self._branches) >= _MAX_BRANCHES
         if not known and count <= _MAX_BUCKETS:
-            self._branches[number] = tuple(
-                BRANCH_ELEMENT.unpack_from(data, first + each * BRANCH_ELEMENT.size)[2]
-                for each in range(count)
-            )
+            table = BRANCH_ELEMENT.iter_unpack(data[first : last + BRANCH_ELEMENT.size])
+            self._branches[number] = tuple(page for _, _, page in table)
         return _PAGE_REFERENCE | int(child)
 
     def _read_buckets(self, number: int, count: int, data: bytes, at: int) -> None:

@@ -29,6 +29,11 @@ class ArchiveError(Exception):
         return ArchiveError(f"{title}: {self}", lacks_key=self.cause.lacks_key)
 
 
+def bad_snapshot(problem: str) -> ArchiveError:
+    """The error for a snapshot that cannot be used, such as one that "is truncated"."""
+    return ArchiveError(f"the snapshot {problem}; use another snapshot")
+
+
 class KeyMissing(ArchiveError):
     """
     Nothing is known to be wrong with a backup, but a key for it is not here.
@@ -62,7 +67,9 @@ class KeyMissing(ArchiveError):
     def offer(self, *arguments: str) -> RestoreOffer:
         """A restore with these arguments, and with the options that it lacks."""
         conditions = []
-        words = [word for each in self.key_files for word in ("--key", each)]
+        words = []
+        for path in self.key_files:
+            words += ["--key", path]
         if self.to_open:
             conditions.append("KEYFILE has that private key, secret or passphrase")
             words += ["--key", "KEYFILE"]

@@ -111,9 +111,9 @@ class Histories:
         return self._rivals_in(self.all)
 
     def _rivals_in(self, found: Sequence[History]) -> list[ClusterFolder]:
-        found = found[-MAX_WATCHED:]
-        others = [each.folder for each in found[:-1] if self._outlives(each, found[-1])]
-        return [*others, found[-1].folder] if others else []
+        *earlier, latest = found[-MAX_WATCHED:]
+        others = [each.folder for each in earlier if self._outlives(each, latest)]
+        return [*others, latest.folder] if others else []
 
     def _outlives(self, old: History, new: History) -> bool:
         if old.folder.generation == new.folder.generation:
@@ -135,13 +135,12 @@ class Histories:
         """What a cluster's heartbeat notes of the earlier generations."""
         if (own := self.of(folder).heartbeat) is not None:
             return own.follows
-        return {
-            str(each.folder): [
-                each.heartbeat and each.heartbeat.beat,
-                each.last_revision,
-            ]
-            for each in [e for e in self.all if e.folder < folder][-MAX_WATCHED:]
-        }
+        earlier = [each for each in self.all if each.folder < folder]
+        notes = {}
+        for each in earlier[-MAX_WATCHED:]:
+            beat = None if each.heartbeat is None else each.heartbeat.beat
+            notes[str(each.folder)] = [beat, each.last_revision]
+        return notes
 
     def line_of(self, lineage: str | None) -> set[ClusterFolder]:
         """
@@ -151,7 +150,8 @@ class Histories:
         """
         names = (each.name for each in self._contents.catalogue.snapshots)
         folders = [each.folder for each in sorted(names, key=lambda e: e.taken_at)]
-        lineage = lineage or next((each.lineage for each in reversed(folders)), None)
+        if not lineage and folders:
+            lineage = folders[-1].lineage
         chosen = {each.generation: each for each in folders if each.lineage == lineage}
         if (own := self._own) is None:
             return set(chosen.values())
@@ -166,9 +166,8 @@ class Histories:
         folders = self._contents.catalogue.with_heartbeat
         latest = [each for each in folders if each.generation >= generation]
         generations = {each.generation for each in latest}
-        if len({each.lineage for each in folders}) > 1 or len(generations) < len(
-            latest
-        ):
+        lineages = {each.lineage for each in folders}
+        if len(lineages) > 1 or len(generations) < len(latest):
             raise Refusal("more than one cluster has written to the snapshot store")
         return sorted(latest, reverse=True)
 
@@ -176,7 +175,7 @@ class Histories:
         """Whether a running cluster is not the one whose backups are in its folder."""
         history = self.of(folder)
         catalogue = self._contents.catalogue
-        if catalogue.newest_in(folder) is None:
+        if history.last_listed is None:
             others = {*catalogue.folders, *catalogue.with_heartbeat} - {folder}
             same = [each for each in others if each.lineage == folder.lineage]
             if any(each.generation >= folder.generation for each in same):
@@ -191,8 +190,8 @@ class Histories:
 
         Nothing then shows that they are in the cluster's past.
         """
-        history, name = self.of(folder), self._contents.catalogue.newest_in(folder)
-        beat = history.heartbeat
+        history = self.of(folder)
+        name, beat = history.last_listed, history.heartbeat
         if name is None or beat is None or beat.is_of_term(progress.raft_term):
             return False
         known = max(progress.recorded_at, beat.revision, history.last_revision)
@@ -271,14 +270,16 @@ class Histories:
         return found
 
     def _ambiguous(self, why: str, found: Iterable[History]) -> Refusal:
-        generations, choices = [each.folder.generation for each in self.all], []
+        generations = [each.folder.generation for each in self.all]
+        choices = []
         for each in found:
             number, beat = each.folder.generation, each.heartbeat
-            urls = [u for m in (beat.members if beat else ()) for u in m.peer_urls]
+            members = beat.members if beat else ()
+            urls = [url for member in members for url in member.peer_urls]
             where = f" at {min(urls)}" if urls else ""
             seen = f", seen {beat.written_at:%Y-%m-%d %H:%M:%S} UTC" if beat else ""
             what = f"generation {number}{where} (revision {each.last_revision}{seen})"
-            name = self._contents.catalogue.newest_in(each.folder)
+            name = each.last_listed
             if name and generations.count(number) > 1:
                 choices.append(Choice(f"the last snapshot of {what}", name.version))
             else:
@@ -289,7 +290,7 @@ class Histories:
 
     def newest_snapshot(self) -> SnapshotName:
         """The last one of the cluster that is the newest."""
-        name = self._contents.catalogue.newest_in(self._meant(None)[-1].folder)
+        name = self._meant(None)[-1].last_listed
         assert name is not None
         return name
 
@@ -310,8 +311,9 @@ class Histories:
 
     def newest(self, generation: int | None = None) -> Point:
         """The newest state, with its users."""
-        for each in self._without_snapshots() if generation is None else ():
-            each.newest_snapshot()
+        if generation is None:
+            for each in self._without_snapshots():
+                each.newest_snapshot()  # raises if the store has lost one
         history = self._meant(generation)[-1]
         point = history.newest()
         history.require_auth(point)
@@ -328,8 +330,10 @@ class Histories:
 
     def _last_restore(self, folder: ClusterFolder) -> RestoreProposal | None:
         """The last one from a backup, if it is later than a cluster."""
-        later = self._restores_after(folder)
-        return next((e for e in later if isinstance(e.source, SnapshotSource)), None)
+        for restore in self._restores_after(folder):
+            if isinstance(restore.source, SnapshotSource):
+                return restore
+        return None
 
     def _restores_after(self, folder: ClusterFolder) -> Iterator[RestoreProposal]:
         """The latest comes first."""
@@ -373,7 +377,9 @@ class Histories:
         if len(having) > 1:
             why = f"{len(having)} generations of the cluster have a revision {revision}"
             raise self._ambiguous(why, having.values())
-        return next(iter(having.values()), None)
+        for history in having.values():
+            return history
+        return None
 
     def _nearest(self, revision: int, generation: int | None) -> History:
         """The one that had a revision, or else the one whose refusal says most."""
@@ -388,10 +394,10 @@ class Histories:
     def containing(self, revision: int, generation: int | None) -> SnapshotName | None:
         """The first snapshot that may have a revision in etcd's own history."""
         one = self.require_one(revision, generation)
-        names = (
-            n for e in ([one] if one else self._meant(generation)) for n in e.snapshots
-        )
-        later = (each for each in names if each.revision >= revision)
+        histories = [one] if one else self._meant(generation)
+        later = []
+        for history in histories:
+            later += [each for each in history.snapshots if each.revision >= revision]
         return min(later, key=lambda each: each.revision, default=None)
 
     def _at_time(self, moment: datetime, generation: int | None) -> Point:

@@ -159,11 +159,21 @@ class History:
         return self._contents.snapshots[self.folder]
 
     @property
+    def last_listed(self) -> SnapshotName | None:
+        """Its newest snapshot in the catalogue, which may be out of date."""
+        return self._contents.catalogue.newest_in(self.folder)
+
+    @property
     def last_revision(self) -> int:
         """How far its backups are known to have come, restorable or not; or 0."""
-        name, beat = self._contents.catalogue.newest_in(self.folder), self.heartbeat
-        known = [0 if name is None else name.revision, (beat and beat.logged) or 0]
-        return max(*known, self.last_object.last if self.last_object else 0)
+        in_heartbeat = self._logged_revision()
+        name, log = self.last_listed, self.last_object
+        return max(in_heartbeat, name.revision if name else 0, log.last if log else 0)
+
+    def _logged_revision(self) -> int:
+        """How far the log has come according to the heartbeat; or 0."""
+        beat = self.heartbeat
+        return beat.logged if beat and beat.logged else 0
 
     def had(self, revision: int) -> bool:
         """Whether a revision is between its first backup and its last."""
@@ -188,20 +198,19 @@ class History:
         return max((each.name for each in self._end_of_log()), default=None)
 
     def _end_of_log(self) -> Sequence[LogObject]:
-        name = self._contents.catalogue.newest_in(self.folder)
+        name = self.last_listed
         return self._contents.logs[LogPart(self.folder, name.revision if name else 0)]
 
     # -- the newest state ------------------------------------------------------------
 
-    def newest_snapshot(self, expected: str | None = None) -> SnapshotName | None:
+    def newest_snapshot(self) -> SnapshotName | None:
         """
         The snapshot with the most data; None if there is none.
 
-        :param expected: one that the cluster has taken; by default its heartbeat tells.
-        :raises NotListed: the store has lost that one, or its listing is old.
+        :raises NotListed: the store does not list the one that the heartbeat names.
         """
-        listed, beat = self._contents.catalogue.newest_in(self.folder), self.heartbeat
-        named = SnapshotName.parse(expected or (beat and beat.snapshot) or "")
+        listed, beat = self.last_listed, self.heartbeat
+        named = SnapshotName.parse(beat.snapshot) if beat and beat.snapshot else None
         if named is None or named.folder != self.folder or named == listed:
             return listed
         if listed is None or listed < named:
@@ -212,17 +221,17 @@ class History:
         is_later = other and other.revision > self.manifest(listed).revision
         return named if is_later and self._contents.is_listed[named] else listed
 
-    def newest(self, expected: str | None = None) -> Point:
+    def newest(self) -> Point:
         """
         The newest state; see `newest_snapshot`.
 
         :raises Refusal: the store is known to have held more than can be restored.
         """
-        base, beat = self.newest_snapshot(expected), self.heartbeat
+        base = self.newest_snapshot()
         if base is None:
             raise Refusal("there are no snapshots")
         point = self._continued(base, self._end_of_log())
-        reached, logged = point.revision, (beat and beat.logged) or 0
+        reached, logged = point.revision, self._logged_revision()
         beyond = [e.name.first for e in self._end_of_log() if e.name.last > reached]
         if beyond:
             missing = _revisions(reached + 1, min(beyond) - 1)
@@ -235,11 +244,11 @@ class History:
             raise LogBroken(self.folder, reached, why)
         return point
 
-    def from_snapshot(self, base: SnapshotName, until: int | None = None) -> Point:
+    def from_snapshot(self, base: SnapshotName, until: int) -> Point:
         """As far as the log continues a snapshot, but not beyond a revision."""
         part = LogPart(self.folder, self.manifest(base).revision, until)
         point = self._continued(base, self._contents.logs[part])
-        if until is not None and until < point.revision:
+        if until < point.revision:
             return evolve(point, revision=until, reached_at=None)
         return point
 
@@ -282,10 +291,11 @@ class History:
         if before is None and self.snapshots[0].revision > revision:
             return self.too_old(f"revision {revision}")
         nearest = [] if before is None else [before.revision]
-        around = _around(self.snapshots, revision)
-        later = [e.revision for e in map(self._manifest_if_valid, around) if e]
-        nearest += sorted(each for each in later if each > revision)[:1]
-        choices = list(map(self._choice, nearest))
+        manifests = map(self._manifest_if_valid, _around(self.snapshots, revision))
+        later = [e.revision for e in manifests if e and e.revision > revision]
+        if later:
+            nearest.append(min(later))
+        choices = [self._choice(each) for each in nearest]
         if nearest[-1] < revision:
             return Refusal(
                 f"revision {revision} cannot be restored: the change log ends at"
@@ -360,8 +370,7 @@ class History:
         marked = snapshots[-2] if len(snapshots) > 1 else snapshots[0]
         after = marked.revision - 1
         for span in spans_of(self._contents.logs[LogPart(self.folder, after, moment)]):
-            ended = list(takewhile(lambda e: e.name.ended_at + _SECOND <= moment, span))
-            for each in span[max(0, len(ended) - 1) :]:
+            for each in span[_last_ended(span, moment) :]:
                 marks += self._contents.marks[each.name]
                 if marks[-1].ended_at > moment:
                     break
@@ -370,7 +379,9 @@ class History:
     def _ended_at(self, name: SnapshotName) -> datetime:
         """An older manifest does not tell. Then only its revision is held to a time."""
         manifest = self._manifest_if_valid(name)
-        return (manifest and manifest.ended_at) or mark_of(name).ended_at
+        if manifest is None or manifest.ended_at is None:
+            return mark_of(name).ended_at
+        return manifest.ended_at
 
     # -- users -----------------------------------------------------------------------
 
@@ -454,6 +465,16 @@ def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[Snapsh
     """The snapshots among which is the first one that has a revision."""
     earlier = bisect_right(snapshots, revision, key=lambda each: each.revision)
     return snapshots[max(0, earlier - _OVERLAPPING) : earlier + _OVERLAPPING - 1]
+
+
+def _last_ended(span: Sequence[LogObject], moment: datetime) -> int:
+    """The index up to which all objects had ended by a time; 0 if none had."""
+    last = 0
+    for index, each in enumerate(span):
+        if each.name.ended_at + _SECOND > moment:
+            break
+        last = index
+    return last
 
 
 def _lacks(auth: AuthState, was_on: int) -> bool:

@@ -23,8 +23,8 @@ from e2d.model import ClusterID, Revision
 SNAPSHOT_SUFFIX = ".snap"
 MANIFEST_SUFFIX = ".json"
 
-FOUNDING_CLAIM = re.compile(r"founding-([0-9]{6})\.json")
-RESTORE_CLAIM = re.compile(r"([0-9a-f]{16})/([0-9]{6})\.json")
+FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
+RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
 """The names of claims: see `e2d.snapshots.claims`."""
 
 TIME_FORMAT = "%Y%m%dT%H%M%SZ"
@@ -54,9 +54,18 @@ def skippable_prefix(name: str) -> str | None:
 
 def _matching(name: str, letters: Sequence[str]) -> int:
     """How many letters at the beginning of a name are allowed."""
-    pairs = enumerate(zip(name, letters, strict=False))
-    wrong = (index for index, (letter, allowed) in pairs if letter not in allowed)
-    return next(wrong, min(len(name), len(letters)))
+    for index, (letter, allowed) in enumerate(zip(name, letters, strict=False)):
+        if letter not in allowed:
+            return index
+    return min(len(name), len(letters))
+
+
+def parse_time(text: str) -> datetime | None:
+    """Parse the time in a name; None if there is no such time."""
+    try:
+        return datetime.strptime(text, TIME_FORMAT).replace(tzinfo=UTC)
+    except ValueError:
+        return None
 
 
 def is_snapshot_file(name: str) -> bool:
@@ -135,9 +144,8 @@ class SnapshotName:
         if folder is None or found is None:
             return None
         revision, time, version = found.groups()
-        try:
-            taken_at = datetime.strptime(time, TIME_FORMAT).replace(tzinfo=UTC)
-        except ValueError:
+        taken_at = parse_time(time)
+        if taken_at is None:
             return None
         return cls(
             folder=folder,

@@ -30,7 +30,7 @@ from e2d.archive.database import (
     SnapshotChecksum,
     is_database,
 )
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, bad_snapshot
 from e2d.archive.recipients import Key, unwrap_key
 from e2d.archive.sealing import (
     MAGIC,
@@ -236,15 +236,9 @@ def check_stored(source: Iterator[bytes], size: int, sha256: str) -> Iterator[by
         digest.update(piece)
         yield piece
     if seen < size:
-        raise ArchiveError(
-            f"the snapshot is truncated: it has {seen} of {size} bytes; use another"
-            " snapshot"
-        )
+        raise bad_snapshot(f"is truncated: it has {seen} of {size} bytes")
     if seen > size or digest.hexdigest() != sha256:
-        raise ArchiveError(
-            "the snapshot is damaged: its SHA-256 does not match the manifest; use"
-            " another snapshot"
-        )
+        raise bad_snapshot("is damaged: its SHA-256 does not match the manifest")
 
 
 @define(eq=False)
@@ -267,7 +261,8 @@ class OpenedSnapshot:
 
     def __iter__(self) -> Iterator[bytes]:
         """:raises ArchiveError: it is no snapshot, or it is damaged or cut off."""
-        finder, checksum, size = RevisionFinder(), SnapshotChecksum(), 0
+        finder, checksum = RevisionFinder(), SnapshotChecksum()
+        size = 0
         for piece in self._unpack():
             finder.update(piece)
             checksum.update(piece)
@@ -275,23 +270,15 @@ class OpenedSnapshot:
             yield piece
         for _rest in self._source:
             pass  # `check_stored` needs all of it for its checksum
-        self.revision, self.auth = finder.finish() or Revision(0), finder.auth()
+        self.revision = finder.finish() or Revision(0)
+        self.auth = finder.auth()
         if not self.revision:
-            raise ArchiveError(
-                "the snapshot is truncated or damaged: it is not a complete database;"
-                " use another snapshot"
-            )
+            raise bad_snapshot("is truncated or damaged: it is not a complete database")
         if 0 < size % _SECTOR < CHECKSUM_BYTES:
-            raise ArchiveError(
-                "the snapshot is truncated: etcd's checksum is incomplete; use another"
-                " snapshot"
-            )
+            raise bad_snapshot("is truncated: etcd's checksum is incomplete")
         if size % _SECTOR == CHECKSUM_BYTES:
             if not checksum.matches:
-                raise ArchiveError(
-                    "the snapshot is damaged: etcd's checksum does not match; use"
-                    " another snapshot"
-                )
+                raise bad_snapshot("is damaged: etcd's checksum does not match")
             return
         # The original e2d stored copies of the database file, without a checksum.
         yield checksum.full_hash().digest()
@@ -319,8 +306,10 @@ class OpenedSnapshot:
             MAGIC: lambda pieces: unseal(pieces, self._unwrap),
             ORIGINAL_MAGIC: lambda pieces: unseal_original(pieces, self._keys.original),
         }
-        found = [layer for magic, layer in layers.items() if head.startswith(magic)]
-        return found[0] if found else None
+        for magic, layer in layers.items():
+            if head.startswith(magic):
+                return layer
+        return None
 
     def _unwrap(self, wrapped: Sequence[WrappedKey]) -> bytes:
         return self._keys.unwrap(self._wrapped or wrapped)
@@ -346,23 +335,17 @@ def _refuse_other_archive(head: bytes) -> None:
 
 def _decompress_gzip(source: ByteReader) -> Iterator[bytes]:
     """Ignores bytes behind the end: the original e2d left parts of older files."""
-    gunzip = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    gunzip = zlib.decompressobj(_GZIP_WINDOW_BITS)
     while not gunzip.eof:
         compressed = gunzip.unconsumed_tail or source.read_some(_PIECE_BYTES)
         try:
             piece = gunzip.decompress(compressed, _PIECE_BYTES)
         except zlib.error:
-            raise ArchiveError(
-                "the snapshot is damaged: gzip cannot decompress it; use another"
-                " snapshot"
-            ) from None
+            raise bad_snapshot("is damaged: gzip cannot decompress it") from None
         if piece:
             yield piece
         elif not compressed:
-            raise ArchiveError(
-                "the snapshot is truncated: its gzip data is incomplete; use another"
-                " snapshot"
-            )
+            raise bad_snapshot("is truncated: its gzip data is incomplete")
 
 
 def _decompress_zstd(source: ByteReader) -> Iterator[bytes]:
@@ -374,9 +357,7 @@ def _decompress_zstd(source: ByteReader) -> Iterator[bytes]:
         while piece := reader.read(_PIECE_BYTES):
             yield piece
     except zstandard.ZstdError:
-        raise ArchiveError(
-            "the snapshot is damaged: zstd cannot decompress it; use another snapshot"
-        ) from None
+        raise bad_snapshot("is damaged: zstd cannot decompress it") from None
 
 
 @frozen

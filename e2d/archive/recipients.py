@@ -21,6 +21,7 @@ So nodes that only know an escrow's public key can check what its holder has sig
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 import re
 from base64 import b64decode, b64encode
@@ -34,7 +35,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP, PSS
-from cryptography.hazmat.primitives.hashes import SHA256, Hash
+from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 from cryptography.hazmat.primitives.keywrap import (
@@ -49,7 +50,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_public_key,
 )
 
-from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.errors import KeyMissing, bad_snapshot
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
 from e2d.model.text_files import text_of
 
@@ -119,7 +120,7 @@ class PublicKey:
     def name(self) -> str:
         """The beginning of the SHA-256 of its SubjectPublicKeyInfo."""
         info = self._key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        return f"key {_digest(info)}"
+        return f"key {hashlib.sha256(info).digest()[:_ID_BYTES].hex()}"
 
     def wrap(self, key: bytes) -> WrappedKey:
         """Wrap by RSA-OAEP, or by ECDH with an ephemeral key."""
@@ -306,10 +307,7 @@ def unwrap_key(
     :raises ArchiveError: it is damaged.
     """
     if sum(each.get("kind") == "scrypt" for each in wrapped) > _MAX_PASSPHRASES:
-        raise ArchiveError(
-            "the snapshot is damaged: it lists too many passphrases; use another"
-            " snapshot"
-        )
+        raise bad_snapshot("is damaged: it lists too many passphrases")
     for each in wrapped:
         for key in keys:
             try:
@@ -319,18 +317,19 @@ def unwrap_key(
             if found is not None and len(found) == KEY_BYTES:
                 return found
     names = dict.fromkeys(str(each.get("for"))[:40] for each in wrapped)
-    wanted = " or ".join(
-        f"{name} (the private key of {files[name]})"
-        if files and name in files
-        else ascii(name)[1:-1]
-        for name in names
-    )
+    wanted = " or ".join(_describe_key(name, files or {}) for name in names)
     ours = dict.fromkeys(key.name for key in keys if not isinstance(key, PublicKey))
     if _PASSPHRASE in names and _PASSPHRASE in ours:
         wanted = wanted.replace(_PASSPHRASE, "a different passphrase")
     elif ours:
         wanted += f", but e2d has only {', '.join(ours)}"
     raise KeyMissing(f"decrypting the backup needs {wanted}", to_open=True)
+
+
+def _describe_key(name: str, files: Mapping[str, str]) -> str:
+    if name in files:
+        return f"{name} (the private key of {files[name]})"
+    return ascii(name)[1:-1]  # escaped, without the quotes
 
 
 @lru_cache(maxsize=32)  # the files are read for each segment, and RSA is slow to load
@@ -417,12 +416,6 @@ def _derive(secret: bytes, use: bytes) -> bytes:
 @lru_cache(maxsize=64)  # hundreds of segments share a salt, and signatures recur
 def _scrypt(words: str, salt: bytes, n: int, r: int, p: int) -> bytes:
     return Scrypt(salt=salt, length=KEY_BYTES, n=n, r=r, p=p).derive(words.encode())
-
-
-def _digest(content: bytes) -> str:
-    digest = Hash(SHA256())
-    digest.update(content)
-    return digest.finalize()[:_ID_BYTES].hex()
 
 
 def _to_base64(content: bytes) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import heapq
 import struct
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 
@@ -58,7 +58,8 @@ class Replay:
         self._keys = self._file.append_to(b"key")
         key, row = self._file.old.last_pair(b"key") or (b"", b"")
         if len(key) == REVISION_KEY.size:  # not a delete
-            last = Change(REVISION_KEY.unpack(key)[0], False, row)
+            revision, _, _ = REVISION_KEY.unpack(key)
+            last = Change(revision, is_delete=False, row=row)
             self._fingerprint = fingerprint([last], self.revision)
 
     def needs(self, header: Header) -> bool:
@@ -77,15 +78,16 @@ class Replay:
             raise ArchiveError("it was removed while it was read: try again")
         if start > self.revision:
             raise ArchiveError(f"it begins only after revision {start}")
-        last, follows = min(self.target, end), start == self.revision
+        last = min(self.target, end)
+        follows = start == self.revision
         known = newest = None
         ttls: dict[int, int] = {}
         self._is_torn = True
         for part in _without_hole(segment.open(data_key), start, end):
-            found = (
-                part.follows if follows else fingerprint(part.changes, self.revision)
-            )
-            known = found or known
+            if follows:
+                known = part.follows or known
+            else:
+                known = fingerprint(part.changes, self.revision) or known
             newest = fingerprint(part.changes, last) or newest
             ttls.update(part.leases)
             self._append(part.changes, last, ttls)
@@ -94,19 +96,25 @@ class Replay:
             raise ArchiveError(
                 f"it continues another history, whose revision {self.revision} differs"
             )
-        self.revision, self._fingerprint, self._is_torn = last, newest, False
+        self.revision, self._fingerprint = last, newest
+        self._is_torn = False
 
     def _append(
-        self, changes: Sequence[Change], last: int, ttls: Mapping[int, int]
+        self, changes: Sequence[Change], last: int, ttls: dict[int, int]
     ) -> None:
+        """:param ttls: of the leases that no put has named yet; others are removed."""
         if self._keys is None:
             return
         new = [each for each in changes if self.revision < each.revision <= last]
         self._keys.add(self._rows(new))
-        if ttls:
-            named = {split_row(each.row)[2] for each in new if not each.is_delete}
-            for lease in named & ttls.keys():
-                ttl = ttls[lease]
+        for _revision, is_delete, row in new:
+            if not ttls:
+                break
+            if is_delete:
+                continue
+            _key, _value, lease = split_row(row)
+            if lease in ttls:
+                ttl = ttls.pop(lease)
                 self._leases[lease] = ttl if ttl > 0 else self._leases.get(lease, 0)
 
     def _rows(self, changes: Sequence[Change]) -> Iterator[Row]:
@@ -122,8 +130,9 @@ class Replay:
         """Write the leases, and return the size of the database in bytes."""
         assert self._file is not None
         if self._leases:
-            known = sorted(_lease_row(*e) for e in self._leases.items() if e[1])
-            ended = sorted(_lease_row(*e) for e in self._leases.items() if not e[1])
+            leases = self._leases.items()
+            known = sorted(_lease_row(lease, ttl) for lease, ttl in leases if ttl)
+            ended = sorted(_lease_row(lease, ttl) for lease, ttl in leases if not ttl)
             # The first row of an ID counts. It may have been granted again since.
             old = self._file.old.pairs(b"lease")
             merged = heapq.merge(known, old, ended, key=itemgetter(0))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from itertools import islice
 from math import ceil
 
 from attrs import frozen
@@ -84,9 +83,14 @@ def needed_by_log(
     revisions: Mapping[SnapshotName, int],
 ) -> set[SnapshotName]:
     """The snapshots that stay whatever the policy says; arguments as `first_base`."""
-    runs = (LogName.joined([e.name for e in span]) for span in spans_of(log))
-    bases = (first_base(each, snapshots, revisions) for each in reversed([*runs]))
-    return set(islice(filter(None, bases), KEPT_SPANS))
+    bases = []
+    for span in reversed(spans_of(log)):
+        run = LogName.joined([each.name for each in span])
+        if base := first_base(run, snapshots, revisions):
+            bases.append(base)
+        if len(bases) == KEPT_SPANS:
+            break
+    return set(bases)
 
 
 def logged_hours(log: Iterable[LogObject]) -> list[datetime]:
@@ -129,4 +133,5 @@ def _hour(moment: datetime) -> Hashable:
 
 
 def _week(moment: datetime) -> Hashable:
-    return moment.isocalendar()[:2]
+    year, week, _day = moment.isocalendar()
+    return year, week

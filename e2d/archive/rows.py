@@ -62,7 +62,7 @@ def split_row(row: bytes) -> tuple[bytes, bytes, int]:
         lease, at = read_varint(row, at + 1)
     if at != len(row) or lease >> 64:
         raise BboltError("a row of the history is damaged")
-    return key, value, lease - (lease >> 63 << 64)
+    return key, value, lease - (1 << 64) if lease >> 63 else lease  # it is signed
 
 
 def read_varint(data: bytes, at: int) -> tuple[int, int]:

@@ -53,7 +53,7 @@ from cryptography.hazmat.primitives.hashes import SHA512_256
 from cryptography.hazmat.primitives.hmac import HMAC
 
 from e2d.archive.database import HEAD_BYTES, is_database
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, bad_snapshot
 
 
 @define(eq=False)
@@ -94,7 +94,7 @@ MAGIC = b"e2d sealed 1\n"
 
 KEY_BYTES = 32
 CHUNK_BYTES = 256 * 1024
-_TAG_BYTES = 16
+TAG_BYTES = 16
 _LENGTH_BYTES = 4
 _COUNTER_BYTES = 11
 
@@ -166,25 +166,21 @@ def unseal(
     """
     magic, length = source.read(len(MAGIC)), source.read(_LENGTH_BYTES)
     if int.from_bytes(length, "big") > _MAX_HEADER_BYTES:
-        raise ArchiveError(
-            "the snapshot is damaged: its encryption header is too long; use another"
-            " snapshot"
-        )
+        raise bad_snapshot("is damaged: its encryption header is too long")
     header = source.read(int.from_bytes(length, "big"))
     header_digest = hashlib.sha256(magic + length + header).digest()
     cipher = AESGCM(unwrap(_wrapped_keys(header)))
-    sealed = source.read(CHUNK_BYTES + _TAG_BYTES)
+    sealed = source.read(CHUNK_BYTES + TAG_BYTES)
     for number in count():
         # The last chunk is the one that nothing follows. Its nonce has to agree.
-        following = source.read(CHUNK_BYTES + _TAG_BYTES)
+        following = source.read(CHUNK_BYTES + TAG_BYTES)
         nonce = _nonce(number, last=not following)
         try:
             chunk = cipher.decrypt(nonce, sealed, header_digest)
         except InvalidTag:
             what = "damaged" if following else "truncated, or damaged at its end"
-            raise ArchiveError(
-                f"the snapshot is {what}: chunk {number + 1} cannot be decrypted; use"
-                " another snapshot"
+            raise bad_snapshot(
+                f"is {what}: chunk {number + 1} cannot be decrypted"
             ) from None
         if chunk:
             yield chunk
@@ -203,10 +199,7 @@ def _wrapped_keys(header: bytes) -> Sequence[WrappedKey]:
     except (ValueError, RecursionError, KeyError, TypeError):
         keys = None
     if not isinstance(keys, list) or not all(isinstance(each, dict) for each in keys):
-        raise ArchiveError(
-            "the snapshot is damaged: its encryption header is invalid; use another"
-            " snapshot"
-        )
+        raise bad_snapshot("is damaged: its encryption header is invalid")
     return keys
 
 
@@ -230,22 +223,21 @@ def unseal_original(source: ByteReader, keys: Sequence[bytes]) -> Iterator[bytes
     left = _read_varint(source)
     iv = source.read(_IV_BYTES)
     if len(iv) < _IV_BYTES:
-        raise _cut_off()
+        raise bad_snapshot("is truncated")
     key = _find_key(keys, iv, source.peek(HEAD_BYTES))
     cipher, code = Cipher(AES256(key), CTR(iv)).decryptor(), HMAC(key, SHA512_256())
     while left > 0:
         piece = cipher.update(source.read_some(min(left, _PIECE_BYTES)))
         if not piece:
-            raise _cut_off()
+            raise bad_snapshot("is truncated")
         code.update(piece)
         left -= len(piece)
         yield piece
     try:
         code.verify(source.read(_MAC_BYTES))
     except InvalidSignature:
-        raise ArchiveError(
-            "the snapshot is damaged: its authentication code does not match; use"
-            " another snapshot"
+        raise bad_snapshot(
+            "is damaged: its authentication code does not match"
         ) from None
 
 
@@ -272,10 +264,4 @@ def _read_varint(source: ByteReader) -> int:
         number |= (byte[0] & 0x7F) << (7 * index)
         if not byte[0] & 0x80 and number % 2 == 0:
             return number >> 1
-    raise ArchiveError(
-        "the snapshot is truncated, or damaged at its beginning; use another snapshot"
-    )
-
-
-def _cut_off() -> ArchiveError:
-    return ArchiveError("the snapshot is truncated; use another snapshot")
+    raise bad_snapshot("is truncated, or damaged at its beginning")

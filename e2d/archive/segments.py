@@ -40,7 +40,6 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import chain
 from typing import IO
 
 import zstandard
@@ -53,7 +52,7 @@ from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
 from e2d.archive.names import ClusterFolder
 from e2d.archive.rows import numbers_in
-from e2d.archive.sealing import ByteReader, WrappedKey
+from e2d.archive.sealing import TAG_BYTES, ByteReader, WrappedKey
 from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model.changes import Change
 
@@ -73,7 +72,6 @@ HELD_BYTES = 8 * 1024 * 1024
 
 PIECE_BYTES = 256 * 1024
 
-_TAG_BYTES = 16
 NONCE_BYTES = 12
 
 _LENGTH = struct.Struct(">I")
@@ -226,7 +224,8 @@ class SegmentWriter:
     """
 
     def __init__(self, file: IO[bytes], key: DataKey | None, nonce: bytes) -> None:
-        self._file, self._key, self._digest = file, key, hashlib.sha256()
+        self._file, self._key = file, key
+        self._digest = hashlib.sha256()
         self._packer = zstandard.ZstdCompressor(_ZSTD_LEVEL).compressobj()
         self.records_bytes = 0
         self._cipher = None
@@ -236,16 +235,16 @@ class SegmentWriter:
 
     def add(self, part: Records, after: int) -> None:
         """:param after: the revision that the segment follows."""
-        others = [(_LEASE, lease, _TTL.pack(ttl)) for lease, ttl in part.leases.items()]
-        if part.follows is not None:
-            others.append((_FINGERPRINT, after, part.follows))
-        rows = (
-            (_DELETE if e.is_delete else _PUT, e.revision, e.row) for e in part.changes
-        )
         records = bytearray()  # a join would hold them twice
-        for kind, number, data in chain(others, rows):
-            records += _RECORD.pack(kind, number, len(data))
-            records += data
+        for lease, ttl in part.leases.items():
+            records += _RECORD.pack(_LEASE, lease, _TTL.size)
+            records += _TTL.pack(ttl)
+        if part.follows is not None:
+            records += _RECORD.pack(_FINGERPRINT, after, len(part.follows))
+            records += part.follows
+        for revision, is_delete, row in part.changes:
+            records += _RECORD.pack(_DELETE if is_delete else _PUT, revision, len(row))
+            records += row
         self.records_bytes += len(records)
         self._seal(self._packer.compress(records))
 
@@ -288,10 +287,10 @@ def public_hash(changes: Sequence[Change], revision: int) -> str:
 
 
 def _last_put(changes: Sequence[Change], revision: int) -> bytes | None:
-    puts = (
-        e.row for e in reversed(changes) if e.revision == revision and not e.is_delete
-    )
-    return next(puts, None)
+    for change in reversed(changes):
+        if change.revision == revision and not change.is_delete:
+            return change.row
+    return None
 
 
 def read_segments(
@@ -346,9 +345,9 @@ def _checked(reader: ByteReader, size: int, sha256: str) -> Iterator[bytes]:
 def _decrypted(reader: ByteReader, size: int, key: bytes) -> Iterator[bytes]:
     nonce = reader.read(NONCE_BYTES)
     cipher = Cipher(algorithms.AES(key), modes.GCM(nonce)).decryptor()
-    yield from map(cipher.update, _pieces(reader, size - NONCE_BYTES - _TAG_BYTES))
+    yield from map(cipher.update, _pieces(reader, size - NONCE_BYTES - TAG_BYTES))
     # One byte more than is left, so that the reader's own check runs.
-    cipher.finalize_with_tag(reader.read(_TAG_BYTES + 1))
+    cipher.finalize_with_tag(reader.read(TAG_BYTES + 1))
 
 
 def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
@@ -363,15 +362,17 @@ def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
 
 def _decode_records(records: bytes) -> tuple[Records, bytes]:
     """The whole records, and the bytes behind them."""
-    changes, leases, follows, at = [], {}, None, 0
+    changes, leases, follows = [], {}, None
+    at = 0
     while at + _RECORD.size <= len(records):
         kind, number, size = _RECORD.unpack_from(records, at)
         if size > MAX_RECORD_BYTES or kind > _FINGERPRINT:
             raise ValueError(kind)
-        if at + _RECORD.size + size > len(records):
+        start = at + _RECORD.size
+        if start + size > len(records):
             break
-        at += _RECORD.size + size
-        content = records[at - size : at]
+        at = start + size
+        content = records[start:at]
         if kind == _LEASE:
             leases[number] = _TTL.unpack(content)[0]
         elif kind == _FINGERPRINT:

@@ -17,7 +17,7 @@ from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.change_log import LogObject
 from e2d.archive.database import AuthState
-from e2d.archive.errors import ArchiveError, KeyMissing
+from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
 from e2d.archive.histories import Histories
 from e2d.archive.history import Contents, Point
 from e2d.archive.manifest import (
@@ -495,7 +495,4 @@ def create_private_file(path: str) -> BinaryIO:
 
 
 def _manifest_mismatch(content: str) -> ArchiveError:
-    return ArchiveError(
-        f"the snapshot does not match its manifest: it holds {content}; use another"
-        " snapshot"
-    )
+    return bad_snapshot(f"does not match its manifest: it holds {content}")

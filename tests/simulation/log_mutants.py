@@ -70,7 +70,7 @@ LOG_MUTANTS = (
     _mutant(
         "a survivor is preferred to a log with a hole",
         ("log_survivor_damage", 0, "short restore"),
-        (_HISTORY, "self.last_object.last if self.last_object else 0", "0"),
+        (_HISTORY, "log.last if log else 0", "0"),
     ),
     _mutant(
         "a survivor is preferred to a log with a hole, in a large store",
@@ -81,7 +81,7 @@ LOG_MUTANTS = (
     _mutant(
         "a survivor is preferred to a log whose end is gone",
         ("log_survivor_damage", 2, "short restore"),
-        (_HISTORY, "name.revision, (beat and beat.logged) or 0]", "name.revision]"),
+        (_HISTORY, "max(in_heartbeat, ", "max("),
     ),
     # -- writing
     _mutant(

@@ -96,7 +96,9 @@ class PageCheck:
         end = meta.page_count * meta.page_size
         if not 0 < end < 1 << 62 or not read(end - 1, 1):
             raise _damaged(meta.page_count - 1, "is beyond the end of the file")
-        return cls(read, meta, bytearray(b"\1\1").ljust(meta.page_count, b"\0"))
+        seen = bytearray(meta.page_count)
+        seen[:2] = 1, 1  # the meta pages
+        return cls(read, meta, seen)
 
     def pages(self) -> Iterator[int]:
         """
@@ -176,7 +178,8 @@ class PageCheck:
         table = self._bytes(page, PAGE.size, count * BRANCH_ELEMENT.size)
         elements = list(BRANCH_ELEMENT.iter_unpack(table))
         keys = self._keys(page, [(at, size, 0) for at, size, _ in elements], bounds)
-        limits = pairwise(chain((key for key, _ in keys), [bounds[1]]))
+        _, upper_bound = bounds
+        limits = pairwise(chain((key for key, _ in keys), [upper_bound]))
         for (_, _, child), (low, high) in zip(elements, limits, strict=True):
             assert low is not None
             yield from self._tree(self._page(child), (low, high), depth + 1)

@@ -12,7 +12,6 @@ the limits below bound the work: depth of the tree, number of pages, and size of
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from functools import partial
 
 from attrs import define, frozen
 
@@ -94,15 +93,17 @@ class Database:
         value = self._find_bucket(bucket) or bytes(BUCKET.size)
         number, _ = BUCKET.unpack(_slice(value, 0, BUCKET.size))
         levels: list[list[Entry]] = []
-        while number and PAGE.unpack(self._part(number, 0, PAGE.size))[1] & BRANCH_PAGE:
-            page = self._page(number)
-            entries = list(_entries(page, PAGE.unpack_from(page)[2]))
+        while number:
+            _, flags, count, _ = PAGE.unpack(self._part(number, 0, PAGE.size))
+            if not flags & BRANCH_PAGE:
+                break
+            entries = list(_entries(self._page(number), count))
             if not entries or len(levels) > _MAXIMUM_DEPTH:
                 raise BboltError(f"database page {number} is not a valid branch")
             if levels:
                 levels[0].pop()
             levels.insert(0, entries)
-            number = entries[-1][1]
+            _key, number = entries[-1]
         return levels
 
     def pairs(
@@ -128,22 +129,22 @@ class Database:
         :return: None if the bucket is empty, or there is none.
         :raises BboltError: a page that was read is damaged.
         """
-        last = self._last(bucket)
-        return None if last is None else last[0]
+        key, _ = self._last(bucket, lambda _page, _at, _size: b"") or (None, None)
+        return key
 
     def last_pair(self, bucket: bytes) -> tuple[bytes, bytes] | None:
         """As `last_key`, with the value."""
-        last = self._last(bucket)
-        return None if last is None else (last[0], last[1]())
+        return self._last(bucket, self._part)
 
-    def _last(self, bucket: bytes) -> tuple[bytes, Callable[[], bytes]] | None:
+    def _last(
+        self, bucket: bytes, read_value: Callable[[int, int, int], bytes]
+    ) -> tuple[bytes, bytes] | None:
         value = self._find_bucket(bucket)
         if value is None:
             return None
         number, _ = BUCKET.unpack(_slice(value, 0, BUCKET.size))
         if not number:
-            pair = max(self.pairs(bucket), default=None)
-            return None if pair is None else (pair[0], lambda: pair[1])
+            return max(self.pairs(bucket), default=None)
         for _ in range(_MAXIMUM_DEPTH):
             own_number, flags, count, _ = PAGE.unpack(self._part(number, 0, PAGE.size))
             if own_number != number or flags not in {LEAF_PAGE, BRANCH_PAGE}:
@@ -156,15 +157,15 @@ class Database:
                 _, position, key_size, value_size = LEAF_ELEMENT.unpack(element)
                 at += position
                 key = self._part(number, at, key_size)
-                return key, partial(self._part, number, at + key_size, value_size)
+                return key, read_value(number, at + key_size, value_size)
             number = _children(self._page(number), count, None)[-1]
         raise BboltError("the database's tree of pages is too deep")
 
     def _find_bucket(self, name: bytes) -> bytes | None:
-        pairs = self._walk(self._page(self.meta.root), 0, name)
-        return next(
-            (each.value for each in pairs if each.is_bucket and each.key == name), None
-        )
+        for pair in self._walk(self._page(self.meta.root), 0, name):
+            if pair.is_bucket and pair.key == name:
+                return pair.value
+        return None
 
     def _part(self, number: int, at: int, size: int) -> bytes:
         """Read some bytes of a page or of its overflow pages."""
@@ -232,14 +233,13 @@ def open_database(read: Read, *, whole: bool = False) -> Database:
     :param whole: whether any number of pages may be read, and not only a few.
     :raises BboltError: neither of the two meta pages is valid.
     """
-    metas = [parse_meta(read(0, META_BYTES))]
-    first = metas[0]
+    first = parse_meta(read(0, META_BYTES))
+    valid = [] if first is None else [first]
     sizes = PAGE_SIZES if first is None else (first.page_size,)
     for size in sizes:
         second = parse_meta(read(size, META_BYTES))
         if second is not None and second.page_size == size:
-            metas.append(second)
-    valid = [meta for meta in metas if meta is not None]
+            valid.append(second)
     if not valid:
         raise BboltError(
             "the file has no valid meta page: it is not a bbolt database, or is damaged"

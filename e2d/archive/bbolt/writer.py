@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from io import SEEK_END
+from math import ceil
 from typing import BinaryIO
 
 from attrs import define, evolve, field
@@ -55,7 +56,8 @@ class Tree:
         """Add rows whose keys are greater than all before."""
         page_size = self._file.page_size
         for row in rows:
-            size = LEAF_ELEMENT.size + len(row[0]) + len(row[1])
+            key, value = row
+            size = LEAF_ELEMENT.size + len(key) + len(value)
             if self._rows and self._leaf_bytes + size > page_size:
                 self._write_leaf()
             self._rows.append(row)
@@ -69,11 +71,13 @@ class Tree:
         while len(self._levels[depth]) > 1 or depth + 1 < len(self._levels):
             self._write_branch(depth, len(self._levels[depth]))
             depth += 1
-        return self._levels[depth][0][1]
+        _key, root = self._levels[depth][0]
+        return root
 
     def _write_leaf(self) -> None:
-        rows, self._rows, self._leaf_bytes = self._rows, [], PAGE.size
-        self._enter(0, (rows[0][0] if rows else b"", self._file.write_leaf(rows)))
+        first_key, _value = self._rows[0] if self._rows else (b"", b"")
+        self._enter(0, (first_key, self._file.write_leaf(self._rows)))
+        self._rows, self._leaf_bytes = [], PAGE.size
 
     def _enter(self, depth: int, entry: Entry) -> None:
         if depth == len(self._levels):
@@ -86,9 +90,10 @@ class Tree:
             self._write_branch(depth, len(self._levels[depth]) - 2)
 
     def _write_branch(self, depth: int, count: int) -> None:
-        level = self._levels[depth]
-        entries, level[:] = level[:count], level[count:]
-        self._enter(depth + 1, (entries[0][0], self._file.write_branch(entries)))
+        entries = self._levels[depth][:count]
+        del self._levels[depth][:count]
+        first_key, _page = entries[0]
+        self._enter(depth + 1, (first_key, self._file.write_branch(entries)))
 
 
 @define(eq=False)
@@ -162,7 +167,7 @@ class BboltWriter:
         self, flags: int, elements: Sequence[bytes], content: Sequence[bytes]
     ) -> int:
         body = b"".join([*elements, *content])
-        pages = -(-(PAGE.size + len(body)) // self.page_size)
+        pages = ceil((PAGE.size + len(body)) / self.page_size)
         number = self._next_page
         self._next_page += pages
         self._buffer += PAGE.pack(number, flags, len(elements), pages - 1)
