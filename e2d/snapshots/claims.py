@@ -125,11 +125,10 @@ async def read_restore(
     """
     name = _name(*generation)
     try:
-        claim = decode_restore_claim(
-            name, await read_document(store, name), SnapshotKeys()
-        )
+        content = await read_document(store, name)
     except ObjectMissing:
         return None
+    claim = decode_restore_claim(name, content, SnapshotKeys())
     return None if claim.withdrawn else claim.proposal
 
 
@@ -169,7 +168,7 @@ def decode_founding_claim(name: str, content: bytes) -> FoundingClaim:
     assert parts is not None
     proposal_id = _document(content).get("id")
     known = proposal_id if isinstance(proposal_id, str) else ""
-    return FoundingClaim(number=int(parts[1]), proposal_id=known)
+    return FoundingClaim(number=int(parts["number"]), proposal_id=known)
 
 
 def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> RestoreClaim:
@@ -178,14 +177,16 @@ def decode_restore_claim(name: str, content: bytes, keys: SnapshotKeys) -> Resto
 
     One that none of our keys has signed takes its generation, but stops no member.
     """
-    parts, document = RESTORE_CLAIM.fullmatch(name), _document(content)
+    parts = RESTORE_CLAIM.fullmatch(name)
     assert parts is not None
-    unknown = RestoreClaim(lineage=parts[1], generation=int(parts[2]), proposal=None)
+    lineage, generation = parts["lineage"], int(parts["generation"])
+    unknown = RestoreClaim(lineage=lineage, generation=generation, proposal=None)
+    document = _document(content)
     try:
         proposal = proposal_from_json(document)
     except ValueError:
         return unknown
-    if (proposal.lineage, proposal.generation) != (unknown.lineage, unknown.generation):
+    if (proposal.lineage, proposal.generation) != (lineage, generation):
         return unknown
     try:
         if keys.signing_keys:

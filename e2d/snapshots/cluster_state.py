@@ -75,9 +75,13 @@ class ClusterState:
         """The minor version of the member: 6 for 3.6.14."""
         return int(self.status.version.split(".")[1])
 
+    def has_members_of(self, last: LastSnapshot) -> bool:
+        """Whether the members and users are the same as in a snapshot."""
+        return last.state == self.members_digest
+
     def fits(self, last: LastSnapshot) -> bool:
         """Whether a snapshot has these members and users, and is of no newer etcd."""
-        return last.state == self.members_digest and last.etcd_minor <= self.etcd_minor
+        return self.has_members_of(last) and last.etcd_minor <= self.etcd_minor
 
     @property
     def changed(self) -> bool:
@@ -114,6 +118,6 @@ class UsersWatch:
         if users is None:
             return None
         # To enable authentication needs a user, and does not raise that revision.
-        if 1 < users != self.enabled_at and await self._client.auth_enabled():
+        if users > 1 and users != self.enabled_at and await self._client.auth_enabled():
             self.enabled_at = users
-        return AuthState(users, enabled=0 < users == self.enabled_at)
+        return AuthState(users, enabled=users > 0 and users == self.enabled_at)

@@ -96,17 +96,16 @@ def load_keys(
     :raises StoreError: a file can't be read, or holds no key.
     """
     files = _KeyFiles(only_to_open or alone)
-    ca, named = (
-        configuration.ca_key or configuration.ca_cert,
-        _sealing_files(configuration),
-    )
+    ca = configuration.ca_key or configuration.ca_cert
+    named = _sealing_files(configuration)
     configured = dict.fromkeys([*named, ca] if ca else named)
     contents = {path: files.read(path) for path in configured}
     contents |= {path: _read(path) for path in extra_files}
     found = {path: content for path, content in contents.items() if content is not None}
     snapshot = configuration.snapshot
     enough = snapshot.key_files or snapshot.passphrase_file or not snapshot.encryption
-    keys, given = {}, list[Passphrase]()
+    keys: dict[str, Key] = {}
+    given: list[Passphrase] = []
     for path, content in found.items():
         if path not in configured and _may_be_passphrase(content):
             given.append(Passphrase(_first_line(path, content), nonce(_SALT_BYTES)))
@@ -127,7 +126,8 @@ def load_keys(
     own = [signing[path] for path in configured if path in found]
     signers = [*_configured_signing_keys(files, configuration), *filter(None, own)]
     recipients = (*(keys[path] for path in named if path in keys), *phrases)
-    given += () if alone else phrases
+    if not alone:
+        given += phrases
     opening = [path for path in keys if path in extra_files or not alone]
     return SnapshotKeys(
         recipients=recipients if configuration.snapshot.encryption else (),

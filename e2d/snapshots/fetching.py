@@ -20,10 +20,7 @@ from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
 from e2d.archive.histories import Histories
 from e2d.archive.history import Contents, Point
-from e2d.archive.manifest import (
-    Manifest,
-    decode_manifest,
-)
+from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
     SNAPSHOT_SUFFIX,
@@ -176,7 +173,7 @@ class SnapshotFetcher:
     async def _auth_in(self, name: SnapshotName) -> AuthState | None:
         backup = await self.named(str(name))
         with suppress(ArchiveError):  # it is reported if that one is restored
-            return (await self._unpack(backup, bool, bool)).auth
+            return (await self._unpack(backup)).auth
         return None
 
     async def choose_point(
@@ -199,7 +196,8 @@ class SnapshotFetcher:
     async def up_to(self, point: Point) -> Backup:
         """The backup that has a state."""
         source = SnapshotSource.up_to(str(point.base), point.revision)
-        backup, beat = await self.named(source.name), None
+        backup = await self.named(source.name)
+        beat = None
         with suppress(StoreError):  # a named snapshot is restored without it
             beat = await heartbeat_in(self._store, point.base.folder)
         return evolve(backup, warning=_SHARED) if beat and beat.is_shared else backup
@@ -218,10 +216,10 @@ class SnapshotFetcher:
         :raises ArchiveError: there is none, or it is not clear which one is meant.
         :raises StoreError: the store did not answer.
         """
-        is_named = bool(version) and version != ORIGINAL
-        catalogue = await (
-            self._matching(str(version)) if is_named else catalogue_in(self._store)
-        )
+        if version and version != ORIGINAL:
+            catalogue = await self._matching(version)
+        else:
+            catalogue = await catalogue_in(self._store)
         may_be_original = version == ORIGINAL or (
             version is None and not catalogue.snapshots
         )
@@ -296,7 +294,8 @@ class SnapshotFetcher:
         :raises ArchiveError: the manifest is not valid.
         :raises StoreError: it could not be read.
         """
-        return (await self._manifest(name.manifest, str(name)))[0]
+        manifest, _signed = await self._manifest(name.manifest, str(name))
+        return manifest
 
     async def _manifest(self, object_name: str, name: str) -> tuple[Manifest, bool]:
         """
@@ -366,7 +365,7 @@ class SnapshotFetcher:
         :raises ArchiveError: the backup is damaged, or can't be opened.
         :raises StoreError: it could not be read.
         """
-        revision = (await self._unpack(backup, bool, progress)).revision
+        revision = (await self._unpack(backup, progress=progress)).revision
         if backup.up_to is None or backup.folder is None:
             return revision
         await self.log.replay(Replay(None, revision, backup.up_to), backup.folder)
@@ -458,8 +457,8 @@ class SnapshotFetcher:
     async def _unpack(
         self,
         backup: Backup,
-        write: Callable[[bytes], object],
-        progress: Callable[[int], object],
+        write: Callable[[bytes], object] = lambda _piece: None,
+        progress: Callable[[int], object] = lambda _done: None,
     ) -> OpenedSnapshot:
         manifest = backup.manifest
 
@@ -469,7 +468,8 @@ class SnapshotFetcher:
                 size, sha256 = manifest.stored_bytes, manifest.stored_sha256
                 pieces = check_stored(pieces, size, sha256)
             keys = () if manifest is None else manifest.keys
-            opened, done = OpenedSnapshot(pieces, self._keys.opening_keys, keys), 0
+            opened = OpenedSnapshot(pieces, self._keys.opening_keys, keys)
+            done = 0
             for piece in opened:
                 done += len(piece)
                 if manifest is not None and done > manifest.snapshot_bytes:

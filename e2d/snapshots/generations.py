@@ -47,7 +47,7 @@ from e2d.interfaces import (
 from e2d.model.changes import MAX_BACKLOG, Change
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.log_reading import LogReader, list_log
+from e2d.snapshots.log_reading import LogReader, any_object, list_log
 from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
 from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool
@@ -117,12 +117,12 @@ class GenerationCheck:
 
     async def _mark_shared(self, folder: ClusterFolder) -> None:
         """Both clusters may have written here, so the other one has to leave, too."""
-        keys, path = await self._run_in_pool(self._keys), heartbeat_path(folder)
+        keys = await self._run_in_pool(self._keys)
+        path = heartbeat_path(folder)
         with suppress(ArchiveError, StoreError):
             content = await read_document(self._store, path)
-            beat = evolve(
-                decode_heartbeat(content, folder, keys.required), is_shared=True
-            )
+            beat = decode_heartbeat(content, folder, keys.required)
+            beat = evolve(beat, is_shared=True)
             await self._store.write(path, encode_heartbeat(beat, keys.signing_key))
 
     async def is_replaced(self, folder: ClusterFolder) -> bool:
@@ -202,7 +202,7 @@ class GenerationCheck:
         if source is None or after >= self._until:
             return False
         try:
-            listed = await list_log(self._store, folder, after, bool)
+            listed = await list_log(self._store, folder, after, any_object)
             stored = await self._changes_in(each.name for each in listed)
         except StoreError:
             return False
@@ -213,11 +213,12 @@ class GenerationCheck:
         if revision - after > MAX_BACKLOG:
             self._compared = self._until
             return False
-        last, differs = min(last, self._until), False
+        last = min(last, self._until)
+        differs = False
         try:
             while after < last and not await source.has_history(after):
                 after += 1
-            stored = {each for each in stored if each[0] > after}
+            stored = {(at, total) for at, total in stored if at > after}
             differs = bool(stored) and await _lacks_any(source, after, last, stored)
         except EtcdRefused as error:
             if error.code != "OUT_OF_RANGE":  # else it is compacting them
@@ -234,7 +235,8 @@ class GenerationCheck:
     async def _changes_in(self, names: Iterable[LogName]) -> set[tuple[int, int]]:
         """The revisions that are still to be compared, with their sums."""
         reader = LogReader(self._store, await self._run_in_pool(self._keys))
-        found, after, until = set[tuple[int, int]](), self._compared, self._until
+        after, until = self._compared, self._until
+        found: set[tuple[int, int]] = set()
 
         def is_near(header: Header) -> bool:
             return after < header.end.revision and header.start.revision < until
@@ -243,7 +245,9 @@ class GenerationCheck:
             sums = Counter[int]()
             for part in reader.open(segment):
                 _sum_up(sums, part.changes)
-            found.update(each for each in sums.items() if after < each[0] <= until)
+            found.update(
+                (at, total) for at, total in sums.items() if after < at <= until
+            )
 
         for name in names:
             if name.first <= until:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -47,18 +46,18 @@ async def list_log(
     :param enough: whether to stop after a page, given all that was found.
     :raises StoreError: the store did not answer, or there are too many.
     """
-    prefix, found = log_prefix(folder), list[LogObject]()
+    found: list[LogObject] = []
+    prefix = log_prefix(folder)
     position = f"{prefix}{after + 1:020d}"
     while len(found) <= MAX_LISTED:
         page = await store.objects_after(position, PAGE)
         inside = [each for each in page.objects if each.name.startswith(prefix)]
-        names = ((LogName.parse(each.name), each.size_bytes) for each in inside)
-        found += [LogObject(name, size) for name, size in names if name is not None]
-        if (
-            not page.more
-            or len(inside) < len(page.objects)
-            or (found and enough(found))
-        ):
+        for each in inside:
+            name = LogName.parse(each.name)
+            if name is not None:
+                found.append(LogObject(name, each.size_bytes))
+        is_last_page = not page.more or len(inside) < len(page.objects)
+        if is_last_page or (found and enough(found)):
             return found
         position = inside[-1].name
     raise StoreError(
@@ -66,6 +65,11 @@ async def list_log(
         " snapshot: let e2d delete objects there, or name a snapshot from e2d snapshot"
         " list"
     )
+
+
+def any_object(found: Sequence[LogObject]) -> bool:
+    """For `list_log`: the first page that has an object is enough."""
+    return bool(found)
 
 
 def reaching(revision: int) -> Callable[[Sequence[LogObject]], bool]:
@@ -96,7 +100,7 @@ class LogReader:
     _store: ISnapshotStore
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
-    _data_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
+    _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
 
     async def read(
         self, name: LogName, take: Callable[[Segment], object], wanted: Wanted = bool
@@ -116,7 +120,8 @@ class LogReader:
                     take(each)
                 except BboltError:
                     # A bad row may be damage that shows only at the end of the payload.
-                    deque(each.payload.pieces, maxlen=0)
+                    for _piece in each.payload.pieces:
+                        pass
                     raise
 
         await self._store.read(str(name), consume)
@@ -146,9 +151,11 @@ class LogReader:
         if not header.keys:
             return None
         wrapped = json.dumps(header.keys)
-        if self._data_key[0] != wrapped:
-            self._data_key = wrapped, self._keys.opening_keys.unwrap(header.keys)
-        return self._data_key[1]
+        last_wrapped, key = self._last_key
+        if wrapped != last_wrapped:
+            key = self._keys.opening_keys.unwrap(header.keys)
+            self._last_key = wrapped, key
+        return key
 
     def open(self, segment: Segment) -> Iterator[Records]:
         """The content of a segment. Blocks, and raises as `data_key` does."""

@@ -32,7 +32,8 @@ class LogRuns:
         for each in catalogue.log:
             run = each.name
             while self.runs and _touches(self.runs[-1], run):
-                run = evolve(run, first=min(run.first, self.runs.pop().first))
+                before = self.runs.pop()
+                run = evolve(run, first=min(run.first, before.first))
             self.runs.append(run)
 
     async def restorable(

@@ -29,6 +29,9 @@ from e2d.snapshots.stores.objects import read_document
 _MAX_FAILURES = 3
 """Failures after which the rest of a page waits for the next time."""
 
+_MAX_COMMAND_FAILURES = 9
+"""A command gives up after more failures than these."""
+
 
 @define(eq=False)
 class Pruning:
@@ -80,7 +83,8 @@ class PruningTrouble:
             self.warning = None if keeps_all else self.problem
         if pruning.is_finished:
             if not self._pass_has_failed:
-                self.problem, self.warning, self._has_removed = None, None, False
+                self.problem = self.warning = None
+                self._has_removed = False
             self._pass_has_failed = False
 
 
@@ -142,9 +146,8 @@ class Pruner:
             whole.removed += pruning.removed
             whole.errors += pruning.errors
             whole.is_finished = pruning.is_finished
-            if (sweep.after, sweep.stopped_at) == before or (
-                len(whole.errors) > _MAX_FAILURES**2
-            ):
+            is_stuck = (sweep.after, sweep.stopped_at) == before
+            if is_stuck or len(whole.errors) > _MAX_COMMAND_FAILURES:
                 break
         return whole
 
@@ -157,7 +160,7 @@ class Pruner:
             except StoreError as error:
                 pruning.errors.append(error)
                 in_a_row += 1
-                if in_a_row > _MAX_FAILURES**2:
+                if in_a_row > _MAX_COMMAND_FAILURES:
                     break
             else:
                 pruning.removed.append(name)

@@ -11,8 +11,6 @@ from tempfile import TemporaryFile, gettempdir
 
 from attrs import evolve, frozen
 
-from twisted.internet.defer import succeed
-
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
@@ -32,7 +30,7 @@ from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import STALL_SECONDS, heartbeat_interval
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import all_catalogues, outline_of
-from e2d.snapshots.stores.objects import read_document, upload_pieces
+from e2d.snapshots.stores.objects import completing, read_document
 from e2d.support.files import NoRoom, require_room_beside
 
 _PIECE_BYTES = 1024 * 1024
@@ -64,7 +62,8 @@ class Rekeyer:
         :return: the versions that were changed, and why others were not; newest first.
         :raises StoreError: the store refused, or did not answer.
         """
-        changed, problems, due = [], [], list[SnapshotName | LogName]()
+        changed, problems = [], []
+        due: list[SnapshotName | LogName] = []
         async for catalogue in all_catalogues(self._store):
             due += [each.name for each in catalogue.snapshots]
             due += [each.name for each in catalogue.log]
@@ -94,8 +93,7 @@ class Rekeyer:
             if size_bytes:
                 require_room_beside(self._data_directory, gettempdir(), size_bytes)
         except NoRoom as error:
-            advice = "set TMPDIR to a directory with more room"
-            raise StoreError(f"{error.filename}: {error.strerror}: {advice}") from None
+            raise StoreError(error.for_temporary_file()) from None
 
     async def sign_records(
         self, now: datetime, wait: Callable[[float], Awaitable[None]]
@@ -110,11 +108,14 @@ class Rekeyer:
         :return: why some were not signed.
         :raises StoreError: the store refused, or did not answer.
         """
-        problems, names = [], (await outline_of(self._store)).sizes
+        names = (await outline_of(self._store)).sizes
+        problems = []
+        # A cluster's folder is the first two parts of a name.
         folders = {ClusterFolder.parse("/".join(e.split("/")[:2])) for e in names}
         records = {heartbeat_path(each): each for each in folders if each}
         claims = list(filter(RESTORE_CLAIM.fullmatch, names))
-        for name in sorted([*records, *claims]) if self._keys.signing_key else ():
+        to_sign = sorted([*records, *claims]) if self._keys.signing_key else []
+        for name in to_sign:
             try:
                 content = await read_document(self._store, name)
                 if (signed := self._signed(content)) == content:
@@ -187,6 +188,6 @@ async def rekey_object(
         await reader.read(name, rewrite)
         size = file.tell()
         file.seek(0)
-        await upload_pieces(
-            store, str(name), size, lambda: succeed(file.read(_PIECE_BYTES))
-        )
+        async with completing(await store.upload(str(name), size)) as upload:
+            while piece := file.read(_PIECE_BYTES):
+                await upload.write(piece)

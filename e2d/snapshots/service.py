@@ -20,18 +20,10 @@ from zope.interface import implementer
 
 from e2d.archive.names import SnapshotName
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import (
-    ISnapshotControl,
-    SnapshotFailed,
-)
+from e2d.interfaces import ISnapshotControl, SnapshotFailed
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.pruning import Pruner, PruningTrouble
-from e2d.snapshots.taking import (
-    NotFound,
-    NotReady,
-    SnapshotTaker,
-    TakenSnapshot,
-)
+from e2d.snapshots.taking import NotFound, NotReady, SnapshotTaker, TakenSnapshot
 from e2d.status.report import SnapshotReport
 from e2d.support.repeats import RepeatFilter
 from e2d.support.services import Repeater
@@ -428,7 +420,8 @@ class SnapshotService(Service):
         """Remove some old snapshots, if there may be any since the last new one."""
         if self._unpruned is None or not self._may_prune():
             return
-        pruning, trouble = await self._pruner.prune(self._unpruned), self._trouble
+        pruning = await self._pruner.prune(self._unpruned)
+        trouble = self._trouble
         if pruning.problem is not None and trouble.problem is None:
             self._log.warn(
                 "Could not remove old snapshots: {problem}", problem=pruning.problem

@@ -59,7 +59,8 @@ class _Watch:
         self.moved = (self.moved & known) | (known - same)
         if self.since is None:
             # The old cluster may not have reached the store either.
-            self.since, same, self._last_asked_at = now, set(), None
+            self.since, self._last_asked_at = now, None
+            same = set()
         self.changed_at = {f: self.changed_at[f] if f in same else now for f in beats}
         self.written_after = {
             f: self.written_after.get(f) if f in same else self._last_asked_at
@@ -96,7 +97,8 @@ class StoreCheck:
 
         :param max_age: seconds after which one is due at the latest.
         """
-        now, state = self._clock.seconds(), self._answer and self._answer.state
+        now = self._clock.seconds()
+        state = None if self._answer is None else self._answer.state
         if state is StoreState.EMPTY and now - self._answered_at >= EMPTY_VALID_SECONDS:
             self._answer = None
         pause = NOT_EMPTY_CHECK_SECONDS if state is StoreState.HOLDS else CHECK_SECONDS
@@ -131,7 +133,8 @@ class StoreCheck:
 
     async def _check_store(self) -> StoreAnswer:
         asked_at = self._clock.seconds()
-        watch, claims = self._watch, list[RestoreClaim]()
+        watch = self._watch
+        claims: list[RestoreClaim] = []
 
         def take_claim(claim: RestoreClaim) -> None:
             claims.append(claim)

@@ -10,6 +10,7 @@ backup. If that one is not listed, no backup counts as the newest.
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -22,11 +23,7 @@ from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import Contents, History
-from e2d.archive.manifest import (
-    ClusterHeartbeat,
-    decode_heartbeat,
-    heartbeat_path,
-)
+from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.refusals import LogBroken, NotListed, Refusal
 from e2d.cluster.etcd_keys import MAX_SIZE
@@ -87,9 +84,8 @@ class StoreSurvey:
         contents = fetcher.contents(
             catalogue, catalogue.log if outline.is_whole else None
         )
-        contents.heartbeats.update(
-            {f: unverified(f, heartbeats[f]) for f in heartbeats}
-        )
+        for folder, content in heartbeats.items():
+            contents.heartbeats[folder] = unverified(folder, content)
         with suppress(ArchiveError):
             try:
                 await answer(Histories(contents).newest)
@@ -99,9 +95,8 @@ class StoreSurvey:
         if has_original and not heartbeats and all(each.proposal for each in claims):
             original = NewestBackup(source=SnapshotSource(ORIGINAL))
             found = evolve(found, newest=original, doubt=None)
-        return await answer(
-            partial(_with_clusters, found, contents, heartbeats)
-        ), heartbeats
+        found = await answer(partial(_with_clusters, found, contents, heartbeats))
+        return found, heartbeats
 
     def _with_newest(
         self, found: StoreAnswer, contents: Contents, heartbeats: Heartbeats
@@ -145,15 +140,14 @@ class StoreSurvey:
         if not number:
             number, noun = len(outline.sizes), "other object"
         count = f"{number} {noun}{'' if number == 1 else 's'}"
-        return (
-            f"{self._store.url} holds {'' if outline.is_whole else 'at least '}{count}"
-        )
+        at_least = "" if outline.is_whole else "at least "
+        return f"{self._store.url} holds {at_least}{count}"
 
     async def _claims(self, names: Iterable[str]) -> tuple[RestoreClaim, ...]:
         found = filter(RESTORE_CLAIM.fullmatch, names)
-        latest = sorted(found, key=lambda each: each.rpartition("/")[2])[-MAX_WATCHED:]
+        by_generation = sorted(found, key=posixpath.basename)
         claims: list[RestoreClaim] = []
-        for name in reversed(latest):
+        for name in reversed(by_generation[-MAX_WATCHED:]):
             content = await read_document(self._store, name)
             claims.insert(0, decode_restore_claim(name, content, self._keys))
             self._on_claim(claims[0])
@@ -173,9 +167,8 @@ class StoreSurvey:
             if (p := each.proposal) is not None and not each.withdrawn
         }
         found: dict[ClusterFolder, bytes | None] = {}
-        for folder in sorted(listed | claimed, key=lambda f: (f.generation, f))[
-            -MAX_WATCHED:
-        ]:
+        by_generation = sorted(listed | claimed, key=lambda f: (f.generation, f))
+        for folder in by_generation[-MAX_WATCHED:]:
             try:
                 found[folder] = await read_document(self._store, heartbeat_path(folder))
             except ObjectMissing:
@@ -212,10 +205,11 @@ class StoreSurvey:
             return None
         point = histories.newest()
         manifest = histories.of(name.folder).manifest(point.base)
+        source = SnapshotSource(manifest.name)
+        if point.revision > manifest.revision:
+            source = SnapshotSource.up_to(manifest.name, point.revision)
         return NewestBackup(
-            source=SnapshotSource.up_to(manifest.name, point.revision)
-            if point.revision > manifest.revision
-            else SnapshotSource(manifest.name),
+            source=source,
             lineage=name.folder.lineage,
             cluster_id=name.folder.cluster_id,
             cluster_name=manifest.cluster_name,
@@ -235,18 +229,17 @@ class StoreSurvey:
 def _with_clusters(
     found: StoreAnswer, contents: Contents, folders: Iterable[ClusterFolder]
 ) -> StoreAnswer:
-    histories, catalogue = Histories(contents), contents.catalogue
+    histories = Histories(contents)
     return evolve(
         found,
         rivals=tuple(each.generation for each in histories.rivals()),
-        clusters=tuple(
-            _cluster(histories.of(f), catalogue.newest_in(f)) for f in folders
-        ),
+        clusters=tuple(_cluster(histories.of(each)) for each in folders),
     )
 
 
-def _cluster(history: History, newest: SnapshotName | None) -> StoredCluster:
-    folder, beat, last = history.folder, history.heartbeat, history.last_object
+def _cluster(history: History) -> StoredCluster:
+    folder, beat = history.folder, history.heartbeat
+    newest, last = history.last_listed, history.last_object
     # Even a log that cannot be restored shows that a survivor is behind.
     saved = history.last_revision
     logged_at = last.ended_at if last else None

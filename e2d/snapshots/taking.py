@@ -35,11 +35,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import (
-    KeyHash,
-    Manifest,
-    encode_manifest,
-)
+from e2d.archive.manifest import KeyHash, Manifest, encode_manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.packing import PackingStage, SnapshotPacker, gzip, zstd
 from e2d.archive.sealing import KEY_BYTES, Sealer, WrappedKey
@@ -258,7 +254,8 @@ class SnapshotTaker:
                 items += (await self._client.page(key, b"", 1, page.revision)).items
         recorded = [each for each in items if each.key == SNAPSHOT]
         keys = read_keys((item.key, item.value) for item in items)
-        recorded_at, unfound = recorded[0].mod_revision if recorded else 0, None
+        recorded_at = recorded[0].mod_revision if recorded else 0
+        unfound = None
         if (own := self._unrecorded) is not None and recorded_at <= own.recorded_at:
             keys, unfound = evolve(keys, snapshot=own.taken.record), own.unfound
         if (folder := folder_of(keys, status)) is None:
@@ -394,7 +391,8 @@ class SnapshotTaker:
     async def _take(
         self, state: ClusterState, progress: Callable[[int], None]
     ) -> TakenSnapshot:
-        name, status, before = self._name(state), state.status, state.keys.snapshot
+        name = self._name(state)
+        status, before = state.status, state.keys.snapshot
         keys = await self._run_in_pool(self._keys)
         self.cannot_open = keys.only_seals
         try:

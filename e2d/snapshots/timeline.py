@@ -69,7 +69,8 @@ class TimelineReader:
         return evolve(self._timeline, is_pending=is_pending)
 
     async def _update(self) -> None:
-        runs, pages, objects = LogRuns(), 0, 0
+        runs = LogRuns()
+        pages = objects = 0
         situation = self._loop.last_situation()
         seen = None if situation is None else situation.observation
         folder = None if seen is None else folder_of(seen.keys, seen.status)
@@ -81,7 +82,8 @@ class TimelineReader:
                     + 2 * len(catalogue.snapshots)
                     + len(catalogue.unknown)
                 )
-                if (pages := pages + 1) > MAX_PAGES:
+                pages += 1
+                if pages > MAX_PAGES:
                     raise StoreError(  # noqa: TRY301 - reported like the store's own
                         f"it has more than {MAX_PAGES * PAGE} objects, which only e2d"
                         " snapshot list shows"

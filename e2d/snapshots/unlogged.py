@@ -123,7 +123,7 @@ class UnloggedChanges:
         last, auth = self._last, state.auth
         # The first snapshot may be under way, and lack what changes from now on.
         is_first_look = last is None and self._saved_at is None
-        if is_first_look or (last and last.state == state.members_digest):
+        if is_first_look or (last and state.has_members_of(last)):
             self._saved_auth, self._users_differ = auth, False
         elif auth is not None:
             # The digest also covers the members, which can wait.
@@ -137,20 +137,25 @@ class UnloggedChanges:
         pair = snapshot, keys.identity
         if pair == self._compared:
             return
+        compared_snapshot, _ = self._compared
+        sealed_snapshot, _ = self.sealed
         # Keys that were changed and changed back may have sealed waiting segments.
-        differ, why = self._compared[0] == snapshot, None
+        differ = compared_snapshot == snapshot
+        why = None
         if pair != self.sealed:
-            if self.sealed[0] == snapshot:  # known even if the store does not answer
+            if sealed_snapshot == snapshot:  # known even if the store does not answer
                 self.keys_differ, self.unrestorable = True, _OTHER_KEYS
             content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
             if not await self._run_in_pool(lambda: _is_for(content, keys)):
                 differ = True
                 why = await self._run_in_pool(lambda: _why_not_opened(content, keys))
-        are_new = self.keys_differ or self._compared[1] != keys.identity
+        _, compared_keys = self._compared
+        are_new = self.keys_differ or compared_keys != keys.identity
         if are_new and pair == self.sealed and (keys.recipients or keys.signing_keys):
             now = self._clock.seconds()
             self._log_checks = [now + each for each in _LOG_CHECK_SECONDS]
-        self.keys_differ, self.unrestorable, self._compared = differ, why, pair
+        self.keys_differ, self.unrestorable = differ, why
+        self._compared = pair
 
     async def _check_log(self, last: LastSnapshot) -> None:
         """If it is due, find out whether the keys open the log after a snapshot."""

@@ -56,6 +56,11 @@ _LEAST_RESERVE_BYTES = 96 * _MIB
 class NoRoom(OSError):
     """A write was not made, because it would take the room that is left to etcd."""
 
+    def for_temporary_file(self) -> str:
+        """The error in one line, with the advice for a file in ``TMPDIR``."""
+        advice = "set TMPDIR to a directory with more room"
+        return f"{self.filename}: {self.strerror}: {advice}"
+
 
 class RunInPool(Protocol):
     """Runs a blocking function in a thread, and returns its result or error."""

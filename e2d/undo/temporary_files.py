@@ -23,8 +23,10 @@ class UndoError(Exception):
 def scratch_directory() -> str:
     """Where SQLite has its files, too: https://sqlite.org/tempfiles.html, section 5."""
     places = (os.environ.get("SQLITE_TMPDIR"), os.environ.get("TMPDIR"), "/var/tmp")  # noqa: S108 - only for files without a name
-    usable = (e for e in places if e and os.path.isdir(e) and os.access(e, os.W_OK))
-    return next(usable, None) or tempfile.gettempdir()
+    for place in places:
+        if place and os.path.isdir(place) and os.access(place, os.W_OK):
+            return place
+    return tempfile.gettempdir()
 
 
 def require_space(size_bytes: int) -> None:
@@ -32,8 +34,7 @@ def require_space(size_bytes: int) -> None:
     try:
         require_room(scratch_directory(), size_bytes)
     except NoRoom as error:
-        advice = "set TMPDIR to a directory with more room"
-        raise UndoError(f"{error.filename}: {error.strerror}: {advice}") from None
+        raise UndoError(error.for_temporary_file()) from None
 
 
 def scratch_file(size_bytes: int) -> BinaryIO:

@@ -122,8 +122,8 @@ LOG_MUTANTS = (
         ("log_total_loss", 0, "hole"),
         (
             _UPKEEP,
-            "await upload.complete()",
-            "await self._remove(parts); await upload.complete()",
+            "end = each.name.last\n",
+            "end = each.name.last\n                await self._remove(parts)\n",
         ),
     ),
     # -- the lag

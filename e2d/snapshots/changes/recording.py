@@ -197,7 +197,8 @@ class Recorder:
             file = run.files.enter_context(await self._run_in_pool(self._spool.draft))
             run.writer = SegmentWriter(file, run.key, self._nonce(NONCE_BYTES))
             # No TTL is remembered: a client may grant the ID of an ended lease again.
-            follows, run.leases = fingerprint(run.last_put, after), set()
+            run.leases = set()
+            follows = fingerprint(run.last_put, after)
         part = Records(changes, await self._ttls(sorted(leases - run.leases)), follows)
         await self._run_in_pool(partial(run.writer.add, part, after))
         run.leases |= leases
@@ -215,8 +216,9 @@ class Recorder:
         with run.files:
             spooled = await self._run_in_pool(write)
         run.writer, run.start = None, end
-        before, self._recorded_with = self._recorded_with, run.keys.identity
-        await run.keep(evolve(spooled, has_new_keys=before != run.keys.identity))
+        has_new_keys = self._recorded_with != run.keys.identity
+        self._recorded_with = run.keys.identity
+        await run.keep(evolve(spooled, has_new_keys=has_new_keys))
 
     async def _ttls(self, leases: Sequence[int]) -> dict[int, int]:
         ttls = dict.fromkeys(leases, 0)

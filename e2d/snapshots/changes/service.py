@@ -45,12 +45,7 @@ from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
 from e2d.model.changes import MAX_BACKLOG
-from e2d.snapshots.changes.recording import (
-    SEGMENT_BYTES,
-    Diverged,
-    Gap,
-    Recorder,
-)
+from e2d.snapshots.changes.recording import SEGMENT_BYTES, Diverged, Gap, Recorder
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.changes.tidying import UPKEEP_SECONDS, LogTidier
 from e2d.snapshots.changes.upkeep import LogUpkeep
@@ -180,7 +175,7 @@ class ChangeLogService(Service):
         """This node's part of the status."""
         if self._writing is None:
             return ChangeLogReport()
-        stored = None if self._stored is None else self._stored[1]
+        _, stored = self._stored or (None, None)
         lag = None if stored is None else self._lag(stored)
         tried = self._clock.seconds() - self._writing_since
         late = min(tried, inf if lag is None else lag) >= LATE_SECONDS + self._interval
@@ -193,14 +188,15 @@ class ChangeLogService(Service):
         return ChangeLogReport(
             revision=None if stored is None else stored.revision,
             lag_seconds=lag,
-            problem=failing or _SILENT if late else None,
+            problem=(failing or _SILENT) if late else None,
             merge_problem=self._problems.get("merge"),
             gaps=self._upkeep.recent_gaps(),
         )
 
     def state(self) -> ChangeLogState:
         """What the other nodes hear. It stays the same while the log keeps up."""
-        lag, bound = self.report().lag_seconds, ceil(self._interval) + 1
+        lag = self.report().lag_seconds
+        bound = ceil(self._interval) + 1
         if lag is None or self._position is None:
             return ChangeLogState()
         while bound < lag:
@@ -215,8 +211,8 @@ class ChangeLogService(Service):
 
     def stored_revision(self, folder: ClusterFolder) -> int | None:
         """Up to which revision this node knows a cluster's changes to be stored."""
-        stored = self._stored
-        return stored[1].revision if stored and stored[0] == folder else None
+        stored_in, mark = self._stored or (None, None)
+        return mark.revision if mark and stored_in == folder else None
 
     def _note_stored(self, folder: ClusterFolder, mark: Mark) -> None:
         self._stored, self._stored_at = (folder, mark), self._clock.seconds()
@@ -383,7 +379,7 @@ class ChangeLogService(Service):
             await self._discard()
             return False
         # One that was recorded without the store may be of another history than that.
-        is_unchecked = self._writing == folder != generations.checked
+        is_unchecked = self._writing == folder and folder != generations.checked
         if is_unchecked and await self._state_of(folder) is None:
             return False
         if start.hash is None and not await self._reach(folder, start):
@@ -482,7 +478,8 @@ class ChangeLogService(Service):
     async def _discard(self, more: Sequence[Spooled] = ()) -> None:
         """Begin a new list, since an upload may still work on the old one."""
         assert self._waiting is not None
-        segments, self._waiting, self._position = [*self._waiting, *more], [], None
+        segments = [*self._waiting, *more]
+        self._waiting, self._position = [], None
         self._recorder.forget_keys()
         await self._run_in_pool(lambda: self._spool.remove(segments))
 

@@ -40,7 +40,9 @@ class LogTidier:
 
     def note_gap(self, after: int, why: str) -> None:
         """It is logged once the store shows it: another node may have the changes."""
-        self._unreported = (self._unreported or (after,))[0], why
+        if self._unreported is not None:
+            after, _ = self._unreported  # report from the first gap on
+        self._unreported = after, why
 
     async def turn(self) -> float:
         """Do what is due, and return the seconds until the next turn."""
@@ -49,7 +51,7 @@ class LogTidier:
         if state is None or (last := state.last_snapshot) is None:
             return UPKEEP_SECONDS
         # Members change without a revision, so only a snapshot has them.
-        if last.state != state.members_digest:
+        if not state.has_members_of(last):
             await self._snapshots.save()
         elif self._tidyings_left:
             failure = None

@@ -39,7 +39,7 @@ from e2d.snapshots.contents import answer
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log, reaching
 from e2d.snapshots.stores.listing import catalogue_in, snapshots_in
-from e2d.snapshots.stores.objects import revision_of
+from e2d.snapshots.stores.objects import completing, revision_of
 from e2d.support.files import RunInPool
 
 _PIECE_BYTES = 1024 * 1024
@@ -77,7 +77,8 @@ class LogUpkeep:
         listed = await list_log(self._store, folder, max(0, after))
         if not listed:
             return None
-        name, last = max(listed).name, deque[Segment](maxlen=1)
+        name = max(listed).name
+        last: deque[Segment] = deque(maxlen=1)
         try:
             await (await self._reader()).read(name, last.append)
         except ArchiveError as error:
@@ -133,7 +134,10 @@ class LogUpkeep:
         end = chain[-1].name.last if chain else snapshot
         if any(each.name.last > end for each in listed):
             return f"revision {end + 1} is missing"
-        return next(filter(None, (self._damaged.get(e.name) for e in chain)), None)
+        for each in chain:
+            if why := self._damaged.get(each.name):
+                return why
+        return None
 
     async def _reduce(self, folder: ClusterFolder, listed: Sequence[LogObject]) -> None:
         if not listed:
@@ -185,24 +189,23 @@ class LogUpkeep:
             return None
         name = LogName.joined([each.name for each in parts])
         size = sum(each.stored_bytes for each in parts)
-        upload, end = await self._store.upload(str(name), size), 0
+        upload = await self._store.upload(str(name), size)
+        end = 0
         try:
-            for each in parts:
-                segments, end = await self._content(reader, each, end)
-                while segments:
-                    await upload.write(segments.popleft())
-            await upload.complete()
-        except BaseException as error:
-            await upload.abort()
-            if isinstance(error, ArchiveError | ObjectMissing):
-                return None
-            raise
+            async with completing(upload):
+                for each in parts:
+                    segments = await self._content(reader, each, end)
+                    while segments:
+                        await upload.write(segments.popleft())
+                    end = each.name.last
+        except (ArchiveError, ObjectMissing):
+            return None
         return name
 
     async def _content(
         self, reader: LogReader, part: LogObject, after: int
-    ) -> tuple[deque[bytes], int]:
-        """A part's segments that reach beyond a revision, and the last revision."""
+    ) -> deque[bytes]:
+        """A part's segments that reach beyond a revision."""
 
         def consume(source: BlockingReader) -> deque[bytes]:
             pieces = iter(lambda: source.read(_PIECE_BYTES), b"")
@@ -214,7 +217,7 @@ class LogUpkeep:
             )
 
         try:
-            return await self._store.read(str(part.name), consume), part.name.last
+            return await self._store.read(str(part.name), consume)
         except KeyMissing:
             raise  # it may be whole, for a node with other keys
         except ArchiveError as error:

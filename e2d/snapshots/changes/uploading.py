@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 
 from attrs import define, field
 
@@ -14,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.changes.spool import Spool, Spooled
 from e2d.snapshots.log_reading import name_of
-from e2d.snapshots.stores.objects import upload_pieces
+from e2d.snapshots.stores.objects import completing
 from e2d.support.files import RunInPool
 
 UPLOAD_BYTES = 8 * 1024 * 1024
@@ -72,5 +71,6 @@ class Uploader:
             content = await self._run_in_pool(lambda: b"".join(pieces))
             await self._store.write(name, content)
         else:
-            read = partial(self._run_in_pool, lambda: next(pieces, b""))
-            await upload_pieces(self._store, name, size, read)
+            async with completing(await self._store.upload(name, size)) as upload:
+                while piece := await self._run_in_pool(lambda: next(pieces, b"")):
+                    await upload.write(piece)

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.log_reading import list_log
+from e2d.snapshots.log_reading import any_object, list_log
 
 POLL_SECONDS = 0.25
 
@@ -57,6 +57,6 @@ class LogWait:
     async def _poll(self, folder: ClusterFolder, revision: int) -> None:
         while True:
             with suppress(StoreError):
-                if await list_log(self._store, folder, revision - 1, bool):
+                if await list_log(self._store, folder, revision - 1, any_object):
                     return
             await deferLater(self._clock, POLL_SECONDS)

@@ -235,11 +235,11 @@ class DrillService(Service):
             self._newest = taken.record
             result = await drill.run_stored(taken.name, report)
         backup, at = result.backup, self._wall_clock()
+        with_log = f", with the change log up to revision {backup.up_to}"
         self._log.info(
             "Snapshot {version} has passed a restore drill{log}",
             version=backup.title,
-            log=f", with the change log up to revision {backup.up_to}"
-            * bool(backup.up_to),
+            log=with_log if backup.up_to else "",
         )
         if problem := await drill.mark(backup, at):
             self._log.warn(

@@ -160,10 +160,8 @@ class Drill:
             keys = await self._run_in_pool(self._keys)
             # Read it again: it may have been removed or rekeyed during the drill.
             content = await read_document(self._store, name)
-            if (
-                decode_manifest(content, ()).stored_sha256
-                != backup.manifest.stored_sha256
-            ):
+            stored = decode_manifest(content, ())
+            if stored.stored_sha256 != backup.manifest.stored_sha256:
                 return "the snapshot was replaced during the drill"
             await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
         except (ArchiveError, StoreError) as error:
@@ -261,11 +259,10 @@ class Drill:
             async with self._tools.boot(data) as client:
                 seconds += self._clock.seconds() - began
                 report(JobProgress(f"verifying the restored keys of {backup.title}"))
-                not_compared = await (
-                    compare_keys(client, backup.manifest)
-                    if compare is None
-                    else compare(client)
-                )
+                if compare is None:
+                    not_compared = await compare_keys(client, backup.manifest)
+                else:
+                    not_compared = await compare(client)
                 too_large = await self._try_out(client, backup)
             if too_large is not None:
                 raise JobFailed(too_large)

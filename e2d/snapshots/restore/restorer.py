@@ -232,7 +232,8 @@ class Restorer:
                 f"cannot fetch snapshot {source.version}: this node has no snapshot"
                 " store: set snapshot.file"
             )
-        stage, keys = f"fetching {source.version}", SnapshotKeys()
+        keys = SnapshotKeys()
+        stage = f"fetching {source.version}"
         progress(JobProgress(stage))
         try:
             keys = await self._threads.run(self._keys)
@@ -276,7 +277,8 @@ class Restorer:
         """Save the snapshot of a scratch etcd."""
         # A snapshot is not linearizable by itself, but it is after this.
         await client.members()
-        total, done = (await client.status()).db_size_bytes, 0
+        total = (await client.status()).db_size_bytes
+        done = 0
         stream = await client.snapshot()
         try:
             with create_private_file(self._snapshot) as file:
@@ -316,8 +318,9 @@ class Restorer:
 
 def _needed_for(member: str) -> int:
     """The bytes of a copy of a member's data, and of its snapshot. Blocks."""
-    return sum(
-        os.path.getsize(os.path.join(folder, name)) * (2 if name == "db" else 1)
-        for folder, _, names in os.walk(member)
-        for name in names
-    )
+    total = 0
+    for folder, _, names in os.walk(member):
+        for name in names:
+            copies = 2 if name == "db" else 1
+            total += copies * os.path.getsize(os.path.join(folder, name))
+    return total

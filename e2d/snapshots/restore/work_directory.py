@@ -96,7 +96,8 @@ class WorkDirectory:
             if self._is_locked:
                 yield
                 return
-            descriptor, self._is_locked = self._lock(), True
+            descriptor = self._lock()
+            self._is_locked = True
             try:
                 yield
             finally:

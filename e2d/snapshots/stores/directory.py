@@ -27,6 +27,7 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.stores.directory_names import TEMPORARY_SUFFIX, DirectoryNames
 from e2d.snapshots.stores.listing import all_objects
+from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.thread_reading import read_in_pool
 from e2d.support.files import (
     RunInPool,
@@ -118,13 +119,8 @@ class DirectoryStore:
 
     async def write(self, name: str, content: bytes) -> None:
         """See `ISnapshotStore.write`."""
-        upload = await self._begin(name)
-        try:
+        async with completing(await self._begin(name)) as upload:
             await upload.write(content)
-            await upload.complete()
-        except BaseException:
-            await upload.abort()
-            raise
 
     async def create(self, name: str, content: bytes) -> bool:
         """Write a temporary file, and link it: unlike a rename, that replaces none."""

@@ -94,7 +94,10 @@ class _Pass:
 
     def following(self, name: str) -> _Run | None:
         """Some of the names behind one; None if they were not kept."""
-        return next((r.following(name) for r in self.runs if r.covers(name)), None)
+        for run in self.runs:
+            if run.covers(name):
+                return run.following(name)
+        return None
 
 
 @define(eq=False)
@@ -144,7 +147,8 @@ class DirectoryNames:
             kept = self._passes.pop(directory, None)
             if kept is None or after is None or not kept.is_valid(before):
                 return
-            kept.stamp, self._passes[directory] = after, kept
+            kept.stamp = after
+            self._passes[directory] = kept
             if written is not None:
                 kept.writes += 1
                 for run in kept.runs:
@@ -170,7 +174,7 @@ class DirectoryNames:
             # A pass may miss a file that another thread writes meanwhile.
             if found.count > _EDGE and changes == self._changes:
                 for other in self._passes.values():
-                    del other.runs[2:]
+                    del other.runs[2:]  # keep only its beginning and its end
                 self._passes[directory] = found
         return found
 

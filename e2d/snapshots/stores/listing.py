@@ -87,7 +87,8 @@ async def outline_of(store: ISnapshotStore) -> Outline:
         )
         if not page.more:
             return outline
-        outline.is_whole, after = False, page.objects[-1].name
+        outline.is_whole = False
+        after = page.objects[-1].name
         prefix = skippable_prefix(after)
         last = page.objects[-_SEEN_BEFORE_SKIPPING:]
         if prefix is not None and last[0].name.startswith(prefix):

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
 from e2d.archive.names import SnapshotName
-from e2d.interfaces import BlockingReader, ISnapshotStore, StoreError
+from e2d.interfaces import BlockingReader, ISnapshotStore, IUpload, StoreError
 from e2d.model import Revision
 
 
@@ -44,14 +45,11 @@ def _read_up_to(reader: BlockingReader, limit: int) -> bytes:
     return content
 
 
-async def upload_pieces(
-    store: ISnapshotStore, name: str, size: int, read: Callable[[], Awaitable[bytes]]
-) -> None:
-    """Store an object that is read until a piece is empty; or nothing, on an error."""
-    upload = await store.upload(name, size)
+@asynccontextmanager
+async def completing(upload: IUpload) -> AsyncIterator[IUpload]:
+    """Complete an upload after a block has written to it, or abort it on an error."""
     try:
-        while piece := await read():
-            await upload.write(piece)
+        yield upload
         await upload.complete()
     except BaseException:
         await upload.abort()

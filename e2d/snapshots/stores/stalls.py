@@ -122,7 +122,8 @@ class StallWatch:
             nonlocal began, seen, timer
             now = self._clock.seconds()
             if progress() != seen:
-                began, seen, self._unanswered_since = now, progress(), inf
+                began, seen = now, progress()
+                self._unanswered_since = inf
             if (left := began + self.limit - now) > 0:
                 timer = self._clock.callLater(min(left, _POLL_SECONDS), check)
                 return
@@ -146,7 +147,8 @@ class StallWatch:
 
     def extend(self) -> bool:
         """Make the limit longer; False if it is the longest already."""
-        before, self.limit = self.limit, min(self.limit * _GROWTH, _MAX_LIMIT_SECONDS)
+        before = self.limit
+        self.limit = min(before * _GROWTH, _MAX_LIMIT_SECONDS)
         return self.limit > before
 
     def reset(self) -> None:
