@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import e2d.shell
 from e2d.archive.errors import KeyMissing
-from e2d.archive.refusals import Choice, Refusal
+from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
 from e2d.cli.program import COMMANDS
 from e2d.cli.terminal import Failed
@@ -43,7 +43,9 @@ class PastedTests(SynchronousTestCase):
 
     def test_restore(self):
         """A restore has no default configuration, so each choice names the file."""
-        given = advised(str(Refusal("no", [Choice("it", revision=5, generation=2)])))
+        given = advised(
+            str(NotRestorable("no", [Alternative("it", revision=5, generation=2)]))
+        )
         self.assertEqual(
             (given["revision"], given["generation"], given["config"]), (5, 2, ODD_PATH)
         )

@@ -24,7 +24,7 @@ from attrs import evolve, frozen
 from e2d.archive.history import Contents, History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.refusals import Choice, Refusal
+from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.model import GIVEN_FILE, ClusterID, MemberID, RestoreProposal, SnapshotSource
 
 MAX_WATCHED = 8
@@ -35,7 +35,7 @@ _CLOCK_SKEW = timedelta(minutes=1)
 
 
 @frozen(kw_only=True)
-class Progress:
+class LiveState:
     """
     How far a running cluster is, as read after its heartbeat in the store.
 
@@ -161,17 +161,19 @@ class Histories:
         """
         The clusters from a generation on, with or without snapshots, the latest first.
 
-        :raises Refusal: some have nothing to do with each other.
+        :raises NotRestorable: some have nothing to do with each other.
         """
         folders = self._contents.catalogue.with_heartbeat
         latest = [each for each in folders if each.generation >= generation]
         generations = {each.generation for each in latest}
         lineages = {each.lineage for each in folders}
         if len(lineages) > 1 or len(generations) < len(latest):
-            raise Refusal("more than one cluster has written to the snapshot store")
+            raise NotRestorable(
+                "more than one cluster has written to the snapshot store"
+            )
         return sorted(latest, reverse=True)
 
-    def must_move(self, folder: ClusterFolder, progress: Progress) -> bool:
+    def must_move(self, folder: ClusterFolder, live: LiveState) -> bool:
         """Whether a running cluster is not the one whose backups are in its folder."""
         history = self.of(folder)
         catalogue = self._contents.catalogue
@@ -180,11 +182,11 @@ class Histories:
             same = [each for each in others if each.lineage == folder.lineage]
             if any(each.generation >= folder.generation for each in same):
                 return True
-        elif not progress.may_follow(history.last_revision):
+        elif not live.may_follow(history.last_revision):
             return True
-        return progress.is_behind(history.heartbeat)
+        return live.is_behind(history.heartbeat)
 
-    def has_unknown_snapshot(self, folder: ClusterFolder, progress: Progress) -> bool:
+    def has_unknown_snapshot(self, folder: ClusterFolder, live: LiveState) -> bool:
         """
         Whether only a snapshot has the last revisions from before a new Raft term.
 
@@ -192,9 +194,9 @@ class Histories:
         """
         history = self.of(folder)
         name, beat = history.last_listed, history.heartbeat
-        if name is None or beat is None or beat.is_of_term(progress.raft_term):
+        if name is None or beat is None or beat.is_of_term(live.raft_term):
             return False
-        known = max(progress.recorded_at, beat.revision, history.last_revision)
+        known = max(live.recorded_at, beat.revision, history.last_revision)
         return history.manifest(name).revision > known
 
     def is_replaced(self, folder: ClusterFolder) -> bool:
@@ -245,7 +247,7 @@ class Histories:
         found = self.all
         lineages = {each.folder.lineage for each in found}
         if len(lineages) > 1:
-            raise Refusal(
+            raise NotRestorable(
                 f"there are snapshots of {len(lineages)} different clusters: name one"
                 " snapshot (e2d snapshot list shows them; e2d snapshot show VERSION"
                 " shows the cluster's name)"
@@ -266,10 +268,10 @@ class Histories:
             )
         if not found:
             of = f" of generation {generation}: see e2d snapshot list"
-            raise Refusal(f"there are no snapshots{of if generation else ''}")
+            raise NotRestorable(f"there are no snapshots{of if generation else ''}")
         return found
 
-    def _ambiguous(self, why: str, found: Iterable[History]) -> Refusal:
+    def _ambiguous(self, why: str, found: Iterable[History]) -> NotRestorable:
         generations = [each.folder.generation for each in self.all]
         choices = []
         for each in found:
@@ -281,10 +283,12 @@ class Histories:
             what = f"generation {number}{where} (revision {each.last_revision}{seen})"
             name = each.last_listed
             if name and generations.count(number) > 1:
-                choices.append(Choice(f"the last snapshot of {what}", name.version))
+                choices.append(
+                    Alternative(f"the last snapshot of {what}", name.version)
+                )
             else:
-                choices.append(Choice(what, generation=number))
-        return Refusal(f"{why}, so a restore has to name one", choices)
+                choices.append(Alternative(what, generation=number))
+        return NotRestorable(f"{why}, so a restore has to name one", choices)
 
     # -- which state -----------------------------------------------------------------
 
@@ -352,11 +356,13 @@ class Histories:
         if is_same and (source.revision or alone) >= newest.revision:
             return
         before = newest.base.folder.generation
-        choices = [Choice("the data from before that restore", generation=before)]
+        choices = [Alternative("the data from before that restore", generation=before)]
         if SnapshotName.parse(source.snapshot):
-            choices.append(Choice("the same again", source.version, source.revision))
+            choices.append(
+                Alternative("the same again", source.version, source.revision)
+            )
         what = "a file" if source.name == GIVEN_FILE else source.title
-        raise Refusal(
+        raise NotRestorable(
             f"a restore from {what} has begun generation"
             f" {restore.generation}, which has no snapshot yet",
             choices,

@@ -36,7 +36,7 @@ from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, Manifest
 from e2d.archive.names import ClusterFolder, SnapshotName
-from e2d.archive.refusals import Choice, LogBroken, NotListed, Refusal
+from e2d.archive.refusals import Alternative, LogBroken, NotListed, NotRestorable
 from e2d.archive.segments import EXACT, Mark
 from e2d.model import RestoreProposal
 
@@ -225,11 +225,11 @@ class History:
         """
         The newest state; see `newest_snapshot`.
 
-        :raises Refusal: the store is known to have held more than can be restored.
+        :raises NotRestorable: the store is known to have held a later one.
         """
         base = self.newest_snapshot()
         if base is None:
-            raise Refusal("there are no snapshots")
+            raise NotRestorable("there are no snapshots")
         point = self._continued(base, self._end_of_log())
         reached, logged = point.revision, self._logged_revision()
         beyond = [e.name.first for e in self._end_of_log() if e.name.last > reached]
@@ -262,7 +262,7 @@ class History:
     # -- a revision ------------------------------------------------------------------
 
     def at_revision(self, revision: int) -> Point:
-        """Exactly this revision. :raises Refusal: it cannot be restored."""
+        """Exactly this revision. :raises NotRestorable: it cannot be restored."""
         point = self._up_to(revision, reversed(self.snapshots))
         if point is None or point.revision < revision:
             raise self._not_held(revision, point)
@@ -287,7 +287,7 @@ class History:
                     break
         return max(points, key=lambda each: each.revision, default=None)
 
-    def _not_held(self, revision: int, before: Point | None) -> Refusal:
+    def _not_held(self, revision: int, before: Point | None) -> NotRestorable:
         if before is None and self.snapshots[0].revision > revision:
             return self.too_old(f"revision {revision}")
         nearest = [] if before is None else [before.revision]
@@ -297,34 +297,34 @@ class History:
             nearest.append(min(later))
         choices = [self._choice(each) for each in nearest]
         if nearest[-1] < revision:
-            return Refusal(
+            return NotRestorable(
                 f"revision {revision} cannot be restored: the change log ends at"
                 f" revision {nearest[0]}",
                 choices,
             )
         listed = " and ".join(map(str, nearest))
-        return Refusal(
+        return NotRestorable(
             f"revision {revision} is in a hole of the change log: the nearest that the"
             f" store has {'are' if len(nearest) > 1 else 'is'} {listed}",
             choices,
         )
 
-    def too_old(self, what: str) -> Refusal:
+    def too_old(self, what: str) -> NotRestorable:
         """The refusal of a revision or a time that is before all its backups."""
         oldest = self.snapshots[0]
         revision = (self._manifest_if_valid(oldest) or oldest).revision
-        return Refusal(
+        return NotRestorable(
             f"{what} is before the oldest snapshot was complete: it has revision"
             f" {revision} and began at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
             [self._choice(revision)],
         )
 
-    def _choice(self, revision: int) -> Choice:
+    def _choice(self, revision: int) -> Alternative:
         if len(self._contents.catalogue.folders) == 1:
-            return Choice(f"revision {revision}", revision=revision)
+            return Alternative(f"revision {revision}", revision=revision)
         number = self.folder.generation
         what = f"revision {revision} of generation {number}"
-        return Choice(what, revision=revision, generation=number)
+        return Alternative(what, revision=revision, generation=number)
 
     # -- a time ----------------------------------------------------------------------
 
@@ -334,7 +334,7 @@ class History:
 
         See Note [Times are bounds].
 
-        :raises Refusal: the log shows which revision that is, and lacks it.
+        :raises NotRestorable: the log shows which revision that is, and lacks it.
         """
         begun = [each for each in self.snapshots if each.taken_at <= moment]
         known = self._marks(begun[-_OVERLAPPING:], moment) if begun else []
@@ -389,7 +389,7 @@ class History:
         """
         Compare the users of a state with those that followed: see Note [Users].
 
-        :raises Refusal: it lacks authentication, which may have been on by then.
+        :raises NotRestorable: it lacks authentication, which may have been on by then.
         """
         base = point.base
         later = (e for e in self.snapshots if e > base and e.revision >= point.revision)
@@ -403,11 +403,11 @@ class History:
             theirs = self._auth(after)
             was_on = theirs.revision if theirs and theirs.enabled else 0
         if own and _lacks(own, was_on):
-            raise Refusal(
+            raise NotRestorable(
                 f"authentication may have been on at revision {point.revision}: it was"
                 f" switched on between the snapshots {_title(base)} and"
                 f" {_title(after)}, and the earlier one would be restored",
-                [Choice("the later snapshot", after.version), _unprotected(point)],
+                [Alternative("the later snapshot", after.version), _unprotected(point)],
             )
         differ = own and manifest.auth and own != manifest.auth
         return evolve(point, other_users=after if differ else None)
@@ -417,7 +417,7 @@ class History:
         was_on = self.heartbeat.auth_was_on if self.heartbeat else 0
         auth = self.manifest(point.base).auth
         if auth and _lacks(auth, was_on):
-            raise Refusal(
+            raise NotRestorable(
                 "authentication was switched on after the newest snapshot,"
                 f" {_title(point.base)}, and no snapshot has it yet",
                 [_unprotected(point)],
@@ -482,9 +482,9 @@ def _lacks(auth: AuthState, was_on: int) -> bool:
     return not auth.enabled and was_on > 0 and was_on >= auth.revision
 
 
-def _unprotected(point: Point) -> Choice:
+def _unprotected(point: Point) -> Alternative:
     what = "that revision WITHOUT authentication"
-    return Choice(what, point.base.version, point.revision)
+    return Alternative(what, point.base.version, point.revision)
 
 
 def _title(name: SnapshotName) -> str:

@@ -13,7 +13,7 @@ from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
 
 
 @frozen
-class Choice:
+class Alternative:
     """
     A state that can be asked for instead.
 
@@ -37,10 +37,10 @@ class Choice:
         return words
 
 
-class Refusal(ArchiveError):
+class NotRestorable(ArchiveError):
     """The store does not have a state, or it is not clear which one is meant."""
 
-    def __init__(self, reason: str, choices: Sequence[Choice] = ()) -> None:
+    def __init__(self, reason: str, choices: Sequence[Alternative] = ()) -> None:
         self.reason, self.choices = reason, tuple(choices)
         super().__init__(self.with_advice(lambda each: shell.restore(*each.arguments)))
 
@@ -53,13 +53,13 @@ class Refusal(ArchiveError):
         )
         return RestoreFailure(self.reason, offers, self.cause)
 
-    def with_advice(self, command: Callable[[Choice], str]) -> str:
+    def with_advice(self, command: Callable[[Alternative], str]) -> str:
         """The reason, and a command for each choice."""
         advice = (f"for {each.what}, run {command(each)}" for each in self.choices)
         return "; ".join([self.reason, *advice])
 
 
-class LogBroken(Refusal):
+class LogBroken(NotRestorable):
     """The change log cannot be applied beyond a revision."""
 
     def __init__(self, folder: ClusterFolder, reached: int, why: str) -> None:
@@ -68,19 +68,21 @@ class LogBroken(Refusal):
         what = "that revision, without the later changes"
         super().__init__(
             f"the change log can be restored only up to revision {reached}: {why}",
-            [Choice(what, revision=reached, generation=generation)],
+            [Alternative(what, revision=reached, generation=generation)],
         )
         self.reached = reached
         self.cause = FailureCause(before_gap=tuple(self.choices[0].arguments))
 
 
-class NotListed(Refusal):
+class NotListed(NotRestorable):
     """A cluster is known to have had a newer snapshot than any that is listed."""
 
     def __init__(self, name: SnapshotName, listed: SnapshotName | None) -> None:
         super().__init__(
             f"the cluster's newest snapshot was {name.version}, but the snapshot store"
             " does not list it",
-            [Choice("the newest one that it lists", listed.version)] if listed else [],
+            [Alternative("the newest one that it lists", listed.version)]
+            if listed
+            else [],
         )
         self.name = name

@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
-from e2d.archive.histories import Histories, Progress
+from e2d.archive.histories import Histories, LiveState
 from e2d.archive.history import Table
 from e2d.archive.manifest import (
     ClusterHeartbeat,
@@ -66,7 +66,7 @@ class GenerationCheck:
     Its methods raise `EtcdError` and `StoreError`.
 
     :param changes: of the same member; None to compare no changes with the log.
-    :param address: as of `Progress`.
+    :param address: as of `LiveState`.
     :ivar checked: the folder that is known to be this cluster's.
     :ivar heartbeat: the last one that was read there.
     """
@@ -107,7 +107,7 @@ class GenerationCheck:
             if folder != self.checked:
                 return False
             beat = await self._readable_heartbeat(folder) or self.heartbeat
-            if (await self._progress()).is_behind(beat):
+            if (await self._live_state()).is_behind(beat):
                 await self._mark_shared(folder)
             elif not await self._differs(folder):
                 self.heartbeat = beat
@@ -178,16 +178,16 @@ class GenerationCheck:
     async def _must_move(self, histories: Histories, folder: ClusterFolder) -> bool:
         # The store is read first: another node of this cluster may be writing to it.
         await answer(lambda: histories.of(folder).last_revision)
-        progress = await self._progress()
+        live = await self._live_state()
         with suppress(ArchiveError, StoreError):  # as in `_readable_heartbeat`
-            if await answer(partial(histories.has_unknown_snapshot, folder, progress)):
+            if await answer(partial(histories.has_unknown_snapshot, folder, live)):
                 return True
-        return histories.must_move(folder, progress)
+        return histories.must_move(folder, live)
 
-    async def _progress(self) -> Progress:
+    async def _live_state(self) -> LiveState:
         page = await self._client.page(SNAPSHOT, b"", 1, None)
         status = await self._client.status()
-        return Progress(
+        return LiveState(
             revision=page.revision,
             raft_term=status.raft_term,
             raft_index=status.raft_index,

@@ -148,7 +148,7 @@ class SnapshotService(Service):
             problem=self._taker.stalls.problem or self._problem,
             last_seconds=self._last_seconds,
             prune_problem=self._trouble.warning,
-            blind=self._taker.cannot_open,
+            blind=self._taker.only_seals,
             users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
             unrestorable=self._taker.unlogged.unrestorable,
         )

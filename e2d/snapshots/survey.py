@@ -25,7 +25,7 @@ from e2d.archive.histories import MAX_WATCHED, Histories
 from e2d.archive.history import Contents, History
 from e2d.archive.manifest import ClusterHeartbeat, decode_heartbeat, heartbeat_path
 from e2d.archive.names import FOUNDING_CLAIM, RESTORE_CLAIM, ClusterFolder, SnapshotName
-from e2d.archive.refusals import LogBroken, NotListed, Refusal
+from e2d.archive.refusals import LogBroken, NotListed, NotRestorable
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.interfaces import ORIGINAL, ISnapshotStore, ObjectMissing
 from e2d.model import (
@@ -104,7 +104,7 @@ class StoreSurvey:
         """Add the backup to restore, or why there is none."""
         try:
             newest = self._newest(contents, heartbeats, found.claims)
-        except Refusal as error:
+        except NotRestorable as error:
             return evolve(
                 found,
                 doubt=error.reason,

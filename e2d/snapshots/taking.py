@@ -161,7 +161,7 @@ class SnapshotTaker:
     :param nonce: returns random bytes, given their number.
     :param changes: as of `GenerationCheck`; likewise ``address``.
     :param is_own: whether this node's disk agrees with a folder; called in a thread.
-    :ivar cannot_open: whether this node can't open the last snapshot that it sealed.
+    :ivar only_seals: whether this node can't open the last snapshot that it sealed.
     :ivar stalls: knows whether the store hangs.
     :ivar hashing: locked while the member hashes its keys, which may take minutes.
     """
@@ -177,7 +177,7 @@ class SnapshotTaker:
     _changes: IChangeSource | None = None
     _address: str | None = None
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
-    cannot_open: bool = field(default=False, init=False)
+    only_seals: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
     hashing: DeferredLock = field(factory=DeferredLock, init=False)
     generations: GenerationCheck = field(init=False)
@@ -394,7 +394,7 @@ class SnapshotTaker:
         name = self._name(state)
         status, before = state.status, state.keys.snapshot
         keys = await self._run_in_pool(self._keys)
-        self.cannot_open = keys.only_seals
+        self.only_seals = keys.only_seals
         try:
             packing, wrapped = await self._upload(name, state, keys, progress)
         finally:

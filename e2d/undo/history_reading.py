@@ -1,5 +1,5 @@
 """
-Fills a `History` from the cluster, the change log and the snapshots.
+Fills a `KeyHistory` from the cluster, the change log and the snapshots.
 
 The log comes first, since a watch that is far behind holds up etcd's writes. A snapshot
 has the history since its last compaction, and is fetched only to fill gaps.
@@ -26,7 +26,7 @@ from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
 from e2d.model import Revision
 from e2d.model.changes import MAX_BACKLOG
 from e2d.snapshots.log_reading import LogReader, list_log
-from e2d.undo.key_history import History, Span
+from e2d.undo.key_history import KeyHistory, Revisions
 from e2d.undo.sources import Backups, ServingCluster
 from e2d.undo.temporary_files import UndoError
 
@@ -41,7 +41,7 @@ _ATTEMPTS = 3
 _HEAVY_BYTES = 16 * 1024 * 1024
 """To fill a gap, etcd reads all behind it. With so much log, snapshots come first."""
 
-_ALL = (0, 1 << 62)
+_ALL = Revisions(0, 1 << 62)
 
 
 @define(eq=False, kw_only=True)
@@ -58,27 +58,28 @@ class HistoryReader:
     :ivar problems: why some were not read.
     """
 
-    history: History
+    history: KeyHistory
     _cluster: ServingCluster | None
     _backups: Backups | None
     _wall_clock: Callable[[], datetime]
     generation: int | None = None
     earlier: list[int] = field(factory=list, init=False)
-    span: Span = field(default=(_FIRST, _FIRST), init=False)
-    sources: dict[str, Span] = field(factory=dict, init=False)
+    span: Revisions = field(default=Revisions(_FIRST, _FIRST), init=False)
+    sources: dict[str, Revisions] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
     _snapshots: list[SnapshotName] = field(factory=list, init=False)
     _logged_bytes: int = field(default=0, init=False)
     _key_missing: KeyMissing | None = field(default=None, init=False)
-    _opens: Callable[[Span], bool] = field(default=lambda _span: True, init=False)
+    _opens: Callable[[Revisions], bool] = field(default=lambda _span: True, init=False)
 
     async def read(self, since: int | datetime) -> None:
         """Read the changes from a revision on, or from a little before a time."""
         cluster, now_at = self._cluster, self._wall_clock()
         after = max(_FIRST, since - 1) if isinstance(since, int) else _FIRST
-        self.span = after, after if cluster is None else max(after, cluster.revision)
+        self.span = Revisions(after, after)
         oldest = None
         if cluster is not None:
+            self._extend_to(cluster.revision)
             oldest = await oldest_revision(cluster.client, Revision(cluster.revision))
         if self._backups is not None:
             await self._unless_it_fails(
@@ -99,7 +100,11 @@ class HistoryReader:
         if not (self.earlier or self.generation) or not self._snapshots:
             return self.generation
         begun = [each for each in self._snapshots if each.revision <= revision]
-        return (begun or self._snapshots[:1])[-1].folder.generation
+        nearest = begun[-1] if begun else self._snapshots[0]
+        return nearest.folder.generation
+
+    def _extend_to(self, revision: int) -> None:
+        self.span = Revisions(self.span.after, max(self.span.last, revision))
 
     async def _unless_it_fails(self, reading: Awaitable[None]) -> None:
         """Go on without the store, if the cluster has something to tell."""
@@ -108,7 +113,8 @@ class HistoryReader:
         except (StoreError, UndoError, KeyMissing) as error:
             if self._cluster is None:
                 raise
-            self._backups, why = None, str(error)
+            self._backups = None
+            why = str(error)
             if isinstance(error, KeyMissing):
                 why = f"{error.reason}; see --key and --unsigned"
             which = "some" if self.sources.keys() - {CLUSTER} else "the"
@@ -118,32 +124,33 @@ class HistoryReader:
         self, backups: Backups, since: int | datetime, oldest: int | None
     ) -> None:
         """Find the first revision, all times, and the changes in the log."""
-        *earlier, own = await backups.ask(lambda h: h.lines(self.generation)) or [[]]
-        self.earlier = sorted({e.folder.generation for line in earlier for e in line})
+        lines = await backups.ask(lambda found: found.lines(self.generation))
+        own = lines.pop() if lines else []
+        self.earlier = sorted({e.folder.generation for line in lines for e in line})
         self._snapshots = sorted(own, key=lambda each: each.revision)
         marks = [mark_of(each) for each in self._snapshots]
         for each in marks:
             self.history.add_mark(each)
         if isinstance(since, datetime):
-            after = max(
-                (e.revision for e in marks if e.ended_at < since), default=_FIRST
-            )
+            reached = [each.revision for each in marks if each.ended_at < since]
+            after = max(reached, default=_FIRST)
             # It may be before the oldest snapshot, or in a damaged part.
             with suppress(ArchiveError):
                 point = await backups.ask(lambda h: h.at(since, self.generation))
                 after = point.revision if point.base in own else after
-            self.span = after, max(after, self.span[1])
+            self.span = Revisions(after, max(after, self.span.last))
         if oldest is None:
             newest = max((each.revision for each in self._snapshots), default=_FIRST)
-            self.span = self.span[0], max(self.span[1], newest)
+            self._extend_to(newest)
         elif not await backups.match_cluster():
-            limit = max(oldest, self.span[1] - MAX_BACKLOG)
-            self._opens = lambda span: span[0] < limit
+            limit = max(oldest, self.span.last - MAX_BACKLOG)
+            self._opens = lambda span: span.after < limit
         await self._from_log(backups)
 
     async def _fill(self, backups: Backups) -> None:
         """Read what is still missing, also if etcd has compacted it meanwhile."""
-        self._opens, self._key_missing = lambda _span: True, None
+        self._opens = lambda _span: True
+        self._key_missing = None
         if self.history.missing(self.span):
             await self._from_log(backups, only_missing=True)
         for gap in self.history.missing(self.span):
@@ -152,9 +159,8 @@ class HistoryReader:
             raise self._key_missing
 
     async def _from_cluster(self, cluster: ServingCluster, oldest: int) -> None:
-        for after, last in self.history.missing(
-            (max(oldest, self.span[0]), self.span[1])
-        ):
+        uncompacted = Revisions(max(oldest, self.span.after), self.span.last)
+        for after, last in self.history.missing(uncompacted):
             at = after
             with cluster.progress(
                 "reading etcd's history", last - after, "revisions"
@@ -175,9 +181,9 @@ class HistoryReader:
             if error.code != "OUT_OF_RANGE":
                 raise
             # It has been compacted meanwhile.
-            self.history.discard((at, last))
+            self.history.discard(Revisions(at, last))
             return max(at + 1, await oldest_revision(cluster.client, Revision(last)))
-        self._covered(CLUSTER, (at, reached))
+        self._covered(CLUSTER, Revisions(at, reached))
         return reached
 
     async def _from_log(self, backups: Backups, *, only_missing: bool = False) -> None:
@@ -198,23 +204,17 @@ class HistoryReader:
         *,
         only_missing: bool,
     ) -> None:
-        spans = spans_of(await list_log(backups.store, folder, self.span[0]))
-        wanted = [
-            each
-            for span in spans
-            for each in span
-            if each not in done
-            and (
-                not only_missing
-                or self.history.missing((each.name.first - 1, each.name.last))
-            )
-        ]
-        reader, size = backups.fetcher.log, 0
+        spans = spans_of(await list_log(backups.store, folder, self.span.after))
+        wanted = [each for span in spans for each in span if each not in done]
+        if only_missing:
+            wanted = [each for each in wanted if self._lacks_part_of(each)]
+        reader = backups.fetcher.log
+        size = 0
         total = sum(each.stored_bytes for each in wanted)
         with backups.progress("reading the change log", total, "") as show:
             for each in wanted:
                 if self._cluster is None or folder != self._cluster.folder:
-                    self.span = self.span[0], max(self.span[1], each.name.last)
+                    self._extend_to(each.name.last)
                 try:
                     await reader.read(each.name, partial(self._take, reader))
                 except KeyMissing as error:
@@ -223,19 +223,25 @@ class HistoryReader:
                     if str(error) not in self.problems:
                         self.problems.append(str(error))
                 done.add(each)
-                show(size := size + each.stored_bytes)
+                size += each.stored_bytes
+                show(size)
+
+    def _lacks_part_of(self, stored: LogObject) -> bool:
+        name = stored.name
+        return bool(self.history.missing(Revisions(name.first - 1, name.last)))
 
     def _take(self, reader: LogReader, segment: Segment) -> None:
         """Called in a thread, while nothing else uses the history."""
         start, end = segment.header.start, segment.header.end
         self.history.add_mark(start.mark)
         self.history.add_mark(end.mark)
-        span = max(start.revision, self.span[0]), min(end.revision, self.span[1])
+        after, last = self.span
+        span = Revisions(max(start.revision, after), min(end.revision, last))
         if self._opens(span) and self.history.missing(span):
             self.history.next_source()
             try:
                 for part in reader.open(segment):
-                    self.history.add(e for e in part.changes if e.revision <= span[1])
+                    self.history.add(e for e in part.changes if e.revision <= span.last)
             except KeyMissing as error:
                 self._key_missing = error
                 return
@@ -245,7 +251,7 @@ class HistoryReader:
             self._covered(LOG, span)
             self._logged_bytes += segment.header.records_bytes
 
-    async def _from_snapshots(self, backups: Backups, gap: Span) -> None:
+    async def _from_snapshots(self, backups: Backups, gap: Revisions) -> None:
         """From new to old, each time the oldest one that reaches far enough."""
         after, top = gap
         left = [each for each in self._snapshots if each.revision > after]
@@ -260,21 +266,20 @@ class HistoryReader:
                 )
             except (ArchiveError, StoreError, UndoError) as error:
                 self.history.discard(_ALL)
-                if not isinstance(error, ArchiveError | ObjectMissing) or isinstance(
-                    error, KeyMissing
-                ):
+                is_this_snapshot = isinstance(error, ArchiveError | ObjectMissing)
+                if not is_this_snapshot or isinstance(error, KeyMissing):
                     raise
                 self.problems.append(str(error))
                 continue
             assert backup.manifest is not None
-            self.history.discard((0, compacted))
-            self._covered(
-                SNAPSHOTS, (max(after, compacted), min(top, backup.manifest.revision))
-            )
+            self.history.discard(Revisions(0, compacted))
+            last = min(top, backup.manifest.revision)
+            self._covered(SNAPSHOTS, Revisions(max(after, compacted), last))
             top = min(top, compacted)
 
-    def _covered(self, source: str, span: Span) -> None:
-        if span[0] < span[1]:
+    def _covered(self, source: str, span: Revisions) -> None:
+        if span.after < span.last:
             self.history.cover(span)
             known = self.sources.get(source, span)
-            self.sources[source] = min(known[0], span[0]), max(known[1], span[1])
+            after, last = min(known.after, span.after), max(known.last, span.last)
+            self.sources[source] = Revisions(after, last)

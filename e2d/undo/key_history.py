@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
-from itertools import groupby
-from operator import itemgetter
+from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -45,12 +44,16 @@ SELECT revision, puts, deletes, key, value,
 FROM changes AS c WHERE revision > ? ORDER BY revision
 """
 
-Span = tuple[int, int]
-"""The revisions after the first number, up to the second."""
+
+class Revisions(NamedTuple):
+    """The revisions after the first number, up to the second."""
+
+    after: int
+    last: int
 
 
 @frozen(kw_only=True)
-class Entry:
+class HistoryEntry:
     """
     One revision, or several in a row that only delete.
 
@@ -75,7 +78,7 @@ class Entry:
         return bool(self.after and self.before and self.before - self.after <= EXACT)
 
 
-class History:
+class KeyHistory:
     """
     Takes changes from several sources, in any order.
 
@@ -86,7 +89,7 @@ class History:
         self.selection = selection
         self._values = values
         self._database = scratch_database(_SCHEMA)
-        self._known: list[Span] = []
+        self._known: list[Revisions] = []
         self._source = 0
 
     def next_source(self) -> None:
@@ -99,25 +102,30 @@ class History:
         self._database.executemany(_ADD, self._rows(changes))
 
     def _rows(self, changes: Iterable[Change]) -> Iterator[tuple[object, ...]]:
+        """One row for each revision that changes selected keys."""
         wanted = self.selection
-        parts = (
-            (revision, is_delete, *split_row(row))
-            for revision, is_delete, row in changes
-            if wanted.key in row
-        )
-        for revision, same in groupby(
-            (e for e in parts if wanted.has(e[2])), itemgetter(0)
-        ):
-            counts, first = [0, 0], None
-            for _, is_delete, key, value, _ in same:
-                counts[is_delete] += 1
-                first = first or (
-                    key,
-                    value if self._values and not is_delete else None,
-                )
-            yield revision, self._source, *counts, *(first or ())
+        current, first_key, first_value = None, None, None
+        puts = deletes = 0
+        for revision, is_delete, row in changes:
+            if wanted.key not in row:  # much cheaper than to split it
+                continue
+            key, value, _lease = split_row(row)
+            if not wanted.has(key):
+                continue
+            if revision != current:
+                if current is not None:
+                    yield current, self._source, puts, deletes, first_key, first_value
+                current, first_key = revision, key
+                first_value = value if self._values and not is_delete else None
+                puts = deletes = 0
+            if is_delete:
+                deletes += 1
+            else:
+                puts += 1
+        if current is not None:
+            yield current, self._source, puts, deletes, first_key, first_value
 
-    def discard(self, span: Span) -> None:
+    def discard(self, span: Revisions) -> None:
         """Drop what the current source has added in a span where it is not complete."""
         self._database.execute(
             "DELETE FROM changes WHERE source = ? AND revision > ? AND revision <= ?",
@@ -129,27 +137,28 @@ class History:
         times = (mark.began_at.timestamp(), mark.ended_at.timestamp())
         self._database.execute(_MARK, (mark.revision, *times))
 
-    def cover(self, span: Span) -> None:
+    def cover(self, span: Revisions) -> None:
         """Note that all changes of a span have been added."""
-        merged: list[Span] = []
+        merged: list[Revisions] = []
         for after, last in sorted([*self._known, span]):
-            if merged and after <= merged[-1][1]:
-                merged[-1] = merged[-1][0], max(last, merged[-1][1])
+            if merged and after <= merged[-1].last:
+                before = merged.pop()
+                merged.append(Revisions(before.after, max(last, before.last)))
             elif after < last:
-                merged.append((after, last))
+                merged.append(Revisions(after, last))
         self._known = merged
 
-    def missing(self, span: Span) -> list[Span]:
+    def missing(self, span: Revisions) -> list[Revisions]:
         """The parts of a span that are not covered."""
         at, end = span
         found = []
         for after, last in [*self._known, (end, end)]:
             if at < min(after, end):
-                found.append((at, min(after, end)))
+                found.append(Revisions(at, min(after, end)))
             at = max(at, last)
         return found
 
-    def entries(self, after: int) -> Iterator[Entry]:
+    def entries(self, after: int) -> Iterator[HistoryEntry]:
         """All after a revision, the oldest first."""
         run, last = None, None
         for each in map(_entry, self._database.execute(_ENTRIES, (after,))):
@@ -167,9 +176,9 @@ class History:
 
 def _entry(
     row: tuple[int, int, int, bytes, bytes | None, float | None, float | None],
-) -> Entry:
+) -> HistoryEntry:
     revision, puts, deletes, key, value, after, before = row
-    return Entry(
+    return HistoryEntry(
         revision=revision,
         last_revision=revision,
         puts=puts,
@@ -181,7 +190,7 @@ def _entry(
     )
 
 
-def _continues(last: Entry, each: Entry) -> bool:
+def _continues(last: HistoryEntry, each: HistoryEntry) -> bool:
     """Whether it looks like one loop of deletes."""
     if last.puts or each.puts or each.deletes >= _LEAP * last.deletes:
         return False

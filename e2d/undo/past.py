@@ -87,7 +87,8 @@ class Comparer:
             self._comparison.note_gone(lease)
 
     async def _at_revision(self, revision: int, generation: int | None) -> Past:
-        own, backups, unchecked = self._cluster.generation, self._backups, None
+        own, backups = self._cluster.generation, self._backups
+        unchecked = None
         is_future = revision > self._cluster.revision
         is_own = generation in (None, own)
         in_cluster = is_own and not is_future and await self._from_cluster(revision)

@@ -127,7 +127,7 @@ _Write = tuple[Fate, Difference]
 
 
 @frozen
-class Plan:
+class UndoPlan:
     """
     What a restore would do.
 
@@ -141,7 +141,8 @@ class Plan:
         """The fates of all keys, and about how many bytes etcd's database grows."""
         tally, size = Tally(), 0
         for each in chain.from_iterable(map(self._comparison.differences, Kind)):
-            tally.add(fate := self._fate(each), each.key)
+            fate = self._fate(each)
+            tally.add(fate, each.key)
             if fate in _WRITTEN:
                 size += _room_for(each)
         return tally, size
@@ -224,7 +225,7 @@ class Writer:
     done: Tally = field(factory=Tally, init=False)
     _operations: int = field(default=MAX_OPERATIONS, init=False)
 
-    async def run(self, plan: Plan, progress: Callable[[int], None]) -> None:
+    async def run(self, plan: UndoPlan, progress: Callable[[int], None]) -> None:
         """
         :param progress: called with the number of keys that were tried.
         :raises EtcdError: etcd is full, denies it, or does not answer for long.
@@ -237,18 +238,19 @@ class Writer:
             if self._quota is not None:
                 await self._quota.take(sum(_room_for(each) for _, each in batch))
             await self._write(batch)
-            progress(tried := tried + len(batch))
+            tried += len(batch)
+            progress(tried)
 
         await for_each(self._batches(plan), write, AT_ONCE)
 
-    def _writes(self, plan: Plan) -> Iterator[_Write]:
+    def _writes(self, plan: UndoPlan) -> Iterator[_Write]:
         for fate, each in plan.fates():
             if fate in _WRITTEN:
                 yield fate, each
             else:
                 self.done.add(fate, each.key)
 
-    def _batches(self, plan: Plan) -> Iterator[Sequence[_Write]]:
+    def _batches(self, plan: UndoPlan) -> Iterator[Sequence[_Write]]:
         batch, size = list[_Write](), 0
         for keys, more in _revisions(self._writes(plan)):
             is_full = len(batch) + len(keys) > self._operations
@@ -326,7 +328,9 @@ def _revisions(writes: Iterable[_Write]) -> Iterator[tuple[list[_Write], int]]:
 
 
 def _belong_together(first: _Write, second: _Write) -> bool:
-    return second[1].was is not None and first[1].written == second[1].written
+    _, before = first
+    _, after = second
+    return after.was is not None and before.written == after.written
 
 
 def _middle(batch: Sequence[_Write]) -> int:

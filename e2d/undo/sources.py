@@ -33,7 +33,7 @@ from e2d.undo.temporary_files import UndoError, require_space, scratch_file
 
 _T = TypeVar("_T")
 
-Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
+ShowProgress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 """Shows a bar, given its label, the total, and the unit: empty for bytes."""
 
 PAGE_KEYS = 64
@@ -52,7 +52,7 @@ class ServingCluster:
 
     clock: IReactorTime
     client: EtcdClient
-    progress: Progress
+    progress: ShowProgress
     revision: int
     raft_term: int
     cluster_id: ClusterID
@@ -72,19 +72,21 @@ class ServingCluster:
             yield (await self.client.page(selection.key, b"", 1, at)).items
             return
         scan = KeyScan(self.clock, self.client, selection.key, at, PAGE_KEYS)
-        page, done = await scan.next_page(), 0
+        page = await scan.next_page()
+        done = 0
         label = "reading" if at is None else f"reading revision {at}"
         with self.progress(label, page.count if page else 0, "keys") as show:
             while page is not None:
                 yield page.items
-                show(done := done + len(page.items))
+                done += len(page.items)
+                show(done)
                 page = await scan.next_page()
 
 
 async def look_at_cluster(
     clock: IReactorTime,
     client: EtcdClient,
-    progress: Progress,
+    progress: ShowProgress,
     on_disk: ClusterFolder | None = None,
 ) -> ServingCluster:
     """
@@ -120,7 +122,7 @@ class Backups:
     clock: IReactorTime
     store: ISnapshotStore
     fetcher: SnapshotFetcher
-    progress: Progress
+    progress: ShowProgress
     cluster: ServingCluster | None
     _histories: Histories | None = field(default=None, init=False)
 

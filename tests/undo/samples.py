@@ -9,7 +9,7 @@ from e2d.archive.segments import Mark
 from e2d.interfaces import KeyValue
 from e2d.model.changes import Change
 from e2d.undo.comparison import Comparison
-from e2d.undo.key_history import History
+from e2d.undo.key_history import KeyHistory
 
 NOON = datetime(2026, 3, 3, 12, tzinfo=UTC)
 REVISION = 7
@@ -66,7 +66,7 @@ def at(seconds):
 
 def history_of(*changes, marks=None, values=False):
     """Of the prefix ``/a``. The marks map revisions to seconds after noon."""
-    history = History(Selection(b"/a", is_prefix=True), values=values)
+    history = KeyHistory(Selection(b"/a", is_prefix=True), values=values)
     history.add(changes)
     for revision, seconds in (marks or {}).items():
         history.add_mark(Mark(at(seconds), at(seconds), revision))

@@ -139,7 +139,7 @@ class Story:
             comparison=comparison,
         ).compare_with(revision)
         self.raced = {k: v for k, v in self.raced.items() if v and not self.overwrite}
-        return self.code.Plan(comparison, self.overwrite)
+        return self.code.UndoPlan(comparison, self.overwrite)
 
     def restore(self, revision) -> bool:
         """Run the command once, and return whether it has come to its end."""

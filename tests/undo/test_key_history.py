@@ -20,7 +20,7 @@ def lines(history, after=0):
 
 
 class EntryTests(SynchronousTestCase):
-    """`History.entries`."""
+    """`KeyHistory.entries`."""
 
     def test_selection(self) -> None:
         """A key counts by its beginning, and not by its value."""

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
-from e2d.undo.putting_back import NAMED, RETRIES, Fate, Plan, Quota, Writer
+from e2d.undo.putting_back import NAMED, RETRIES, Fate, Quota, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
@@ -39,11 +39,11 @@ PRESENT = {
 
 
 class PlanTests(SynchronousTestCase):
-    """`Plan`."""
+    """`UndoPlan`."""
 
     def fates(self, *, overwrite):
         """The keys of each fate."""
-        tally, _ = Plan(compared(PAST, PRESENT, gone=[5]), overwrite).preview()
+        tally, _ = UndoPlan(compared(PAST, PRESENT, gone=[5]), overwrite).preview()
         return {fate: keys for fate, keys in tally.keys.items() if keys}
 
     def test_default(self) -> None:
@@ -75,7 +75,7 @@ class PlanTests(SynchronousTestCase):
     def test_many(self) -> None:
         """All are counted and measured, but not all are named."""
         past = {b"%d" % number: bytes(1000) for number in range(2 * NAMED)}
-        plan = Plan(compared(past, {b"added": bytes(10**7)}), overwrite=False)
+        plan = UndoPlan(compared(past, {b"added": bytes(10**7)}), overwrite=False)
         tally, size = plan.preview()
         self.assertEqual((tally.writes, len(tally.keys[Fate.PUT_BACK])), (2000, NAMED))
         self.assertTrue(2_000_000 < size < 5_000_000, size)
@@ -97,7 +97,7 @@ class WriterTests(SynchronousTestCase):
 
     def write(self, past, together=1):
         """Put these keys back."""
-        plan = Plan(compared(past, {}, together=together), overwrite=False)
+        plan = UndoPlan(compared(past, {}, together=together), overwrite=False)
         return Deferred.fromCoroutine(self.writer.run(plan, lambda _tried: None))
 
     def test_few_keys_near_quota(self) -> None:

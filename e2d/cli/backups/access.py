@@ -18,7 +18,7 @@ from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import History
 from e2d.archive.names import SnapshotName
-from e2d.archive.refusals import Choice, Refusal
+from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.opening import KeyOptions
 from e2d.cli.backups.points import Wanted, point_lines
 from e2d.cli.config import file_or_packaged, load, service_file
@@ -182,21 +182,21 @@ def store_errors() -> Iterator[None]:
         yield
     except KeyMissing as error:
         raise Failed(f"{error.reason}; {error.advice('e2d', *sys.argv[1:])}") from None
-    except Refusal as error:
-        usable = Refusal(error.reason, list(filter(_can_take, error.choices)))
+    except NotRestorable as error:
+        usable = NotRestorable(error.reason, list(filter(_can_take, error.choices)))
         raise Failed(usable.with_advice(_command_for)) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
 
 
-def _can_take(choice: Choice) -> bool:
+def _can_take(choice: Alternative) -> bool:
     """Whether this command has the parameters for a choice."""
     known = click.get_current_context().params
     needed = ("version", "revision", "generation")
     return all(each in known for each in needed if getattr(choice, each) is not None)
 
 
-def _command_for(choice: Choice) -> str:
+def _command_for(choice: Alternative) -> str:
     """This command, with a choice in place of the state that it was asked for."""
     replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:

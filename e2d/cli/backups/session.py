@@ -38,7 +38,7 @@ from e2d.undo.temporary_files import UndoError, scratch_directory
 def progress(
     label: str, total: int, unit: str
 ) -> AbstractContextManager[Callable[[int], None]]:
-    """See `e2d.undo.sources.Progress`."""
+    """See `e2d.undo.sources.ShowProgress`."""
     if not unit:
         return progress_bar(label, total)
     return progress_bar(label, total, lambda number: f"{number:,} {unit}")

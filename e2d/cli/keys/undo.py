@@ -127,7 +127,7 @@ def history(
     from e2d.cli.backups.session import with_session
     from e2d.cli.keys.undo_output import print_history
     from e2d.undo.history_reading import HistoryReader
-    from e2d.undo.key_history import History
+    from e2d.undo.key_history import KeyHistory
 
     selection, given = _selection(name, prefix), _since(since or DEFAULT_SINCE)
     if values and selection.is_prefix:
@@ -152,7 +152,7 @@ def history(
     async def read_one(session: Session, number: int | None) -> HistoryReader:
         session.require_known(number)
         reader = HistoryReader(
-            history=History(selection, values=values),
+            history=KeyHistory(selection, values=values),
             cluster=session.cluster if session.serves(number) else None,
             backups=session.backups,
             wall_clock=_now,
@@ -248,7 +248,7 @@ def restore(
     """
     from e2d.cli.backups.session import progress, with_session
     from e2d.cli.keys.undo_output import RestoreOutput, print_source
-    from e2d.undo.putting_back import Fate, Plan, Writer
+    from e2d.undo.putting_back import Fate, UndoPlan, Writer
 
     selection = _selection(name, prefix)
     if not (yes or dry_run):
@@ -256,7 +256,7 @@ def restore(
 
     async def run(session: Session) -> None:
         comparison, past = await session.compare(selection, wanted, generation)
-        plan, client = Plan(comparison, overwrite), session.client
+        plan, client = UndoPlan(comparison, overwrite), session.client
         tally, size = plan.preview()
         assert session.cluster is not None
         own = session.cluster.generation

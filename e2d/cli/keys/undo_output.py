@@ -23,7 +23,7 @@ from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
 from e2d.undo.comparison import Comparison, Difference, Kind
 from e2d.undo.history_reading import HistoryReader
-from e2d.undo.key_history import Entry, Span
+from e2d.undo.key_history import HistoryEntry, Revisions
 from e2d.undo.past import Past
 from e2d.undo.putting_back import MAX_OPERATIONS, Fate, Tally
 
@@ -58,8 +58,8 @@ def _base64(data: bytes | None) -> str | None:
     return None if data is None else b64encode(data).decode("ascii")
 
 
-def _revisions(span: Span) -> str:
-    first, last = span[0] + 1, span[1]
+def _revisions(span: Revisions) -> str:
+    first, last = span.after + 1, span.last
     return f"revision {last}" if first == last else f"revisions {first} to {last}"
 
 
@@ -75,9 +75,9 @@ class _Found:
     """What is shown of a reader's changes."""
 
     reader: HistoryReader
-    last: Sequence[Entry]
+    last: Sequence[HistoryEntry]
     count: int
-    deletes: Sequence[Entry]
+    deletes: Sequence[HistoryEntry]
 
 
 def print_history(
@@ -99,7 +99,7 @@ def print_history(
         return
     lines = []
     for each in others:
-        number, end = each.reader.generation, each.reader.span[1]
+        number, end = each.reader.generation, each.reader.span.last
         heading = (
             f"Generation {number}, before a disk was rolled back or restored by hand:"
         )
@@ -113,9 +113,9 @@ def print_history(
 
 
 def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _Found:
-    last, count = deque[Entry](maxlen=limit), 0
-    largest: list[tuple[int, int, Entry]] = []
-    for each in reader.history.entries(reader.span[0]):
+    last, count = deque[HistoryEntry](maxlen=limit), 0
+    largest: list[tuple[int, int, HistoryEntry]] = []
+    for each in reader.history.entries(reader.span.after):
         if since is None or each.before is None or each.before >= since:
             count += 1
             last.append(each)
@@ -152,7 +152,7 @@ def _found_lines(found: _Found, diff: DiffCommand) -> Iterator[Line]:
         yield from _advice(found.deletes[0], diff(before, reader.generation_at(before)))
 
 
-def _advice(top: Entry, diff: str) -> Iterator[Line]:
+def _advice(top: HistoryEntry, diff: str) -> Iterator[Line]:
     said = f"The largest delete ({_keys(top.deletes)}) begins at revision"
     yield Line(f"{said} {top.revision}. To see what is gone, run")
     yield Line(f"  {diff}")
@@ -165,24 +165,27 @@ def _advice(top: Entry, diff: str) -> Iterator[Line]:
         )
 
 
-def _source_lines(reader: HistoryReader, missing: Iterable[Span]) -> Iterator[Line]:
+def _source_lines(
+    reader: HistoryReader, missing: Iterable[Revisions]
+) -> Iterator[Line]:
     for name, span in sorted(reader.sources.items(), key=lambda each: each[1]):
         yield Line(f"Read {_revisions(span)} from the {name}.")
     for span in missing:
-        if span[0] > 1 and span[1] - span[0] >= ADDED_REVISIONS // 2:
+        if span.after > 1 and span.last - span.after >= ADDED_REVISIONS // 2:
             yield Line(
-                f"The cluster was restored between revisions {span[0]} and {span[1]}."
+                f"The cluster was restored between revisions {span.after} and"
+                f" {span.last}."
                 " That may have undone changes before it."
             )
         else:
             yield Line(f"No history is available for {_revisions(span)}.", Tone.CAUTION)
 
 
-def _history_table(entries: list[Entry]) -> Iterator[Line]:
+def _history_table(entries: list[HistoryEntry]) -> Iterator[Line]:
     if not entries:
         yield Line("No changes were found. --since looks further back.")
     times = [_time(each) for each in entries]
-    names = [_revisions((e.revision - 1, e.last_revision)) for e in entries]
+    names = [_revisions(Revisions(e.revision - 1, e.last_revision)) for e in entries]
     widths = [max(map(len, column), default=0) for column in (times, names)]
     for each, time, name in zip(entries, times, names, strict=True):
         cells = [time.rjust(widths[0]), name.ljust(widths[1]), _what(each)]
@@ -195,13 +198,13 @@ def _history_table(entries: list[Entry]) -> Iterator[Line]:
             yield Line(f"    {_value(each.value)}")
 
 
-def _time(entry: Entry) -> str:
+def _time(entry: HistoryEntry) -> str:
     if entry.before is None:
         return ""
     return ("" if entry.is_exact else "before ") + local_time(entry.before)
 
 
-def _what(entry: Entry) -> str:
+def _what(entry: HistoryEntry) -> str:
     if entry.puts + entry.deletes == 1:
         return f"{'put' if entry.puts else 'deleted'} {_short(entry.key)}"
     counts = (("deleted", entry.deletes), ("put", entry.puts))
@@ -209,7 +212,7 @@ def _what(entry: Entry) -> str:
     return f"{done}, first {_short(entry.key)}"
 
 
-def _entry_document(entry: Entry) -> dict[str, Any]:
+def _entry_document(entry: HistoryEntry) -> dict[str, Any]:
     return {
         "revision": entry.revision,
         "last_revision": entry.last_revision,
@@ -222,8 +225,8 @@ def _entry_document(entry: Entry) -> dict[str, Any]:
     }
 
 
-def _span_document(span: Span) -> dict[str, int]:
-    return {"first_revision": span[0] + 1, "last_revision": span[1]}
+def _span_document(span: Revisions) -> dict[str, int]:
+    return {"first_revision": span.after + 1, "last_revision": span.last}
 
 
 # -- diff -----------------------------------------------------------------------------

@@ -33,7 +33,7 @@ from zope.interface import implementer
 
 from e2d import shell
 from e2d.archive.errors import ArchiveError, KeyMissing
-from e2d.archive.refusals import Choice
+from e2d.archive.refusals import Alternative
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -250,7 +250,7 @@ class Restorer:
         except ArchiveError as error:
             message, failure = str(error), error.failure
             if isinstance(error, KeyMissing):
-                point = Choice("", source.version, source.revision).arguments
+                point = Alternative("", source.version, source.revision).arguments
                 message = f"{error.reason}; {error.advice(shell.restore(), *point)}"
                 offers = (error.offer(*point),)
                 failure = evolve(failure, reason=error.reason, offers=offers)

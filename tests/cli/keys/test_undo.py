@@ -21,8 +21,9 @@ from e2d.cli.keys.undo_output import (
     print_history,
 )
 from e2d.undo.history_reading import HistoryReader
+from e2d.undo.key_history import Revisions
 from e2d.undo.past import Past
-from e2d.undo.putting_back import Plan
+from e2d.undo.putting_back import UndoPlan
 from tests.harness.pasting import parameters
 from tests.undo.samples import at, compared, delete, history_of, put
 
@@ -104,7 +105,7 @@ class HistoryTests(SynchronousTestCase):
         reader = HistoryReader(
             history=history, cluster=None, backups=None, wall_clock=0
         )
-        reader.span = span
+        reader.span = Revisions(*span)
         options = {"since": since, "limit": limit, "as_json": as_json}
         return printed(print_history, [reader], diff="diff {}".format, **options)
 
@@ -142,7 +143,7 @@ class HistoryTests(SynchronousTestCase):
     def test_missing(self) -> None:
         """A gap is named, and so is the leap of a restore."""
         history = history_of()
-        history.cover((5, 10))
+        history.cover(Revisions(5, 10))
         self.assertRegex(
             self.shown(history, (1, 10**9 + 10)),
             "No history is available for revisions 2 to 5.\n.*restored between"
@@ -193,7 +194,7 @@ class RestoreTests(SynchronousTestCase):
     def shown(self, *, as_json):
         """All that a restore prints."""
         past = {KEY + b"%d" % number: VALUE for number in range(7)}
-        tally, _ = Plan(compared(past, {KEY: VALUE}), overwrite=False).preview()
+        tally, _ = UndoPlan(compared(past, {KEY: VALUE}), overwrite=False).preview()
         output = RestoreOutput(Past(5, 1), "the diff", as_json=as_json)
         return (
             printed(partial(output.preview, existed=True), tally, Selection(KEY, True))

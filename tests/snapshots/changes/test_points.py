@@ -11,7 +11,7 @@ from e2d.archive.histories import Histories
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Passphrase
-from e2d.archive.refusals import Refusal
+from e2d.archive.refusals import NotRestorable
 from e2d.archive.retention import KEPT_SPANS, RetentionPolicy
 from e2d.interfaces import EtcdUnavailable
 from e2d.model import RestoreClaim, SnapshotSource
@@ -95,7 +95,7 @@ class MomentTests(PointCase):
         self.log.write(3)
         result(self.saving.service.save())
         del self.store.content[str(lost)]
-        self.assertRaisesRegex(Refusal, "in a hole", self.chosen, moment)
+        self.assertRaisesRegex(NotRestorable, "in a hole", self.chosen, moment)
 
     def test_same_revision_later(self) -> None:
         """A snapshot of an idle cluster has the users of its own time."""
@@ -175,7 +175,7 @@ class GenerationTests(PointCase):
         self.store.content[name] = self.store.content[name].replace(
             b'"beat": "', b'"beat": "x'
         )
-        refusal = self.assertRaises(Refusal, self.chosen, None)
+        refusal = self.assertRaises(NotRestorable, self.chosen, None)
         self.assertEqual([each.generation for each in refusal.choices], [1, 2])
         self.assertEqual(self.chosen(None, 1).base.folder, self.first)
         self.assertEqual(
@@ -196,7 +196,7 @@ class GenerationTests(PointCase):
         self.next_generation()
         self.store.content[f"{OURS}/000003.json"] = b"{}"
         self.assertEqual(self.chosen(None).base.folder.generation, 3)
-        self.assertRaisesRegex(Refusal, "at that time", self.chosen, moment)
+        self.assertRaisesRegex(NotRestorable, "at that time", self.chosen, moment)
         contents = contents_of(self.store, result(catalogue_in(self.store)))
         *_, own = result(answer(Histories(contents).lines))
         self.assertEqual({each.folder.generation for each in own}, {3})
@@ -226,7 +226,7 @@ class GenerationTests(PointCase):
         self.next_generation()
         last = max(each for each in self.log.names() if each.folder == self.first)
         self.store.content[str(evolve(last, first=99, last=99))] = b""
-        self.assertRaisesRegex(Refusal, "side by side", self.chosen, None)
+        self.assertRaisesRegex(NotRestorable, "side by side", self.chosen, None)
 
     def test_parent_unread(self) -> None:
         """A failure to read its heartbeat makes no rival of it."""
@@ -264,7 +264,7 @@ class GenerationTests(PointCase):
         self.saving.forget_history()
         self.log.write(5)
         first = self.saving.names()[-1].revision
-        [choice] = self.assertRaises(Refusal, self.chosen, first - 3).choices
+        [choice] = self.assertRaises(NotRestorable, self.chosen, first - 3).choices
         self.assertEqual((choice.revision, choice.generation), (first, 2))
 
     def test_bump(self) -> None:
@@ -306,7 +306,7 @@ class RollbackTests(PointCase):
         """Both states are offered, and none is restored automatically."""
         self.log.write(5)
         self.claim(self.revision - 2)
-        refusal = self.assertRaises(Refusal, self.chosen, None)
+        refusal = self.assertRaises(NotRestorable, self.chosen, None)
         before, again = refusal.choices
         self.assertEqual((before.generation, again.revision), (1, self.revision - 2))
         self.assertIsNone(self.log.survey().newest)
