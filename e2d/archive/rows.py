@@ -42,7 +42,7 @@ def numbers_in(row: bytes) -> bytes:
 
 
 def _numbers(row: bytes, at: int) -> bytes:
-    found = _NUMBERS.match(row, at)
+    found = _NUMBERS.match(row, at) if at < len(row) else None
     return b"" if found is None else found[0]
 
 

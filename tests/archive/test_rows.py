@@ -35,6 +35,10 @@ class SplitTests(SynchronousTestCase):
         row = item.SerializeToString()
         self.assertEqual(split_row(row), (item.key, item.value, item.lease))
 
+    def test_huge_key_size(self) -> None:
+        """A size beyond any offset is damage like any other."""
+        self.assertRaises(BboltError, split_row, b"\n" + b"\xff" * 9 + b"\x01")
+
     @given(ITEMS, st.integers(0, 40), st.integers(0, 40), BYTES)
     def test_any_bytes(self, item, start, end, other) -> None:
         """Damage raises nothing but `BboltError`."""
