@@ -288,7 +288,7 @@ class Histories:
                 )
             else:
                 choices.append(Alternative(what, generation=number))
-        return NotRestorable(f"{why}, so a restore has to name one", choices)
+        return NotRestorable(f"{why}, so you have to name one", choices)
 
     # -- which state -----------------------------------------------------------------
 

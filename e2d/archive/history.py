@@ -240,7 +240,7 @@ class History:
         if reached < logged:
             why = f"it had reached revision {logged}, but the rest is gone"
             if any(self.folder < each for each in self._contents.catalogue.folders):
-                why += ", as the log of an earlier generation is after a while"
+                why += " (e2d deletes the logs of earlier generations after a while)"
             raise LogBroken(self.folder, reached, why)
         return point
 
@@ -304,8 +304,8 @@ class History:
             )
         listed = " and ".join(map(str, nearest))
         return NotRestorable(
-            f"revision {revision} is in a hole of the change log: the nearest that the"
-            f" store has {'are' if len(nearest) > 1 else 'is'} {listed}",
+            f"revision {revision} is in a hole of the change log: the nearest that can"
+            f" be restored {'are' if len(nearest) > 1 else 'is'} {listed}",
             choices,
         )
 
@@ -314,8 +314,9 @@ class History:
         oldest = self.snapshots[0]
         revision = (self._manifest_if_valid(oldest) or oldest).revision
         return NotRestorable(
-            f"{what} is before the oldest snapshot was complete: it has revision"
-            f" {revision} and began at {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
+            f"{what} is before the oldest snapshot was complete: that snapshot has"
+            f" revision {revision} and began at"
+            f" {oldest.taken_at:%Y-%m-%d %H:%M:%S} UTC",
             [self._choice(revision)],
         )
 
@@ -419,7 +420,7 @@ class History:
         if auth and _lacks(auth, was_on):
             raise NotRestorable(
                 "authentication was switched on after the newest snapshot,"
-                f" {_title(point.base)}, and no snapshot has it yet",
+                f" {_title(point.base)}, so a restore would switch it off",
                 [_unprotected(point)],
             )
 

@@ -81,8 +81,6 @@ class NotListed(NotRestorable):
         super().__init__(
             f"the cluster's newest snapshot was {name.version}, but the snapshot store"
             " does not list it",
-            [Alternative("the newest one that it lists", listed.version)]
-            if listed
-            else [],
+            [Alternative("the newest listed one", listed.version)] if listed else [],
         )
         self.name = name

@@ -28,7 +28,7 @@ GONE_LEASE_SECONDS = 60
 REVISION_KEY = struct.Struct(">QcQ")
 """The key of a row: its revision, ``_``, and its position in that revision."""
 
-_OTHER_REVISIONS = "it does not have the revisions that its header states"
+_OTHER_REVISIONS = "a segment does not have the revisions that its header states"
 
 _LEASE_ID = struct.Struct(">q")
 
@@ -75,9 +75,9 @@ class Replay:
         """
         start, end = segment.header.start.revision, segment.header.end.revision
         if self._is_torn:
-            raise ArchiveError("it was removed while it was read: try again")
+            raise ArchiveError("a log file was deleted while e2d read it: try again")
         if start > self.revision:
-            raise ArchiveError(f"it begins only after revision {start}")
+            raise ArchiveError(f"the next segment begins only after revision {start}")
         last = min(self.target, end)
         follows = start == self.revision
         known = newest = None
@@ -94,7 +94,8 @@ class Replay:
         is_sure = known or not follows  # an overlapping one has all of that revision
         if is_sure and self._fingerprint and known != self._fingerprint:
             raise ArchiveError(
-                f"it continues another history, whose revision {self.revision} differs"
+                "the next segment belongs to another history of the cluster, with"
+                f" different data at revision {self.revision}"
             )
         self.revision, self._fingerprint = last, newest
         self._is_torn = False

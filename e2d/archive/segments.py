@@ -202,9 +202,9 @@ class Segment:
             unpacked = zstandard.ZstdDecompressor().stream_reader(packed)  # type: ignore[arg-type]
             yield from _decode_parts(unpacked.read, self.header.records_bytes)
             if packed.read(1):  # also lets the checks at the end run
-                raise ArchiveError("it has more than its records")
+                raise ArchiveError("a segment has extra bytes after its last record")
         except (InvalidTag, ValueError, zstandard.ZstdError, struct.error):
-            raise ArchiveError("its records cannot be decoded") from None
+            raise ArchiveError("the records of a segment cannot be decoded") from None
 
 
 @frozen
@@ -357,7 +357,7 @@ def _decode_parts(read: Callable[[int], bytes], size: int) -> Iterator[Records]:
         part, rest = _decode_records(rest + piece)
         yield part
     if size or rest:
-        raise ArchiveError("its records do not have the stated size")
+        raise ArchiveError("the records of a segment do not have the stated size")
 
 
 def _decode_records(records: bytes) -> tuple[Records, bytes]:

@@ -62,8 +62,8 @@ async def list_log(
         position = inside[-1].name
     raise StoreError(
         f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
-        " snapshot: let e2d delete objects there, or name a snapshot from e2d snapshot"
-        " list"
+        " snapshot: give e2d permission to delete objects there, or name a snapshot"
+        " from e2d snapshot list"
     )
 
 
@@ -140,7 +140,9 @@ class LogReader:
         except ArchiveError as error:
             raise error.about(_title(name)) from None
         if first is None or last is None or name_of(first, last) != name:
-            raise ArchiveError(f"{_title(name)}: it does not end where its name says")
+            raise ArchiveError(
+                f"{_title(name)}: its last segment does not match its name"
+            )
 
     def data_key(self, header: Header) -> bytes | None:
         """

@@ -237,8 +237,8 @@ class SnapshotTaker:
     async def _check(self, folder: ClusterFolder) -> None:
         if not await self._run_in_pool(lambda: self._is_own(folder)):
             raise NotReady(
-                "a client has overwritten /.e2d/lineage: let e2d run for a moment,"
-                " which writes it again, then try again"
+                "a client has overwritten /.e2d/lineage: a running e2d repairs that"
+                " key, so try again in a moment"
             )
         await self.stalls.wait(self.generations.check(folder))
 

@@ -85,8 +85,8 @@ class TimelineReader:
                 pages += 1
                 if pages > MAX_PAGES:
                     raise StoreError(  # noqa: TRY301 - reported like the store's own
-                        f"it has more than {MAX_PAGES * PAGE} objects, which only e2d"
-                        " snapshot list shows"
+                        f"the store has more than {MAX_PAGES * PAGE} objects, too many"
+                        " for this page: use e2d snapshot list"
                     )
             lineage = None if seen is None else own_lineage(seen)
             stored = (StoredSnapshot(name=e, stored_bytes=0) for e in runs.snapshots)

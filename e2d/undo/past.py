@@ -111,7 +111,8 @@ class Comparer:
         if backups is None:
             raise UndoError(
                 f"etcd has compacted revision {revision}, and there are no backups,"
-                " since snapshot.file is not set; e2d keys history shows what etcd has"
+                " since snapshot.file is not set; e2d keys history lists the"
+                " revisions that etcd still has"
             )
         return await self._from_store(backups, revision, generation)
 

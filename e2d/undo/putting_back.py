@@ -180,7 +180,7 @@ class Quota:
     async def require(self, size_bytes: int) -> None:
         """:raises UndoError: so many more bytes may not fit."""
         if any((await self._client.alarms()).values()):
-            raise UndoError("etcd has an alarm, and takes no writes: see e2d status")
+            raise UndoError("etcd refuses writes because of an alarm: see e2d status")
         own = await self._client.status()
         largest = own.db_size_bytes
         for member in await self._client.members_serializable():

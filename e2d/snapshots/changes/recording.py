@@ -151,7 +151,7 @@ class Recorder:
         if mark.revision < start.revision:
             raise Diverged
         if mark.revision - start.revision > MAX_BACKLOG:
-            raise Gap(f"it was {mark.revision - start.revision} revisions behind")
+            raise Gap(f"the log was {mark.revision - start.revision} revisions behind")
         keys = await self._run_in_pool(self._keys)
         key = await self._data_key(keys)
         run = _Run(folder, start, mark, keys, key, keep, reached=start.revision)

@@ -77,7 +77,7 @@ class Spool:
         path, pieces = self._path(header), segment.encode(signing_key)
         if self._held or spare_bytes(self._volume()) < size + MARGIN_BYTES:
             if size > HELD_BYTES:
-                raise NoRoom(errno.ENOSPC, "its disk has no room to spare")
+                raise NoRoom(errno.ENOSPC, "the disk is nearly full")
             self._held[path] = held = list(pieces)
             return Spooled(header, sum(map(len, held)), in_memory=True)
         with suppress(FileExistsError):

@@ -162,7 +162,9 @@ class NoRoomTests(LargeCase):
         self.assertEqual(
             (list(self.spool.iterdir()), self.log.history.watches), ([], 1)
         )
-        self.assertIn(f"{self.spool} has no room", self.log.nodes[0].report().problem)
+        self.assertIn(
+            f"{self.spool} is nearly full", self.log.nodes[0].report().problem
+        )
         self.store.refusal = None
         self.log.write(8)
         self.assert_no_gap()
