@@ -11,6 +11,12 @@ from e2d.model.etcd import EtcdMember
 from e2d.model.identities import ClusterID, MemberID
 from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
 
+SHARED_LOG = (
+    "WARNING: a clone or a rolled-back disk also used this generation of the backups."
+    " Its last minutes may have the writes of either cluster: check the data."
+)
+"""Shown before a backup is used whose heartbeat is marked as shared."""
+
 
 class StoreState(Enum):
     """Whether there is anything to restore."""
@@ -33,6 +39,7 @@ class NewestBackup:
     cluster_name: str | None = None
     revision: int | None = None
     taken_at: datetime | None = None
+    is_shared: bool = False
 
 
 @frozen(kw_only=True)

@@ -39,6 +39,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import ClusterID, Revision, SnapshotSource
+from e2d.model.store import SHARED_LOG
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, append_checksum
@@ -52,11 +53,6 @@ from e2d.snapshots.stores.objects import read_document
 from e2d.support.files import RunInPool, explain_error, remove_file, sync_directory
 
 _T = TypeVar("_T")
-
-_SHARED = (
-    "WARNING: a clone or a rolled-back disk also used this generation of the backups."
-    " Its last minutes may have the writes of either cluster: check the data."
-)
 
 _PIECE_BYTES = 1024 * 1024
 
@@ -200,7 +196,7 @@ class SnapshotFetcher:
         beat = None
         with suppress(StoreError):  # a named snapshot is restored without it
             beat = await heartbeat_in(self._store, point.base.folder)
-        return evolve(backup, warning=_SHARED) if beat and beat.is_shared else backup
+        return evolve(backup, warning=SHARED_LOG) if beat and beat.is_shared else backup
 
     @property
     def log(self) -> LogReader:

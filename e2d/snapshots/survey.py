@@ -204,7 +204,8 @@ class StoreSurvey:
         if name is None:
             return None
         point = histories.newest()
-        manifest = histories.of(name.folder).manifest(point.base)
+        history = histories.of(name.folder)
+        manifest, beat = history.manifest(point.base), history.heartbeat
         source = SnapshotSource(manifest.name)
         if point.revision > manifest.revision:
             source = SnapshotSource.up_to(manifest.name, point.revision)
@@ -215,6 +216,7 @@ class StoreSurvey:
             cluster_name=manifest.cluster_name,
             revision=point.revision,
             taken_at=point.reached_at,
+            is_shared=beat is not None and beat.is_shared,
         )
 
     def _check_signature(self, folder: ClusterFolder, content: bytes | None) -> None:

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from e2d.archive.manifest import decode_heartbeat, encode_heartbeat
 from e2d.archive.names import ClusterFolder
+from e2d.cluster.codes import Code
 from tests.harness.cluster_node import Places
 from tests.harness.clusters import FORMING, long
 from tests.harness.daemon import E2D
@@ -110,10 +111,10 @@ class SetBackTests(ChoiceCase):
 class SharedLogTests(ChoiceCase):
     """A clone at the same address has marked the heartbeat."""
 
-    def test_warned(self) -> None:
-        """Each command that reads that log warns, and goes on."""
+    def mark(self) -> int:
+        """Stop a cluster, mark its heartbeat, and return its last revision."""
         self.begin(newest())
-        node, warning = self.node, "WARNING: a clone"
+        node = self.node
         self.stored(self.gateway.put("first", "x"), node)
         last = self.write(numbered(5))
         self.stored(last, node)
@@ -123,6 +124,22 @@ class SharedLogTests(ChoiceCase):
         folder = ClusterFolder.parse(str(path.parent.relative_to(self.store)))
         beat = decode_heartbeat(path.read_bytes(), folder, ())
         path.write_bytes(encode_heartbeat(evolve(beat, is_shared=True), None))
+        return last
+
+    def test_recover(self) -> None:
+        """The preview of a recovery from that log warns."""
+        self.mark()
+        self.node.lose_volume()
+        self.node.configure(recovery={"mode": "manual"})
+        self.node.start()
+        await_code(self.node, Code.STORE_HOLDS.value)
+        done = command(self.node, "recover", "--now", "--dry-run")
+        self.assertIn("WARNING: a clone", done.out)
+
+    def test_warned(self) -> None:
+        """Each command that reads that log warns, and goes on."""
+        last = self.mark()
+        node, warning = self.node, "WARNING: a clone"
         node.serve()
         self.await_generation(node, 2)
         fetch = ("snapshot", "fetch", "--output")

@@ -43,6 +43,7 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
+from e2d.model.store import SHARED_LOG
 
 
 @frozen(kw_only=True)
@@ -373,6 +374,7 @@ def _of_order(
         action=order.kind.value,
         lines=(
             *_what_is_lost(ordered, order),
+            *_shared_log(ordered, command, order),
             *_last_failure(situation, order),
             *_who_is_fenced(ordered, order),
         ),
@@ -422,6 +424,16 @@ def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator
         yield f"The backup (revision {newest.revision}) is not used, even if newer."
     names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
     yield f"Will be lost: writes that no remaining node ({names}) has received{nor}."
+
+
+def _shared_log(
+    situation: Situation, command: RecoveryCommand, order: RecoveryOrder
+) -> Iterator[str]:
+    """A command that names a snapshot has given this warning itself."""
+    view = situation.recovery
+    newest, used = view.store.newest, order.snapshot or view.competing_backup[1]
+    if newest and newest.is_shared and newest.source == used and not command.snapshot:
+        yield SHARED_LOG
 
 
 def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:

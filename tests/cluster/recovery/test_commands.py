@@ -21,6 +21,7 @@ from e2d.model import (
     SnapshotSource,
 )
 from e2d.model.recovery import RestoreOffer
+from e2d.model.store import SHARED_LOG
 from tests.cluster.builders import (
     LINEAGE,
     MISSING,
@@ -259,6 +260,17 @@ class NewerBackupTests(SynchronousTestCase):
         order = self.order(evolve(self.DAMAGED, doubt="x" * 350), 6)
         self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3$")
         self.assert_survivor(self.DAMAGED, 7)
+
+    def test_shared_log(self):
+        """A preview warns if e2d may choose a backup that a clone has written to."""
+        plain = store(1, 2, 3)
+        shared = evolve(plain, newest=evolve(plain.newest, is_shared=True))
+        seen = evolve(survivor(), store=shared)
+        self.assertIn(SHARED_LOG, typed(seen).lines)
+        self.assertIn(SHARED_LOG, typed(lost(shared)).lines)
+        self.assertNotIn(SHARED_LOG, typed(lost(plain)).lines)
+        self.assertNotIn(SHARED_LOG, typed(seen, keep="n1").lines)
+        self.assertNotIn(SHARED_LOG, typed(seen, snapshot=SOURCE).lines)
 
     def test_damage_inside(self):
         """So it does if the damage shows only when the backup is read."""
