@@ -7,9 +7,8 @@ and HTTP only if it needs them. So ``e2d --help`` and ``e2d version`` answer at 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from importlib import import_module
-from typing import Any
 
 import click
 from attrs import frozen
@@ -22,113 +21,74 @@ class Command:
     """
     Where a command is defined.
 
-    :param module: imported when the command is called.
-    :param attribute: the ``click.Command`` in it.
+    :param module: imported when the command is called. It has a ``click.Command`` of
+        the same name.
     :param summary: one line for the list of commands.
     """
 
     module: str
-    attribute: str
     summary: str
 
 
 COMMANDS: Mapping[str, Command] = {
-    "run": Command("e2d.cli.run", "run", "Run the daemon in the foreground."),
+    "run": Command("e2d.cli.run", "Run the daemon in the foreground."),
     "status": Command(
         "e2d.cli.status.commands",
-        "status",
         "Show whether the cluster is healthy and, if not, what to do.",
     ),
     "why": Command(
-        "e2d.cli.status.commands",
-        "why",
-        "Show the last decisions and the reasons for them.",
+        "e2d.cli.status.commands", "Show the last decisions and the reasons for them."
     ),
-    "explain": Command(
-        "e2d.cli.explain", "explain", "Explain a code from the status or the log."
-    ),
+    "explain": Command("e2d.cli.explain", "Explain a code from the status or the log."),
     "endpoints": Command(
-        "e2d.cli.endpoints", "endpoints", "Print the URLs at which clients reach etcd."
+        "e2d.cli.endpoints", "Print the URLs at which clients reach etcd."
     ),
-    "etcdctl": Command("e2d.cli.etcdctl", "etcdctl", "Run etcdctl on this cluster."),
-    "member": Command(
-        "e2d.cli.members", "member", "Remove and replace members of etcd."
-    ),
-    "scale": Command(
-        "e2d.cli.members", "scale", "Change how many members the cluster has."
-    ),
+    "etcdctl": Command("e2d.cli.etcdctl", "Run etcdctl on this cluster."),
+    "member": Command("e2d.cli.members", "Remove and replace members of etcd."),
+    "scale": Command("e2d.cli.members", "Change how many members the cluster has."),
     "snapshot": Command(
-        "e2d.cli.backups.commands", "snapshot", "Take and restore snapshots of etcd."
+        "e2d.cli.backups.commands", "Take and restore snapshots of etcd."
     ),
     "keys": Command(
         "e2d.cli.keys.commands",
-        "keys",
         "Undo a wrong delete, or see which keys fill the database.",
     ),
     "recover": Command(
         "e2d.cli.backups.recover",
-        "recover",
         "Recover a cluster that has lost its quorum for good.",
     ),
-    "gossip": Command("e2d.cli.gossip", "gossip", "Show the gossip ring."),
-    "discover": Command(
-        "e2d.cli.discover", "discover", "Show which machines discovery finds."
-    ),
-    "restart": Command(
-        "e2d.cli.control", "restart", "Stop etcd and start it again on its data."
-    ),
-    "defrag": Command(
-        "e2d.cli.defrag", "defrag", "Defragment all members now, one at a time."
-    ),
+    "gossip": Command("e2d.cli.gossip", "Show the gossip ring."),
+    "discover": Command("e2d.cli.discover", "Show which machines discovery finds."),
+    "restart": Command("e2d.cli.control", "Stop etcd and start it again on its data."),
+    "defrag": Command("e2d.cli.defrag", "Defragment all members now, one at a time."),
     "reexec": Command(
-        "e2d.cli.reexec",
-        "reexec",
-        "Switch to the installed e2d, without stopping etcd.",
+        "e2d.cli.reexec", "Switch to the installed e2d, without stopping etcd."
     ),
-    "pause": Command(
-        "e2d.cli.control", "pause", "Keep e2d from making changes for a while."
-    ),
-    "resume": Command("e2d.cli.control", "resume", "End a pause."),
-    "certs": Command(
-        "e2d.cli.certs.commands", "certs", "Make, show and rotate certificates."
-    ),
-    "config": Command("e2d.cli.config", "config", "Check and show configurations."),
-    "version": Command("e2d.cli.version", "version", "Show versions."),
+    "pause": Command("e2d.cli.control", "Keep e2d from making changes for a while."),
+    "resume": Command("e2d.cli.control", "End a pause."),
+    "certs": Command("e2d.cli.certs.commands", "Make, show and rotate certificates."),
+    "config": Command("e2d.cli.config", "Check and show configurations."),
+    "version": Command("e2d.cli.version", "Show versions."),
     "completion": Command(
-        "e2d.cli.completion", "completion", "Print a completion script for a shell."
+        "e2d.cli.completion", "Print a completion script for a shell."
     ),
 }
 """In the order of ``e2d --help``, the most important first."""
 
 
 class LazyGroup(click.Group):
-    """
-    A group that imports a command when it is called.
-
-    :param lazy: the commands by name, in the order in which they are listed.
-    """
-
-    def __init__(
-        self,
-        name: str | None = None,
-        commands: Sequence[click.Command] = (),
-        *,
-        lazy: Mapping[str, Command],
-        **attributes: Any,  # noqa: ANN401 - click's own
-    ) -> None:
-        super().__init__(name, commands, **attributes)
-        self._lazy = lazy
+    """A group that imports each of `COMMANDS` when it is called."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
         """List the names, without importing anything."""
-        return list(self._lazy)
+        return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
         """Import a command."""
-        found = self._lazy.get(cmd_name)
+        found = COMMANDS.get(cmd_name)
         if found is None:
             return None
-        command = getattr(import_module(found.module), found.attribute)
+        command = getattr(import_module(found.module), cmd_name)
         assert isinstance(command, click.Command)
         return command
 
@@ -140,13 +100,12 @@ class LazyGroup(click.Group):
         """Write the list of commands, without importing them."""
         with formatter.section("Commands"):
             formatter.write_dl(
-                [(name, command.summary) for name, command in self._lazy.items()]
+                [(name, command.summary) for name, command in COMMANDS.items()]
             )
 
 
 @click.group(
     cls=LazyGroup,
-    lazy=COMMANDS,
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="Exit codes: 0 done, 1 failed, 2 wrong usage or configuration, 3 the daemon"
     " can't be reached.",

@@ -78,8 +78,7 @@ def load(
     findings = Findings(source)
     root = parse(text, findings)
     if root is None:
-        findings.raise_if_any()
-        raise AssertionError("a text without a root was not reported")
+        raise ConfigurationError(findings.errors())
     given = given_settings(original, findings)
     settings = read_settings(root, findings, given)
     configuration = build(settings, host, findings)

@@ -127,15 +127,6 @@ class Findings:
             evolve(problem, suggestion=f"{quoted(used)} is used") for problem in there
         ]
 
-    def raise_if_any(self) -> None:
-        """
-        Do nothing if there is no error.
-
-        :raises ConfigurationError: with all errors.
-        """
-        if self._problems:
-            raise ConfigurationError(self.errors())
-
     def errors(self) -> tuple[Problem, ...]:
         """The errors, in the order of the text."""
         return tuple(sorted(self._problems, key=_order))

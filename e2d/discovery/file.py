@@ -17,16 +17,13 @@ from attrs import frozen
 
 from zope.interface import implementer
 
-from e2d.config.endpoints import read_peer
+from e2d.config.endpoints import GOSSIP_PORT, read_peer
 from e2d.config.problems import quoted
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, IDiscovery
 from e2d.model import Address, Instance
 from e2d.model.text_files import text_of
 from e2d.support.files import RunInPool, read_file
-
-GOSSIP_PORT = 7980
-"""The port of addresses without one: the default of ``gossipAddr``."""
 
 MAX_FILE_BYTES = 64 * 1024
 """Enough for a thousand lines with names and comments."""

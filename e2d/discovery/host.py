@@ -63,7 +63,4 @@ def host_address(
     :param addresses: lists the addresses of the interfaces.
     :return: None as well if the system does not say.
     """
-    try:
-        return choose_address(addresses())
-    except OSError:
-        return None
+    return choose_address(available_addresses(addresses))

@@ -261,7 +261,7 @@ class Driver:
             self._udp.send(packet, effect.to)
         except SendFailed as error:
             self._traffic.count_dropped("unsent")
-            reason = f"a packet could not be sent: {error.reason}"
+            reason = f"a packet could not be sent: {error}"
             self._warnings.warn(address_of(effect.to), "unsent", reason)
             self._effects.extend(self._swim.send_failed(effect.to, self._now()))
 

@@ -37,6 +37,7 @@ from twisted.python.failure import Failure
 
 from e2d.gossip.addresses import address_of
 from e2d.gossip.traffic import Traffic
+from e2d.status.text import printable
 from e2d.support.files import RunInPool
 from e2d.swim.errors import WireError
 from e2d.swim.limits import Limits
@@ -398,7 +399,8 @@ class StreamClient:
                 )
             case ErrorReply(reason):
                 raise StreamFailed(
-                    "refused", f"the peer replied with an error: {_printable(reason)}"
+                    "refused",
+                    f"the peer replied with an error: {printable(reason[:200])}",
                 )
             case _:
                 return reply
@@ -491,8 +493,3 @@ class _ConnectionFactory(ClientFactory):
 
     def _connection_closed(self, _cleanly: bool, connection: StreamConnection) -> None:
         self._connections.pop(connection, None)
-
-
-def _printable(reason: str) -> str:
-    """Received text in a form that is safe to log."""
-    return "".join(each if each.isprintable() else "?" for each in reason[:200])

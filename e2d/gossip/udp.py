@@ -19,10 +19,6 @@ _MAX_DATAGRAM_BYTES = 65_536
 class SendFailed(Exception):
     """A packet could not be sent."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
-
 
 class UDPProtocol(DatagramProtocol):
     """

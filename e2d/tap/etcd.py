@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from random import SystemRandom
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
@@ -50,9 +50,6 @@ from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.renewer import CertificateRenewer
-
-
-_T = TypeVar("_T")
 
 
 def wall_clock() -> datetime:
@@ -108,9 +105,7 @@ def etcd_parts(
     disk = ThreadPool(minthreads=0, maxthreads=4, name="disk")
     network = ThreadPool(minthreads=0, maxthreads=8, name="etcd")
     lock = DataDirectoryLock(data_dir)
-
-    async def on_disk(function: Callable[[], _T]) -> _T:
-        return await deferToThreadPool(reactor, disk, function)
+    on_disk: RunInPool = partial(deferToThreadPool, reactor, disk)
 
     def quarantine_address() -> Address | None:
         return server.quarantine_address()

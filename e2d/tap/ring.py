@@ -6,8 +6,8 @@ import os
 import secrets
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
+from functools import partial
 from random import SystemRandom
-from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -51,8 +51,6 @@ from e2d.swim.settings import LAN, LOCAL, WAN
 from e2d.tap.discovery import discovery_parts
 from e2d.tap.etcd import wall_clock
 from e2d.tap.feature import Feature
-
-_T = TypeVar("_T")
 
 MAX_THREADS = 2
 """They decode what arrives over TCP. More threads would only share the same cores."""
@@ -137,16 +135,11 @@ def ring_parts(
     :param skipped_seconds: how many seconds the reactor's clock has left out so far.
     """
     pool = ThreadPool(minthreads=0, maxthreads=MAX_THREADS, name="gossip")
-
-    async def in_pool(function: Callable[[], _T]) -> _T:
-        return await deferToThreadPool(reactor, pool, function)
+    in_pool: RunInPool = partial(deferToThreadPool, reactor, pool)
 
     async def read_keyring() -> Keyring | None:
         keys = await in_pool(lambda: _read_keys(configuration))
         return await keyring_store.load(keys)
-
-    def take_keyring(keyring: Keyring) -> None:
-        ring.use_keyring(keyring)
 
     # The parts need each other: rejoining tells the ring which addresses to join, and
     # the ring reports the result. So these functions use names that are defined below.
@@ -190,7 +183,7 @@ def ring_parts(
         run_in_pool=in_pool,
         wall_clock=wall_clock,
         grace=timedelta(seconds=configuration.gossip_ring.key_grace),
-        on_keyring=take_keyring,
+        on_keyring=ring.use_keyring,
         read_only=configuration.gossip_migrates,
         log=log,
     )

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.config.configuration import KEYS
 from e2d.config.keys import Key
 from e2d.config.kinds import Boolean, Integer
+from e2d.config.problems import ConfigurationError
 from e2d.config.reference import schema
 from e2d.config.settings import read_settings
 from tests.config.loading import beta, loaded, parsed, refused
@@ -27,7 +28,8 @@ def _given(key: Key[object], value: object) -> object:
     """What one key comes to."""
     root, findings = parsed(json.dumps(_document(key.path, value)))
     settings = read_settings(root, findings)
-    findings.raise_if_any()
+    if findings.errors():
+        raise ConfigurationError(findings.errors())
     return settings.get(key.path)
 
 

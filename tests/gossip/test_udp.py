@@ -82,7 +82,7 @@ class UDPProtocolTests(SynchronousTestCase):
                 unsent = self.assertRaises(
                     SendFailed, self.datagrams.send, b"packet", where("10.0.0.2", 5)
                 )
-                self.assertEqual(unsent.reason, str(error))
+                self.assertEqual(str(unsent), str(error))
         self.assertEqual(self.traffic.packets_out, 0)
 
     def test_closed(self) -> None:

@@ -9,7 +9,7 @@ from attrs import define, field
 
 from e2d.config.sections.gossip import Gossip
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
-from e2d.gossip.keys.keyring import KeyOperationRefused, KeyringStore
+from e2d.gossip.keys.keyring import KeyringStore
 from e2d.interfaces import KeyChangeRefused
 from e2d.support.files import RunInPool
 
@@ -52,5 +52,5 @@ class DerivedKeys:
         try:
             (key,) = await self._run_in_pool(self._read_configured)
             await self._store.use_configured(key)
-        except (RingKeyError, KeyOperationRefused) as error:
+        except RingKeyError as error:
             raise KeyChangeRefused(str(error)) from None

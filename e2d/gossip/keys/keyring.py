@@ -26,6 +26,7 @@ from twisted.logger import Logger
 
 from e2d import shell
 from e2d.gossip.keys.messages import KeyOperation, KeyRequest
+from e2d.interfaces import KeyChangeRefused
 from e2d.model import KeyChange, KeyName, NodeKeys, name_key
 from e2d.support.files import (
     RunInPool,
@@ -43,18 +44,6 @@ The limit for accepted keys: each packet is tried with all of them. A change nee
 """
 
 _VERSION = 1
-
-
-class KeyOperationRefused(Exception):
-    """
-    An operation on the keys is not possible now.
-
-    :ivar reason: one short phrase.
-    """
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
 
 
 class InvalidKeyringFile(Exception):
@@ -98,19 +87,19 @@ class KeyringState:
         Accept one more key, to which the ring is changing.
 
         :param old_name: the primary key before the change.
-        :raises KeyOperationRefused: another change is in progress, or there are too
+        :raises KeyChangeRefused: another change is in progress, or there are too
             many keys.
         """
         change = KeyChange(new=name_key(key), old=old_name)
         if self.change is not None and self.change != change:
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 f"a change to the gossip key {self.change.new} is under way: finish it"
                 f" with {shell.command('e2d gossip keys use', self.change.new)} or run"
                 " e2d gossip keys abort"
             )
         keys = self.keys if key in self.keys else (*self.keys, key)
         if len(keys) > MAX_KEYS:
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 f"there are {MAX_KEYS} gossip keys already: remove one with e2d gossip"
                 " keys remove"
             )
@@ -122,11 +111,11 @@ class KeyringState:
         Encrypt with another key.
 
         :param retires_at: when the previous primary key is dropped.
-        :raises KeyOperationRefused: the key is not accepted here.
+        :raises KeyChangeRefused: the key is not accepted here.
         """
         key = self._key_named(name)
         if key is None:
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 f"the gossip key {name} is not known on this node: run e2d gossip keys"
                 " add first"
             )
@@ -141,10 +130,10 @@ class KeyringState:
         """
         Accept a key no longer.
 
-        :raises KeyOperationRefused: it is the primary key.
+        :raises KeyChangeRefused: it is the primary key.
         """
         if name == name_key(self.keys[0]):
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 f"the gossip key {name} is in use: first switch to another one with"
                 " e2d gossip keys use"
             )
@@ -316,7 +305,7 @@ class KeyringStore:
         """
         Encrypt with the key that is configured now. The one before gets its grace.
 
-        :raises KeyOperationRefused: the result could not be stored.
+        :raises KeyChangeRefused: the result could not be stored.
         """
         async with self._operation_lock:
             state = self._state
@@ -336,15 +325,15 @@ class KeyringStore:
         """
         Perform a request. Repeating it changes nothing.
 
-        :raises KeyOperationRefused: it is not possible now, or the result could not be
+        :raises KeyChangeRefused: it is not possible now, or the result could not be
             stored.
         """
         async with self._operation_lock:
             state = self._state
             if state is None:
-                raise KeyOperationRefused("this node does not encrypt gossip")
+                raise KeyChangeRefused("this node does not encrypt gossip")
             if self._read_only and request.operation is not KeyOperation.LIST:
-                raise KeyOperationRefused(
+                raise KeyChangeRefused(
                     "gossip keys cannot be changed yet: finish the switch to TLS first"
                 )
             self._check_lock(request)
@@ -384,7 +373,7 @@ class KeyringStore:
             self._lock_owner = request.lock_owner
             self._lock_expires = now + LOCK_TIMEOUT_SECONDS
         if request.lock_owner != self._lock_owner:
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 "another change of gossip keys is under way, or this one has timed"
                 " out: try again later"
             )
@@ -397,7 +386,7 @@ class KeyringStore:
                 return state
             case KeyOperation.ADD:
                 if name_key(request.key) != request.name:
-                    raise KeyOperationRefused("the gossip key does not match its name")
+                    raise KeyChangeRefused("the gossip key does not match its name")
                 return state.add(request.key, request.old_name)
             case KeyOperation.USE:
                 return state.use(request.name, self._wall_clock() + self._grace)
@@ -460,6 +449,6 @@ class KeyringStore:
         try:
             await self._run_in_pool(write)
         except OSError as error:
-            raise KeyOperationRefused(
+            raise KeyChangeRefused(
                 explain_error(error, self._path, "save the gossip keys")
             ) from None

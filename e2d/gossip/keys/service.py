@@ -32,7 +32,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from e2d.gossip.codec.errors import PayloadError
-from e2d.gossip.keys.keyring import KeyOperationRefused, KeyringStore
+from e2d.gossip.keys.keyring import KeyringStore
 from e2d.gossip.keys.messages import (
     ID_BYTES,
     NO_KEY,
@@ -295,8 +295,8 @@ class RingKeysService(Service):
         if node == self._membership.view().local:
             try:
                 return await self._keyring_store.perform(request)
-            except KeyOperationRefused as error:
-                return error.reason
+            except KeyChangeRefused as error:
+                return error.message
         request = evolve(request, request_id=self._nonce(ID_BYTES))
         answer: Deferred[KeyAnswer] = Deferred()
         self._pending_answers[request.request_id] = answer
@@ -376,8 +376,8 @@ class RingKeysService(Service):
         refusal = ""
         try:
             own = await self._keyring_store.perform(request)
-        except KeyOperationRefused as error:
-            refusal = error.reason
+        except KeyChangeRefused as error:
+            refusal = error.message
         answer = KeyAnswer(request_id=request.request_id, refusal=refusal, keys=own)
         try:
             await self._membership.send_message(sender, pack_key_message(answer))
@@ -387,8 +387,8 @@ class RingKeysService(Service):
     async def _expire(self) -> float:
         try:
             await self._keyring_store.expire()
-        except KeyOperationRefused as error:
-            self._log.error("{reason}", reason=error.reason)
+        except KeyChangeRefused as error:
+            self._log.error("{reason}", reason=error.message)
         return EXPIRY_SECONDS
 
     def _answer_failed(self, failure: Failure) -> None:

@@ -13,11 +13,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.gossip.keys.keyring import (
     InvalidKeyringFile,
-    KeyOperationRefused,
     KeyringState,
     initial_keyring,
     restore_keyring,
 )
+from e2d.interfaces import KeyChangeRefused
 from e2d.model import name_key
 
 A, B, C = (bytes([number]) * 16 for number in (1, 2, 3))
@@ -54,8 +54,8 @@ class KeyringStateTests(SynchronousTestCase):
     def test_one_change_at_a_time(self) -> None:
         """During a change another one is refused; the error names the key."""
         added = self.held.add(B, name_key(A))
-        error = self.assertRaises(KeyOperationRefused, added.add, C, name_key(A))
-        self.assertIn(name_key(B), error.reason)
+        error = self.assertRaises(KeyChangeRefused, added.add, C, name_key(A))
+        self.assertIn(name_key(B), error.message)
 
     def test_use(self) -> None:
         """The key of before is accepted until its grace is over."""
@@ -65,7 +65,7 @@ class KeyringStateTests(SynchronousTestCase):
 
     def test_use_what_is_not_there(self) -> None:
         """A key that was never added cannot be used."""
-        self.assertRaises(KeyOperationRefused, self.held.use, name_key(B), LATER)
+        self.assertRaises(KeyChangeRefused, self.held.use, name_key(B), LATER)
 
     def test_back_again(self) -> None:
         """A key that retires and is used again no longer retires."""
@@ -80,7 +80,7 @@ class KeyringStateTests(SynchronousTestCase):
 
     def test_remove_what_is_in_use(self) -> None:
         """The primary key cannot be removed."""
-        self.assertRaises(KeyOperationRefused, self.changed.remove, name_key(B))
+        self.assertRaises(KeyChangeRefused, self.changed.remove, name_key(B))
 
     def test_expire(self) -> None:
         """What retired is dropped at its time, and not before."""
@@ -91,7 +91,7 @@ class KeyringStateTests(SynchronousTestCase):
     def test_too_many(self) -> None:
         """A packet is tried with each, so there are not many."""
         held = initial_keyring(tuple(bytes([each]) * 16 for each in range(16)))
-        self.assertRaises(KeyOperationRefused, held.add, b"x" * 16, name_key(bytes(16)))
+        self.assertRaises(KeyChangeRefused, held.add, b"x" * 16, name_key(bytes(16)))
 
     def test_no_key_is_told(self) -> None:
         """What other nodes and logs get contains no key."""

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from e2d.gossip.keys.keyring import FILE_NAME
-from e2d.gossip.keys.messages import KeyOperation, KeyRequest
+from e2d.gossip.keys.messages import NO_KEY, KeyOperation, KeyRequest
 from e2d.gossip.keys.service import RingKeysService
 from e2d.interfaces import IRingKeys, KeyChangeRefused
 from e2d.model import KeyName, KeySurvey, name_key
@@ -235,11 +235,11 @@ class Backward(RingKeysService):
     """
 
     async def _apply_on_all(
-        self, owner: bytes, wish: KeyOperation, name: KeyName
-    ) -> None:
+        self, owner: bytes, wish: KeyOperation, name: KeyName = NO_KEY
+    ) -> object:
         if wish is KeyOperation.USE and name == name_key(A):
-            return
-        await super()._apply_on_all(owner, wish, name)
+            return None
+        return await super()._apply_on_all(owner, wish, name)
 
 
 class SimulationTests(SynchronousTestCase):
