@@ -147,8 +147,8 @@ class FakeRestorer:
             keys, voters = self._copy(request.source), ()
         await deferLater(self._clock, self._world.random.choice(_SECONDS))
         disk = self._machine.mount.disk
-        if disk.failing or disk.full:
-            raise JobFailed(disk.failing or disk.full)
+        if problem := disk.failing or disk.full:
+            raise JobFailed(problem)
         revision = Store.load(keys).revision
         first = Revision(max(revision, request.above_revision) + REVISION_BUMP)
         data = disk.restoring = self._first_member(request)
