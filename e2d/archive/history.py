@@ -244,11 +244,11 @@ class History:
             raise LogBroken(self.folder, reached, why)
         return point
 
-    def from_snapshot(self, base: SnapshotName, until: int) -> Point:
+    def from_snapshot(self, base: SnapshotName, until: int | None = None) -> Point:
         """As far as the log continues a snapshot, but not beyond a revision."""
         part = LogPart(self.folder, self.manifest(base).revision, until)
         point = self._continued(base, self._contents.logs[part])
-        if until < point.revision:
+        if until is not None and until < point.revision:
             return evolve(point, revision=until, reached_at=None)
         return point
 
