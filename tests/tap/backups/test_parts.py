@@ -101,7 +101,7 @@ class BackupPartsTests(SynchronousTestCase):
         seen = evolve(seen, keys=evolve(seen.keys, generation=2))
         said = parts(situation=Situation(seen, POLICY)).report(full_report())
         self.assertIsNone(said.last_snapshot)
-        names = [each.name for each in _snapshots(said)]
+        names = [each.name for each in _snapshots(said) if each]
         self.assertIn("e2d_snapshot_last_success_timestamp_seconds", names)
 
     def test_told(self) -> None:

@@ -1,0 +1,69 @@
+"""Warnings of real nodes, in the status, the metrics and the pages of other nodes."""
+
+from urllib.request import Request, urlopen
+
+from tests.harness.clusters import FORMING, long
+from tests.harness.lines import newest
+from tests.harness.logged import LOGGED, LogCase
+from tests.harness.releases import install
+from tests.harness.restores import command, start
+from tests.harness.watching import until
+
+
+def warnings(node, code):
+    """The warnings with a code that a node knows, by the nodes that give them."""
+    details = node.status()["warning_details"]
+    return {each["node"]: each for each in details if each["code"] == code}
+
+
+def page(node):
+    """The source of its status page."""
+    request = Request(f"http://127.0.0.1:{node.api}/", headers={"Accept": "text/html"})
+    with urlopen(request, timeout=10) as answer:  # noqa: S310 - the URL is http
+        return answer.read().decode()
+
+
+class WarningTests(LogCase):
+    """No browser is open."""
+
+    def test_lost_object(self) -> None:
+        """The status and the metrics warn of it, until the remedy is applied."""
+        _, node = self.one(newest())
+        for key in "abc":
+            self.stored(self.gateway.put(key, "x"), node)
+        self.objects()[-2].unlink()
+        until("it warns", lambda: warnings(node, "E2D-W38"), FORMING)
+        self.assertIn(f"e2d snapshot save -c {node.config}", node.e2d("status").out)
+        self.assertIn('e2d_warning_code{code="E2D-W38"} 1', node.get("/metrics")[1])
+        self.assertIn(f"<code>e2d snapshot save -c {node.config}</code>", page(node))
+        command(node, "snapshot", "save")
+        until("the warning ends", lambda: not warnings(node, "E2D-W38"), FORMING)
+
+    @long
+    def test_beside_a_release(self) -> None:
+        """Nodes and commands of both versions read each other's warnings."""
+        cluster = self.backed_up(
+            newest(),
+            snapshot={**self.directory(), **LOGGED},
+            hooks=[{"command": ["/bin/false"]}],
+        )
+        old, new, other = nodes = cluster.prepare(3)
+        install(old, "5d52910")
+        start(*nodes)
+        cluster.await_voters(*cluster.nodes)
+        until("all hooks fail", lambda: len(warnings(new, "E2D-W48")) == 3, FORMING)
+        heard = warnings(new, "E2D-W48")
+        self.assertIsNone(heard[old.name]["since"])
+        self.assertIsNotNone(heard[other.name]["since"])
+        unfolded, _, folded = page(new).partition('id="more-warnings"')
+        self.assertIn('id="E2D-W48"', unfolded)
+        self.assertIn('id="E2D-W33"', folded)
+        until(
+            "the release hears both",
+            lambda: str(old.status()["other_nodes"]).count("E2D-W48: hook 1") == 2,
+        )
+        self.assertRegex(new.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
+        install(old)
+        self.assertRegex(old.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
+        install(new, "5d52910")
+        self.assertIn("E2D-W48: hook 1", new.e2d("status").out)
