@@ -39,7 +39,7 @@ def refusal(line: str) -> str | None:
     context = click.Context(program, **program.context_settings)
     try:
         while words and command is not None:
-            context = click.Context(command, parent=context)
+            context = click.Context(command, parent=context, **command.context_settings)
             _, words, _ = command.make_parser(context).parse_args(words)
             if words and isinstance(command, click.Group):
                 _, command, words = command.resolve_command(context, words)
