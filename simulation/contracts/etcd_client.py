@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 
-from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from e2d.interfaces import (
@@ -227,12 +226,11 @@ class EtcdClientContract(EtcdKeysContract):
 
     @driven
     async def test_closed(self) -> None:
-        """A closed client refuses calls, ends its watches, and can be closed again."""
-        watch = await self.watch_prefix(self.below)
-        waiting = Deferred.fromCoroutine(watch.next())
+        """A closed client refuses calls, ends its streams, and can be closed again."""
+        stream = await self.client.snapshot()
         await self.client.close()
         await self.client.close()
         with self.assertRaises(EtcdUnavailable):
-            await waiting
+            await stream.read()
         with self.assertRaises(EtcdError):
             await self.client.status()

@@ -303,7 +303,8 @@ class FakeEtcdClient:
     async def snapshot(self) -> IByteSource:
         """As this member sees it."""
         await self._answering()
-        return FakeByteSource(self._node, self._node.replica.store.dump())
+        content = self._node.replica.store.dump()
+        return FakeByteSource(self._node, content, lambda: self._closed)
 
     async def close(self) -> None:
         """Calls that are under way end at once or with the next change."""
