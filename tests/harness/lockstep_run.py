@@ -352,7 +352,8 @@ async def _history(side: Side, who: str) -> object:
     client = side.client(who)
     newest = await client.put(b"zz", b"", None)
     _, compacted = await client.hash_kv(None)
-    return await side.history(who, max(compacted, 0) + 1, newest)
+    events = await side.history(who, max(compacted, 0) + 1, newest)
+    return [(event.item, event.deleted) for event in events]
 
 
 async def _add(side: Side, who: str, name: str) -> object:
