@@ -1,33 +1,44 @@
-"""Makes, finds and completes the commands in messages, for pasting. Pure."""
+"""Makes commands for pasting, and reads those that a message has in backquotes."""
 
 import re
 import shlex
 from collections.abc import Sequence
 
-_WORD = r"""(?:'[^']*'|"'"|[^\s';`])+(?<![.,:)])"""
-_SWITCH = r"--(?:abort|drill|json-gateway|now|renew|rolling|stop|unsigned)\b"
-_ARGUMENT = rf" (?:{_SWITCH}|-[\w-]+ (?!-){_WORD}|(?=[-/'A-Z]|[a-f]*\d){_WORD})"
-_GROUP = "certs|config|gossip keys|gossip|keys|member|snapshot"
-_COMMAND = re.compile(
-    r"\b(e2d etcdctl [^;,`]*(?<!\.)"
-    rf"|e2d (?:status|explain|recover|resume|defrag|restart|(?:{_GROUP}) [a-z]+"
-    rf"|(?:[a-z]+ )?[a-z]+(?= -))\b(?:{_ARGUMENT})*"
-    rf"|(?:mv|rm|chown|fuser|kill)(?:{_ARGUMENT})+)"
+_QUOTED = r""""'"|(?<!\w)'[^'\n]*'?"""
+_MARKED = re.compile(rf"(?<!\w)`((?:{_QUOTED}|[^`\n])*)((?<![ `])`(?!\w))?")
+"""It also matches without the closing mark, so that no text is read twice."""
+
+_ASKS_THIS_DAEMON = re.compile(
+    r"^`e2d (recover(?= --(gone|keep) )|gossip keys use(?= \w)|etcdctl)"
 )
-_ASKS_DAEMON = re.compile(
-    r"e2d recover(?= --(gone|keep) (?!\S+\s+on\s))|keys use(?= [\da-f]{8})|e2d etcdctl"
-)
-"""A command that is followed by "on" is meant for another node."""
 
 
 def split(text: str) -> list[str]:
-    """Prose and commands in turn. The first and the last part are prose."""
-    return _COMMAND.split(text)
+    """Prose and marked commands in turn, with their marks. Prose is first and last."""
+    parts, end = [], 0
+    for found in _MARKED.finditer(text):
+        if found[2]:
+            parts += [text[end : found.start()], found[0]]
+            end = found.end()
+    return [*parts, text[end:]]
+
+
+def cut(text: str, limit: int) -> str:
+    """At most so many characters. A command that does not fit is left out."""
+    for found in _MARKED.finditer(text):
+        if found[2] and found.start() < limit < found.end():
+            return text[: found.start()]
+    return text[:limit]
 
 
 def for_daemon(text: str, *options: str) -> str:
     """Add options that select a daemon to the commands that are to run here."""
-    return _ASKS_DAEMON.sub(lambda found: command(found[0], *options), text)
+    parts = split(text)
+    parts[1::2] = [
+        _ASKS_THIS_DAEMON.sub(lambda found: command(found[0], *options), each)
+        for each in parts[1::2]
+    ]
+    return "".join(parts)
 
 
 def with_config(text: str, config: str) -> str:
@@ -50,6 +61,11 @@ def with_gone(fixed: str, names: Sequence[str]) -> str:
 def keep(cluster_or_node: str) -> str:
     """The command that chooses between two clusters."""
     return command("e2d recover --keep", cluster_or_node)
+
+
+def keep_elsewhere(cluster: str) -> str:
+    """As `keep`, but for another node: `for_daemon` leaves it as it is."""
+    return command("e2d recover", f"--keep={cluster}")
 
 
 def etcdctl(fixed: str, value: str) -> str:

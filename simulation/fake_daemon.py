@@ -371,7 +371,9 @@ class FakeClusterControl:
 
     def _known(self, member: str) -> str:
         if member not in self.members:
-            raise ClusterChangeRefused(f"no member is called {member}: see e2d status")
+            raise ClusterChangeRefused(
+                f"no member is called {member}: see `e2d status`"
+            )
         return member
 
     def _note(self, command: str, what: str | int, by: str) -> None:

@@ -16,18 +16,28 @@ from e2d.cli.program import COMMANDS
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
 from e2d.cluster.recovery.choosing import log_advice
-from e2d.cluster.recovery.documents import state_from_json, state_to_json
+from e2d.cluster.recovery.documents import (
+    MAX_TEXT,
+    as_text,
+    state_from_json,
+    state_to_json,
+)
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import parse_line
 from e2d.model import RecoveryState
-from e2d.shell import with_config
+from e2d.shell import split, with_config
 from tests.cluster.restores import HEALTHY, SOURCE, typed
 from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
 
 
+def last_command(text):
+    """What an operator copies from between the last backquotes."""
+    return split(text)[-2][1:-1]
+
+
 def advised(text):
     """The parameters of the command at the end of the daemon's message."""
-    return parameters(with_config(text, ODD_PATH).rpartition(" run ")[2])
+    return parameters(last_command(with_config(text, ODD_PATH)))
 
 
 class PastedTests(SynchronousTestCase):
@@ -37,7 +47,7 @@ class PastedTests(SynchronousTestCase):
         """A name arrives as it is."""
         preview = typed(HEALTHY, snapshot=SOURCE)
         for name in ODD_NAMES:
-            option = evolve(preview, unnamed=(name, "n3")).refusal.split(" add ")[1]
+            option = last_command(evolve(preview, unnamed=(name, "n3")).refusal)
             given = parameters(f"e2d recover {option}")
             self.assertEqual(given["gone"], (f"{name},n3",))
 
@@ -68,9 +78,9 @@ class PastedTests(SynchronousTestCase):
         """The advice after a failure of etcd names it in one word."""
         member = f"{ODD_PATH}/member"
         for logged, pattern, paths in (
-            ("permission denied", "chown -R USER (.*)", [ODD_PATH]),
-            ("cannot lock", "fuser -v (.*) and stop", [f"{member}/snap/db"]),
-            ("walpb: crc mismatch", " mv (.*); if", [member, f"{member}.damaged"]),
+            ("permission denied", "`chown -R USER (.*)`", [ODD_PATH]),
+            ("cannot lock", "`fuser -v (.*)` and stop", [f"{member}/snap/db"]),
+            ("walpb: crc mismatch", "`mv (.*)`; if", [member, f"{member}.damaged"]),
         ):
             remedy = diagnose(
                 Exit(code=1), [parse_line(logged.encode())], data_dir=ODD_PATH
@@ -93,31 +103,55 @@ class PastedTests(SynchronousTestCase):
         for option in ("config", "socket"):
             with recover.make_context("recover", [f"--{option}={ODD_PATH}"]):
                 for words in ("recover --keep n1", "gossip keys use 0badf00d"):
-                    message = Failed(Failed(f"e2d {words}").message).message
+                    message = last_command(
+                        Failed(Failed(f"`e2d {words}`").message).message
+                    )
                     self.assertEqual(parameters(message)[option], ODD_PATH)
                     self.assertEqual(arguments(message).count(ODD_PATH), 1)
 
     def test_another_node(self):
-        """This node's file is not advised there."""
-        text = "run e2d recover --keep c2 on a node of c1"
+        """This node's file is not advised there, and prose is not completed."""
+        text = f"e2d etcdctl fails; run `{e2d.shell.keep_elsewhere('c2')}` there"
         with recover.make_context("recover", ["-c", "here.yaml"]):
             self.assertEqual(Failed(text).message, text)
+        self.assertEqual(advised(text)["keep"], "c2")
 
     def test_split(self):
-        """A command has all its arguments, but neither prose nor punctuation."""
-        text = (
-            "e2d has pid 7; run e2d recover --now to go on (see e2d explain E2D-W06),"
-            " or e2d snapshot save -c '/a b'. Then run e2d status."
-        )
+        """Only the marks tell where a command is."""
         self.assertEqual(
-            e2d.shell.split(text)[1::2],
-            [
-                "e2d recover --now",
-                "e2d explain E2D-W06",
-                "e2d snapshot save -c '/a b'",
-                "e2d status",
-            ],
+            split("run e2d status (see `e2d why`), or n1's `ls '/a b'`."),
+            ["run e2d status (see ", "`e2d why`", "), or n1's ", "`ls '/a b'`", "."],
         )
+
+    def test_backquote_in_a_value(self):
+        """It does not end the command, even if the rest has been cut off."""
+        for name in (*ODD_NAMES, "'`", "a` `"):
+            text = f"run `{e2d.shell.keep(name)}`"
+            self.assertEqual(advised(text)["keep"], name)
+            for end in range(len(text)):
+                self.assertEqual(split(f"{text[:end]}...")[1:], [])
+
+    def test_unpaired_backquote(self):
+        """It is text, and does not hide a later command."""
+        for prose in ("a`b: run ", "`a isn't up: run ", "`a (", "a ` b "):
+            self.assertEqual(split(f"{prose}`e2d why`"), [prose, "`e2d why`", ""])
+
+    def test_long_text(self):
+        """It is read once. Reading on from each backquote would take hours."""
+        text = "'`\"'\" " * 100_000
+        self.assertEqual("".join(split(text)), text)
+
+    def test_cut(self):
+        """A problem that is too long for gossip does not end with half a command."""
+        prose = "x" * (MAX_TEXT - 20) + " run "
+        self.assertEqual(as_text(f"{prose}`e2d recover --keep n1`"), prose)
+
+    def test_problem_for_an_older_node(self):
+        """It finds the command for a broken change log only without the marks."""
+        problem = "changes, run `e2d snapshot restore --revision 5 -c CONFIG`; or wait"
+        sent = state_to_json(RecoveryState(problem=problem))
+        self.assertEqual(sent["problem"], problem.replace("`", ""))
+        self.assertEqual(state_from_json(sent).problem, problem)
 
     def test_one_line(self):
         """No command is wrapped, wherever it begins: half of it would run."""
@@ -133,7 +167,7 @@ class PastedTests(SynchronousTestCase):
             "kill 1234",
         ):
             for column in range(70):
-                lines = section("do:", [f"{'x' * column} {whole}; then wait"])
+                lines = section("do:", [f"{'x' * column} `{whole}`; then wait"])
                 self.assertIn(whole, "\n".join(each.text for each in lines))
 
 
@@ -205,3 +239,58 @@ class OnePlaceTests(SynchronousTestCase):
             "x = shlex.quote(path)",
         ):
             self.assertTrue(made_by_hand(source), source)
+
+
+_WORD = r"""(?:'[^']*'|"'"|[^\s';`])+(?<![.,:)])"""
+_SWITCH = r"--(?:abort|drill|json-gateway|now|renew|rolling|stop|unsigned)\b"
+_ARGUMENT = rf" (?:{_SWITCH}|-[\w-]+ (?!-){_WORD}|(?=[-/'A-Z]|[a-f]*\d){_WORD})"
+_GROUP = "certs|config|gossip keys|gossip|keys|member|snapshot"
+_NOUNS = {"run", "version"}
+_COMMAND = re.compile(
+    r"\b(e2d etcdctl [^;,`]*(?<!\.)"
+    rf"|e2d (?:(?:{_GROUP}) [a-z]+|{'|'.join(sorted(set(COMMANDS) - _NOUNS))}"
+    rf"|(?:[a-z]+ )?[a-z]+(?= -))\b(?:{_ARGUMENT})*"
+    rf"|(?:mv|rm|chown|fuser|kill)(?:{_ARGUMENT})+)"
+    r"|\{shell\..*\}"
+)
+_NO_MESSAGE = re.compile(r" v1$|\(\?:")
+"""Labels for deriving keys, and patterns."""
+
+
+def _messages(node):
+    """The texts in a piece of code, without docstrings and help texts."""
+    match node:
+        case ast.Expr(value=ast.Constant()) | ast.keyword(arg="help" | "epilog"):
+            pass
+        case ast.Constant(value=str()) | ast.JoinedStr():
+            yield _template(node)
+        case _:
+            for child in ast.iter_child_nodes(node):
+                yield from _messages(child)
+
+
+def unmarked(source):
+    """The texts that have a command without backquotes within a sentence."""
+    return [
+        text
+        for text in _messages(ast.parse(source))
+        if not _NO_MESSAGE.search(text)
+        and _COMMAND.search(re.sub("`+[^`]+`+", "", text))
+        and not _COMMAND.fullmatch(re.sub(r"\{[\w.]+\}", "VALUE", text))
+    ]
+
+
+class MarkedTests(SynchronousTestCase):
+    """Messages mark their commands."""
+
+    def test_source(self):
+        """If this fails, put the command between backquotes."""
+        paths = Path(e2d.__file__).parent.rglob("*.py")
+        found = [text for path in paths for text in unmarked(path.read_text())]
+        self.assertFalse(found, "\n".join(found))
+
+    def test_noticed(self):
+        """The check finds commands that are written out, and those that are made."""
+        self.assertTrue(unmarked('x = "run `e2d why` or e2d" " status"'))
+        self.assertTrue(unmarked('x = f"run {shell.keep(name)} there"'))
+        self.assertFalse(unmarked('x = f"e2d explain {code}"'))

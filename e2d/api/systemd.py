@@ -140,8 +140,8 @@ class SystemdNotifier(Service):
         except OSError as error:
             if self._last_accepted:
                 self._log.warn(
-                    "Cannot send a notification to systemd, so systemctl status may be"
-                    " out of date; e2d retries: {error}",
+                    "Cannot send a notification to systemd, so `systemctl status` may"
+                    " be out of date; e2d retries: {error}",
                     error=str(error),
                 )
             self._last_accepted = False

@@ -83,8 +83,8 @@ class Catalogue:
         found = self.matching(version)
         if not found:
             raise ArchiveError(
-                f"there is no snapshot {version!a} and no file of that name: see e2d"
-                " snapshot list"
+                f"there is no snapshot {version!a} and no file of that name: see `e2d"
+                " snapshot list`"
             )
         if len(found) > 1:
             raise ArchiveError(

@@ -50,7 +50,9 @@ class KeyMissing(ArchiveError):
         self, reason: str, *, to_open: bool = False, to_check: bool = False
     ) -> None:
         self.reason, self.to_open, self.to_check = reason, to_open, to_check
-        advice = self.advice("the same command with")
+        offer = self.offer()
+        options = shell.command("", *offer.arguments)
+        advice = f"{offer.condition}, run the same command with {options}"
         super().__init__(f"{reason}; {advice}", lacks_key=True)
 
     def about(self, title: str) -> KeyMissing:
@@ -62,7 +64,7 @@ class KeyMissing(ArchiveError):
         """What to do; it ends with this command, and the options that it lacks."""
         offer = self.offer()
         whole = shell.command(command, *arguments, adding=offer.arguments)
-        return f"{offer.condition}, run {whole}"
+        return f"{offer.condition}, run `{whole}`"
 
     def offer(self, *arguments: str) -> RestoreOffer:
         """A restore with these arguments, and with the options that it lacks."""

@@ -249,7 +249,7 @@ class Histories:
         if len(lineages) > 1:
             raise NotRestorable(
                 f"there are snapshots of {len(lineages)} different clusters: name one"
-                " snapshot (e2d snapshot list shows them; e2d snapshot show VERSION"
+                " snapshot (`e2d snapshot list` shows them; `e2d snapshot show VERSION`"
                 " shows the cluster's name)"
             )
         if generation is not None:
@@ -267,7 +267,7 @@ class Histories:
                 map(self.of, rivals),
             )
         if not found:
-            of = f" of generation {generation}: see e2d snapshot list"
+            of = f" of generation {generation}: see `e2d snapshot list`"
             raise NotRestorable(f"there are no snapshots{of if generation else ''}")
         return found
 

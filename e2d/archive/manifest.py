@@ -80,7 +80,7 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
     if document.get(_SIGNED_BY) in [_signer_name(each) for each in keys]:
         raise ArchiveError(
             "its manifest was edited or damaged after it was signed with one of this"
-            " node's keys: choose another snapshot from e2d snapshot list"
+            " node's keys: choose another snapshot from `e2d snapshot list`"
         )
     raise KeyMissing(
         "its signature matches no key on this node, so e2d cannot check it for"

@@ -55,7 +55,7 @@ class NotRestorable(ArchiveError):
 
     def with_advice(self, command: Callable[[Alternative], str]) -> str:
         """The reason, and a command for each choice."""
-        advice = (f"for {each.what}, run {command(each)}" for each in self.choices)
+        advice = (f"for {each.what}, run `{command(each)}`" for each in self.choices)
         return "; ".join([self.reason, *advice])
 
 

@@ -249,7 +249,7 @@ def _find_key(keys: Sequence[bytes], iv: bytes, head: bytes) -> bytes:
     tried = "the available key does not match" if keys else "that key was not found"
     raise ArchiveError(
         f"Go e2d encrypted this snapshot with its CA key, but {tried}: give the key"
-        " with --key, in PKCS #1 format (convert it with openssl rsa -traditional)",
+        " with --key, in PKCS #1 format (convert it with `openssl rsa -traditional`)",
         lacks_key=True,
     )
 

@@ -122,7 +122,7 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
             every=POLL_SECONDS,
             limit=limit,
             too_long="etcd was stopped and still does not serve after"
-            f" {duration_text(limit)}: see e2d status",
+            f" {duration_text(limit)}: see `e2d status`",
         )
         return status, understood(_Stopped, answer).not_applied
 
@@ -130,7 +130,7 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
         daemon.reactor,
         daemon.restart(),
         follow,
-        advice="a restart cannot be stopped, and e2d status shows when etcd serves",
+        advice="a restart cannot be stopped, and `e2d status` shows when etcd serves",
     )
 
 
@@ -192,7 +192,7 @@ def pause(
     answer = ask_daemon(where, lambda daemon: daemon.pause(request))
     until = to_json(understood(Paused, answer.get("pause")).until)
     resume = shell.command("e2d resume", *same_daemon())
-    text = f"paused until {until}; run {resume} to end the pause sooner"
+    text = f"paused until {until}; run `{resume}` to end the pause sooner"
     print_result(answer, text, as_json=as_json)
 
 
@@ -215,7 +215,7 @@ def resumed_text(pause: Paused | None, others: Sequence[str] = ()) -> str:
     :param others: the names of the other nodes that are paused.
     """
     rest = (
-        f"; still paused: {', '.join(others)}; run e2d resume there" if others else ""
+        f"; still paused: {', '.join(others)}; run `e2d resume` there" if others else ""
     )
     if pause is None:
         return printable(f"there was no pause{' on this node' if others else ''}{rest}")

@@ -36,7 +36,7 @@ _EFFECTS = {
 
 _STILL_ALARMED = (
     "The alarm NOSPACE is raised. This command neither compacts the history nor disarms"
-    " the alarm: see e2d explain E2D-W12"
+    " the alarm: see `e2d explain E2D-W12`"
 )
 
 

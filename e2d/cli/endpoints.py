@@ -71,7 +71,7 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
     if not is_confirmed:
         raise Failed(
             "no member that answers has quorum, so these endpoints may be out of date;"
-            " run e2d status on a node"
+            " run `e2d status` on a node"
         )
 
 
@@ -171,8 +171,8 @@ def _is_same_file(path: str | None, other: str) -> bool:
 def _daemon_file(status: Status) -> Configuration:
     if not os.path.isfile(status.node.config):
         raise Failed(
-            "the daemon on this machine has no current member list; run e2d status, or"
-            " give -c a file with the cluster's discovery"
+            "the daemon on this machine has no current member list; run `e2d status`,"
+            " or give -c a file with the cluster's discovery"
         )
     return load_for_client(status.node.config)
 
@@ -202,9 +202,7 @@ def _choose(
     if not lists:
         why = _why_none(result, discovery_problem)
         if own:
-            why = (
-                f"the daemon has no member list: run e2d status to see why. Also, {why}"
-            )
+            why = f"the daemon has no member list: run `e2d status`. Also, {why}"
         raise Failed(why)
     clusters = {each.status.cluster_id: each.address for each in lists}
     if len(clusters) > 1:
@@ -221,7 +219,7 @@ def _why_none(result: SearchResult, discovery_problem: str | None) -> str:
 
     if not result.errors:
         problem = discovery_problem or "discovery finds no machines"
-        return f"{problem}; check it with e2d discover"
+        return f"{problem}; check it with `e2d discover`"
     for address, error in result.errors.items():
         if isinstance(error, EtcdDenied):
             return f"etcd at {address}: {error}; set etcd.auth to a user of etcd"

@@ -55,5 +55,5 @@ def _find_code(code: str, pages: Mapping[str, str]) -> str:
     close = get_close_matches(wanted, pages, n=1)
     meant = f"did you mean {close[0]}? " if close else ""
     raise WrongUsage(
-        f"there is no code {printable(code)[:40]}: {meant}e2d explain lists all"
+        f"there is no code {printable(code)[:40]}: {meant}`e2d explain` lists all"
     )

@@ -50,7 +50,7 @@ def with_etcd(
             return await work(pool, client)
         except EtcdUnavailable as error:
             raise Failed(
-                f"{error}; run e2d status, or give the daemon's configuration with -c"
+                f"{error}; run `e2d status`, or give the daemon's configuration with -c"
             ) from None
         except EtcdDenied as error:
             raise Failed(

@@ -158,7 +158,7 @@ def _checked_name(name: str) -> str:
     if not name or not name.isprintable():
         raise WrongUsage(
             "the member's name is empty or has control characters; give its name or"
-            " its id as e2d status shows it"
+            " its id as `e2d status` shows it"
         )
     return name
 

@@ -66,5 +66,5 @@ async def _reexec(daemon: DaemonClient) -> str:
         daemon.reexec(),
         follow,
         advice="e2d restarts itself with the installed version, which cannot be undone;"
-        " e2d status shows which version of e2d runs",
+        " `e2d status` shows which version of e2d runs",
     )

@@ -53,7 +53,7 @@ class Round:
     @property
     def stands(self) -> str:
         """That the order outlives the command."""
-        return f"the {self.noun} stays active until you run {self.command} --cancel"
+        return f"the {self.noun} stays active until you run `{self.command} --cancel`"
 
 
 RESTART = Round(
@@ -107,7 +107,7 @@ async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:
         daemon.order_restarts(kind.task),
         partial(follow_restarts, daemon, kind=kind),
         withdraw=partial(_withdraw, kind, daemon),
-        advice=f"{kind.command} --cancel stops it",
+        advice=f"`{kind.command} --cancel` stops it",
     )
 
 
@@ -143,7 +143,7 @@ async def _withdraw(
             await poll_status(daemon, _judge_record, every=POLL_SECONDS, limit=limit)
         cancelled = await daemon.withdraw_restarts(answer.order, kind.task)
     if not cancelled:
-        return f"the {kind.noun} had ended already; see e2d status"
+        return f"the {kind.noun} had ended already; see `e2d status`"
     return (
         f"the {kind.noun} is cancelled; a member that is {kind.doing} now finishes"
         f" that, and no other is {kind.done}"
@@ -186,7 +186,7 @@ def _judge(
         case "done" if restart.skipped and kind is RESTART:
             names = ", ".join(restart.skipped)
             raise Failed(
-                f"all members were restarted except {names}: run e2d restart there"
+                f"all members were restarted except {names}: run `e2d restart` there"
             )
         case "done":
             return status

@@ -99,7 +99,7 @@ def warn_of_ignored(errors: Sequence[object]) -> None:
         more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
         advice = (
             "this command continues, but e2d would not start with this configuration:"
-            " see e2d config check"
+            " see `e2d config check`"
         )
         click.echo(printable(f"warning: {errors[0]}{more}; {advice}"), err=True)
 
@@ -143,11 +143,11 @@ def print_result(document: dict[str, Any], text: str, *, as_json: bool) -> None:
 def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
     """Print lines for people; in colours on a terminal, unless ``NO_COLOR`` is set."""
     in_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    colours, text = COLOURS if in_colours else {}, ""
+    colours, output = COLOURS if in_colours else {}, ""
     for line in lines:
-        colour = colours.get(line.tone)
-        text += f"{click.style(line.text, fg=colour) if colour else line.text}\n"
-    click.echo(for_same_daemon(text), nl=False, err=err)
+        text, colour = for_same_daemon(line.text), colours.get(line.tone)
+        output += f"{click.style(text, fg=colour) if colour else text}\n"
+    click.echo(output, nl=False, err=err)
 
 
 def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:

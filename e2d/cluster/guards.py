@@ -207,7 +207,7 @@ def paused_anywhere(
     return Wait(
         code=Code.PAUSED,
         reason=f"e2d is paused on {', '.join(paused)}, so {effect}",
-        remedy="to end the pause, run e2d resume there",
+        remedy="to end the pause, run `e2d resume` there",
     )
 
 
@@ -218,7 +218,7 @@ def _paused_bootstrap(situation: Situation) -> Wait | None:
         code=Code.PAUSED,
         reason="a majority of the nodes cancelled the bootstrap that this node had"
         " started; e2d is paused here, so the data of that attempt is not set aside",
-        remedy="to end the pause, run e2d resume",
+        remedy="to end the pause, run `e2d resume`",
     )
 
 
@@ -229,8 +229,8 @@ def _paused_data(step: SetAside, situation: Situation) -> Halt | None:
         code=Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK,
         reason=f"{step.because}; e2d is paused on this node, so the data is not set"
         " aside",
-        remedy="run e2d resume: the node then sets the data aside and waits to join as"
-        " a new member",
+        remedy="run `e2d resume`: the node then sets the data aside and waits to join"
+        " as a new member",
     )
 
 
@@ -306,7 +306,7 @@ def must_not_run(
             remedy=None
             if heard
             else f"start e2d on {name}; if that node is gone for good, run"
-            f" {shell.with_gone('e2d recover', [name])}",
+            f" `{shell.with_gone('e2d recover', [name])}`",
         )
     assert successor is not None
     return _replaced(situation, cluster_id, successor)
@@ -333,9 +333,9 @@ def _replaced(
         f" {generation_of(situation, cluster_id)}: etcd stays stopped here, and its"
         " data is kept",
         remedy=f"to keep cluster {new}, do nothing or switch this machine off. If both"
-        f" clusters are in one gossip ring, {shell.keep(new)} lets this node join"
+        f" clusters are in one gossip ring, `{shell.keep(new)}` lets this node join"
         f" {new}. To go back to cluster {old}, first stop e2d on all nodes of"
-        f" {later.title}, then run {shell.keep(old)}",
+        f" {later.title}, then run `{shell.keep(old)}`",
     )
 
 
@@ -402,8 +402,8 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
         reason=f"different etcd clusters have the same cluster.name: {sides}; e2d"
         " creates no cluster, joins none, changes no membership and sets no data aside",
         remedy="decide which cluster to give up. On each of its nodes, stop e2d, move"
-        " the data directory away, start e2d, and remove the file that e2d status then"
-        " names; or, to keep both, give one cluster another cluster.name",
+        " the data directory away, start e2d, and remove the file that `e2d status`"
+        " then names; or, to keep both, give one cluster another cluster.name",
     )
 
 
@@ -420,8 +420,8 @@ def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait 
         code=Code.REPLACED,
         reason=reason,
         remedy="e2d sets it aside automatically if only a minority of the old voters"
-        f" has it. Otherwise run {shell.keep(new_id)} to keep the restored cluster on"
-        f" {list_names(n.name for n in new.nodes)}, or {shell.keep(old[0].name)} to"
+        f" has it. Otherwise run `{shell.keep(new_id)}` to keep the restored cluster on"
+        f" {list_names(n.name for n in new.nodes)}, or `{shell.keep(old[0].name)}` to"
         f" keep the old cluster on {old_names}",
     )
 
@@ -463,9 +463,9 @@ _WORDS = {
 }
 
 _REMEDIES = {
-    SIZE: "run e2d scale N, with the intended number of members, to write the size"
+    SIZE: "run `e2d scale N`, with the intended number of members, to write the size"
     " again",
-    PREFIX: f"run {shell.etcdctl('get --prefix --keys-only', PREFIX.decode())}; then"
+    PREFIX: f"run `{shell.etcdctl('get --prefix --keys-only', PREFIX.decode())}`; then"
     " delete the keys that are not e2d's, and those under departed/ for machines that"
     " no longer exist",
 }

@@ -100,7 +100,7 @@ def data_vanished(situation: Situation) -> Halt | None:
         code=Code.VANISHED,
         reason="etcd is running but its data directory is gone: new writes will be"
         " lost when etcd stops",
-        remedy="first save its data (etcdctl snapshot save FILE), then put the"
+        remedy="first save its data (`etcdctl snapshot save FILE`), then put the"
         " directory back or mount it again",
     )
 
@@ -159,12 +159,12 @@ def _how_to_get_a_vote(situation: Situation, status: EtcdStatus) -> str | None:
         return None
     if voters:
         return (
-            "e2d promotes it once it has caught up; if that takes long, run e2d status"
-            " on the coordinator (usually the leader's node) to see why"
+            "e2d promotes it once it has caught up; if that takes long, run"
+            " `e2d status` on the coordinator (usually the leader's node) to see why"
         )
     return (
         "start e2d on a voter, which promotes this member; if the voters run without"
-        f" e2d, run {shell.etcdctl('member promote', format_id(status.member_id))}"
+        f" e2d, run `{shell.etcdctl('member promote', format_id(status.member_id))}`"
     )
 
 
@@ -195,9 +195,9 @@ def _name_missing_voters(situation: Situation) -> Wait:
         code=Code.NO_QUORUM,
         reason="etcd has no quorum: this member answers, but a majority of the voters"
         " does not" + ("" if waited is None else f"; {waited}"),
-        remedy="start the other members. If they are gone for good, e2d recover creates"
-        " a new cluster from the remaining data, but can lose writes: read e2d explain"
-        " E2D-W05 first",
+        remedy="start the other members. If they are gone for good, `e2d recover`"
+        " creates a new cluster from the remaining data, but can lose writes: read"
+        " `e2d explain E2D-W05` first",
     )
 
 
@@ -209,7 +209,7 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.CORRUPT,
             reason="etcd refuses writes because its members' data differs (alarm"
             f" CORRUPT on member {corrupt})",
-            remedy="run e2d etcdctl endpoint hashkv, and find out which members have"
+            remedy="run `e2d etcdctl endpoint hashkv`, and find out which members have"
             " the correct data before you disarm the alarm or remove a member",
         )
     full = _raised(situation.observation, Alarm.NO_SPACE)
@@ -218,10 +218,10 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
-            remedy="if your keys fill it (see e2d keys top), delete some, or raise"
-            " etcd.quotaBackendBytes and run e2d restart --rolling. e2d does the rest."
-            " Only if maintenance.onNoSpace is report, also run e2d etcdctl compact"
-            " REVISION, e2d defrag and e2d etcdctl alarm disarm",
+            remedy="if your keys fill it (see `e2d keys top`), delete some, or raise"
+            " etcd.quotaBackendBytes and run `e2d restart --rolling`. e2d does the"
+            " rest. Only if maintenance.onNoSpace is report, also run `e2d etcdctl"
+            " compact REVISION`, `e2d defrag` and `e2d etcdctl alarm disarm`",
         )
     return None
 
@@ -248,7 +248,7 @@ def requests_denied(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.DENIED,
         reason=f"etcd is serving but refuses e2d's requests: {denied}",
-        remedy="set etcd.auth to a user with the role root, then run e2d restart",
+        remedy="set etcd.auth to a user with the role root, then run `e2d restart`",
     )
 
 

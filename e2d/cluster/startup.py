@@ -75,8 +75,8 @@ def clients_elsewhere(situation: Situation) -> Halt | None:
         code=Code.ELSEWHERE,
         reason="etcd was started by an earlier e2d process and serves clients at"
         f" {drift.client_url}, which is no longer the configured address",
-        remedy="run e2d restart to apply the new address, or change clientAddr back and"
-        " restart e2d",
+        remedy="run `e2d restart` to apply the new address, or change clientAddr back"
+        " and restart e2d",
     )
 
 
@@ -315,7 +315,7 @@ def _lost(situation: Situation, data: Lost) -> Wait | Halt:
         code=Code.LOST,
         reason=reason,
         remedy=f"{back} the other members: a cluster with quorum adds this node as a"
-        " new member. If no data is left anywhere, run e2d recover to restore a"
+        " new member. If no data is left anywhere, run `e2d recover` to restore a"
         " snapshot. To create a new, empty cluster, stop e2d, move the whole data"
-        " directory away, start e2d, and remove the file that e2d status then names",
+        " directory away, start e2d, and remove the file that `e2d status` then names",
     )

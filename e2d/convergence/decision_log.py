@@ -332,10 +332,10 @@ class PlanLog:
             "reason": report.reason,
         }
         if report.remedy is None:
-            self._log.info("{code}{lasts}: {reason} (e2d explain {code})", **fields)
+            self._log.info("{code}{lasts}: {reason} (`e2d explain {code}`)", **fields)
         else:
             self._log.warn(
-                "{code}{lasts}: {reason}. What to do: {remedy} (e2d explain {code})",
+                "{code}{lasts}: {reason}. What to do: {remedy} (`e2d explain {code}`)",
                 **fields,
                 remedy=report.remedy,
             )

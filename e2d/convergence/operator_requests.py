@@ -162,5 +162,5 @@ async def _or_refuse(call: Awaitable[_T]) -> _T:
         return await call
     except EtcdError as error:
         raise ClusterChangeRefused(
-            f"{error}; check the cluster with e2d status"
+            f"{error}; check the cluster with `e2d status`"
         ) from error

@@ -90,7 +90,7 @@ class RecoveryOrders:
             situation = await self._situation()
         raise ClusterChangeRefused(
             "the order could not be withdrawn, because the state of the recovery keeps"
-            " changing: check with e2d status whether the recovery is running"
+            " changing: check with `e2d status` whether the recovery is running"
         )
 
 

@@ -193,7 +193,7 @@ class RecoveryRunner:
         if differing:
             self._log.error(
                 "After the restore, the keys on {names} differ from those on this"
-                " member: replace those members with e2d member replace",
+                " member: replace those members with `e2d member replace`",
                 names=", ".join(differing),
             )
         return tuple(differing)

@@ -274,7 +274,7 @@ class RestartOrders:
                 written = await _write(self._client, self._reported, record)
             except EtcdError as error:
                 raise ClusterChangeRefused(
-                    f"{error}; check the cluster with e2d status"
+                    f"{error}; check the cluster with `e2d status`"
                 ) from error
             if written:
                 self._wake()

@@ -67,11 +67,11 @@ class LargestPrefixes(RepeatingService):
         if not self._still_full():
             return []
         if isinstance(result, Counted) and result.top.largest:
-            public = "e2d status on this node names the largest prefixes"
+            public = "`e2d status` on this node names the largest prefixes"
             return [StatusWarning(Code.NO_SPACE, public, private_text=_text(result))]
         if isinstance(result, EtcdError):
             text = f"could not find the largest prefixes: {result}"
-            return [StatusWarning(Code.NO_SPACE, text, remedy="run e2d keys top")]
+            return [StatusWarning(Code.NO_SPACE, text, remedy="run `e2d keys top`")]
         if self._scanning:
             return [StatusWarning(Code.NO_SPACE, "looking for the largest prefixes")]
         return []
@@ -130,6 +130,6 @@ def _text(counted: Counted) -> str:
     )
     return (
         f"the largest prefixes at revision {counted.revision} are {named}, of"
-        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values; e2d keys top"
-        " shows more"
+        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values;"
+        " `e2d keys top` shows more"
     )

@@ -133,8 +133,7 @@ class StoreAnswer:
     :param words: what it holds, or why that is not known, in one line.
     :param newest: None if there is none, or if only a person can choose one.
     :param doubt: why there is none though the store holds something, in one line.
-    :param advice: if that is only because a key is missing: what to do. It ends with a
-        command.
+    :param advice: if that is only because a key is missing: the restore to run.
     :param choices: the states that an operator can choose from instead.
     :param only_seals: whether this node has only public keys for the backups.
     :param rivals: the generations that have written to the store side by side.
@@ -150,7 +149,7 @@ class StoreAnswer:
     words: str = ""
     newest: NewestBackup | None = field(default=None, kw_only=True)
     doubt: str | None = field(default=None, kw_only=True)
-    advice: str | None = field(default=None, kw_only=True)
+    advice: RestoreOffer | None = field(default=None, kw_only=True)
     choices: tuple[RestoreOffer, ...] = field(default=(), kw_only=True, eq=False)
     only_seals: bool = False
     rivals: tuple[int, ...] = field(default=(), kw_only=True)

@@ -287,7 +287,7 @@ class _Checker:
 
 
 _NEW_CA = (
-    "renew the CA with e2d certs init --renew, and copy the new file to all nodes and"
+    "renew the CA with `e2d certs init --renew`, and copy the new file to all nodes and"
     " clients"
 )
 
@@ -314,8 +314,8 @@ def _remedy(same: Sequence[NodeCertificate], authority: str) -> str:
     uses = dict.fromkeys(use.word for leaf in same for use in leaf.uses)
     names = f"names {' and '.join(hosts)}, " if hosts else ""
     return (
-        f"replace {same[0].certificate.path} and {same[0].key.path} (e2d certs"
-        f" generate does this) with a certificate that {names}may be used as"
+        f"replace {same[0].certificate.path} and {same[0].key.path} (`e2d certs"
+        f" generate` does this) with a certificate that {names}may be used as"
         f" {' and '.join(uses)} and is signed by the CA in {authority}; no restart is"
         " needed"
     )

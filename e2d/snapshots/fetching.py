@@ -247,8 +247,8 @@ class SnapshotFetcher:
         name = SnapshotName.parse(source.snapshot)
         if name is None:
             raise ArchiveError(
-                f"{self._store.url} has no snapshot {full_name[:200]!a}: see e2d"
-                " snapshot list"
+                f"{self._store.url} has no snapshot {full_name[:200]!a}: see `e2d"
+                " snapshot list`"
             )
         manifest, signed = await self._manifest(name.manifest, str(name))
         up_to = source.revision

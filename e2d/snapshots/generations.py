@@ -145,7 +145,8 @@ class GenerationCheck:
                 "Backups continue as generation {new}, because this etcd's data may"
                 " differ from generation {old}, as after a disk was rolled back, cloned"
                 " or restored by hand. Snapshots of earlier generations are never"
-                " pruned automatically: use e2d snapshot prune or delete their folders",
+                " pruned automatically: use `e2d snapshot prune` or delete their"
+                " folders",
                 new=generation,
                 old=folder.generation,
             )

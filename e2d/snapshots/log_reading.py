@@ -63,7 +63,7 @@ async def list_log(
     raise StoreError(
         f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
         " snapshot: give e2d permission to delete objects there, or name a snapshot"
-        " from e2d snapshot list"
+        " from `e2d snapshot list`"
     )
 
 

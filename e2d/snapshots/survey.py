@@ -18,7 +18,6 @@ from functools import partial
 
 from attrs import evolve, frozen
 
-from e2d import shell
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import MAX_WATCHED, Histories
@@ -113,8 +112,7 @@ class StoreSurvey:
                 has_lost=isinstance(error, LogBroken | NotListed),
             )
         except KeyMissing as error:
-            advice = error.advice(shell.restore())
-            return evolve(found, doubt=error.reason, advice=advice)
+            return evolve(found, doubt=error.reason, advice=error.offer())
         except ArchiveError as error:
             return evolve(found, doubt=str(error))
         if newest is None:

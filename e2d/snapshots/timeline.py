@@ -86,7 +86,7 @@ class TimelineReader:
                 if pages > MAX_PAGES:
                     raise StoreError(  # noqa: TRY301 - reported like the store's own
                         f"the store has more than {MAX_PAGES * PAGE} objects, too many"
-                        " for this page: use e2d snapshot list"
+                        " for this page: use `e2d snapshot list`"
                     )
             lineage = None if seen is None else own_lineage(seen)
             stored = (StoredSnapshot(name=e, stored_bytes=0) for e in runs.snapshots)

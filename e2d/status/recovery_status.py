@@ -68,7 +68,7 @@ def recovery_warnings(
             Code.TWO_IN_STORE,
             f"{other} uses the same snapshot store as this node's {own}, so old"
             " snapshots are not pruned",
-            remedy="decide which cluster to keep, with e2d recover --keep",
+            remedy="decide which cluster to keep, with `e2d recover --keep`",
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:
@@ -76,5 +76,5 @@ def recovery_warnings(
             WarningCode.KEYS_DIFFER,
             f"the keys on {', '.join(compared.result)} differ from the keys that this"
             " node restored",
-            remedy="replace these members with e2d member replace",
+            remedy="replace these members with `e2d member replace`",
         )

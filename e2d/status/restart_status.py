@@ -54,7 +54,7 @@ def _state(record: RestartRecord, membership: Membership) -> tuple[str, str | No
         return "running", f"waiting for {names}, where e2d or etcd is not running"
     name = title(first.member)
     if first.peer is not None and first.peer.status is NodeStatus.FAILED:
-        return "blocked", f"etcd does not start on {name}: run e2d status there"
+        return "blocked", f"etcd does not start on {name}: run `e2d status` there"
     if record.holder is not None:
         return "running", f"waiting for {name} to finish {record.absence}"
     obstacle = restart_obstacle(first, record.task, record, membership)

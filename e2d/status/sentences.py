@@ -67,7 +67,7 @@ def without_e2d(cluster: Cluster) -> str:
 def _member_remedies(cluster: Cluster) -> Iterator[str]:
     down = ", ".join(each.name or each.member_id for each in voters_down(cluster))
     if down:
-        yield f"check {down}: run e2d status there, or start the machine if it is down"
+        yield f"check {down}: run `e2d status` there, or start the machine if it is off"
     if lacks_voters(cluster):
         yield (
             "the cluster is below its target size; unless a node is joining already,"
@@ -83,13 +83,13 @@ def pause_rows(status: Status) -> Iterator[str]:
     if pause is not None:
         end = pause_end(pause)
         left = duration_text((pause.until - status.at).total_seconds())
-        until = "you run e2d resume," if end is None else f"{end} ({left} left)"
+        until = "you run `e2d resume`," if end is None else f"{end} ({left} left)"
         yield f"until {until} by {pause.by}{pause.reason and f': {pause.reason}'}"
     if others:
         yield (
             f"on {', '.join(others)}: no members are changed, nothing is restored, and"
             " no old snapshots are removed; the database is not defragmented, compacted"
-            " early or repaired; to end the pause, run e2d resume there"
+            " early or repaired; to end the pause, run `e2d resume` there"
         )
 
 
@@ -165,7 +165,7 @@ def order_rows(status: Status) -> list[str]:
             "snapshot": "restoring a backup",
             "survivors": "restoring the cluster from its surviving members",
             "keep": "keeping one of two clusters",
-            "stop": "restoring nothing until you run e2d recover or quorum returns",
+            "stop": "restoring nothing until you run `e2d recover` or quorum returns",
         }.get(recovery.order, recovery.order)
         rows.append(f"ordered by {recovery.by or 'recovery.mode'}: {what}")
     if recovery.waits_for not in (None, status.plan.reason):

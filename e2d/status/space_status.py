@@ -96,7 +96,7 @@ def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
             f"this member's quota of {mebibytes(space.quota_bytes)} is lower than"
             " another's, and the lowest one stops all writes",
             remedy="set the same etcd.quotaBackendBytes everywhere, and run"
-            " e2d restart --rolling",
+            " `e2d restart --rolling`",
         )
 
 
@@ -122,6 +122,6 @@ def space_warning(
     return StatusWarning(
         WarningCode.NEARLY_FULL,
         f"the database {state}, and a full one refuses writes",
-        remedy=f"run e2d keys top to see what fills it. Then delete keys, {history}or"
-        " raise etcd.quotaBackendBytes and run e2d restart --rolling",
+        remedy=f"run `e2d keys top` to see what fills it. Then delete keys, {history}or"
+        " raise etcd.quotaBackendBytes and run `e2d restart --rolling`",
     )

@@ -283,7 +283,7 @@ class Daemon(Service):
             return self._reload()
         except ConfigurationError as error:
             more = len(error.problems) - 1
-            others = f" (and {more} more: e2d config check)" if more else ""
+            others = f" (and {more} more: `e2d config check`)" if more else ""
             raise ConfigurationRefused(
                 f"etcd was not restarted, its configuration has errors:"
                 f" {error.problems[0]}{others}"
@@ -362,7 +362,7 @@ class Daemon(Service):
         if at_next_start and self._parts is not None:
             self._parts.reconfigure(applied)
             self._log.info(
-                "Reloaded {keys}: in effect after the next start of etcd (e2d restart)",
+                "Reloaded {keys}: in effect at the next start of etcd (`e2d restart`)",
                 keys=", ".join(at_next_start),
             )
         self._composition.not_applied = after_restart

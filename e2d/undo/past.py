@@ -111,7 +111,7 @@ class Comparer:
         if backups is None:
             raise UndoError(
                 f"etcd has compacted revision {revision}, and there are no backups,"
-                " since snapshot.file is not set; e2d keys history lists the"
+                " since snapshot.file is not set; `e2d keys history` lists the"
                 " revisions that etcd still has"
             )
         return await self._from_store(backups, revision, generation)
@@ -120,7 +120,7 @@ class Comparer:
         if self._backups is None:
             raise UndoError(
                 "only the backups know the times of revisions, and snapshot.file is not"
-                " set: give --revision, which e2d keys history shows"
+                " set: give --revision, which `e2d keys history` shows"
             )
         point = await self._backups.ask(lambda found: found.at(moment, generation))
         is_checked = await self._backups.match_cluster()

@@ -180,7 +180,7 @@ class Quota:
     async def require(self, size_bytes: int) -> None:
         """:raises UndoError: so many more bytes may not fit."""
         if any((await self._client.alarms()).values()):
-            raise UndoError("etcd refuses writes because of an alarm: see e2d status")
+            raise UndoError("etcd refuses writes because of an alarm: see `e2d status`")
         own = await self._client.status()
         largest = own.db_size_bytes
         for member in await self._client.members_serializable():
@@ -196,9 +196,10 @@ class Quota:
                 f"the keys need about {mebibytes(size_bytes)}, but a member's database"
                 f" file takes {mebibytes(largest)} of etcd's quota of"
                 f" {mebibytes(self._quota_bytes)}. Raise etcd.quotaBackendBytes and run"
-                " e2d restart --rolling, or restore a longer prefix at a time. Only if"
-                " the backups have the keys, wait until etcd has compacted the delete,"
-                " and run e2d defrag: a compaction removes them from etcd for good"
+                " `e2d restart --rolling`, or restore a longer prefix at a time. Only"
+                " if the backups have the keys, wait until etcd has compacted the"
+                " delete, and run `e2d defrag`: a compaction removes them from etcd for"
+                " good"
             )
         self._allowed_bytes = min(room / 2, CHECKED_BYTES)
 

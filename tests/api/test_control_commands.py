@@ -238,7 +238,7 @@ class MemberCommandsTests(SynchronousTestCase):
         answer = post_member(self.cluster, "/member/remove", b'{"member": "n9"}')
         self.assertEqual(answer.code, 409)
         self.assertEqual(
-            answer.document, {"error": "no member is called n9: see e2d status"}
+            answer.document, {"error": "no member is called n9: see `e2d status`"}
         )
 
     def test_no_quorum(self) -> None:

@@ -60,5 +60,5 @@ class EndpointsTests(SynchronousTestCase):
 
     def test_daemon_without_list(self) -> None:
         """On a node, the status says more than discovery does."""
-        with self.assertRaisesRegex(Failed, "run e2d status"):
+        with self.assertRaisesRegex(Failed, "run `e2d status`"):
             _choose(SearchResult(lists=[], errors={}), None, ["http://127.0.0.1:1"])

@@ -67,15 +67,15 @@ class ExplainTests(SynchronousTestCase):
         self.assertEqual(result.exit_code, 2)
         self.assertEqual(
             result.output,
-            "Error: there is no code E2D-W066: did you mean E2D-W06? e2d explain lists"
-            " all\n",
+            "Error: there is no code E2D-W066: did you mean E2D-W06? `e2d explain`"
+            " lists all\n",
         )
 
     def test_nonsense(self) -> None:
         """Without a similar code there is no suggestion, and the text is printable."""
         self.assertEqual(
             explain("\x1bquota").output,
-            "Error: there is no code ?quota: e2d explain lists all\n",
+            "Error: there is no code ?quota: `e2d explain` lists all\n",
         )
 
 

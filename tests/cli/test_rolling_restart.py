@@ -92,7 +92,7 @@ class FollowTests(SynchronousTestCase):
     def test_skipped(self) -> None:
         """It is no success if a member was left out."""
         self.show(status("done", skipped=("n3",)))
-        self.assertIn("n3: run e2d restart", self.failure())
+        self.assertIn("n3: run `e2d restart`", self.failure())
 
 
 class OrderedDaemon(ShowingDaemon):

@@ -90,7 +90,7 @@ class PlanLogTests(SynchronousTestCase):
             self.tell(ALONE),
             [
                 "E2D-W05: no majority. What to do: start the other members"
-                " (e2d explain E2D-W05)"
+                " (`e2d explain E2D-W05`)"
             ],
         )
         self.clock.advance(600)
@@ -98,7 +98,7 @@ class PlanLogTests(SynchronousTestCase):
             self.tell(HALTED),
             [
                 "E2D-H13: not heard: n2, n3. What to do: start the other"
-                " members (e2d explain E2D-H13)"
+                " members (`e2d explain E2D-H13`)"
             ],
         )
         self.clock.advance(130)
@@ -128,10 +128,10 @@ class PlanLogTests(SynchronousTestCase):
         warned = self.warnings(15, USUAL)
         self.assertEqual(
             self.lines.lines[0],
-            (5.0, "info", "E2D-W05: no majority (e2d explain E2D-W05)"),
+            (5.0, "info", "E2D-W05: no majority (`e2d explain E2D-W05`)"),
         )
         text = "E2D-W05 after 10 s: no majority. What to do: start the other members"
-        self.assertEqual(warned, [(10.0, f"{text} (e2d explain E2D-W05)")])
+        self.assertEqual(warned, [(10.0, f"{text} (`e2d explain E2D-W05`)")])
 
     def test_usual_wait_in_a_long_outage(self) -> None:
         """The time of other causes does not count, and its own adds up."""

@@ -64,12 +64,12 @@ class FeatureTests(NodeCase):
 
     def test_remedy_names_configuration(self) -> None:
         """Its command can be copied, also from the page of another node."""
-        node, save = self.node(), "run e2d snapshot save -c CONFIG"
+        node, save = self.node(), "run `e2d snapshot save -c CONFIG`"
         lost = StatusWarning(WarningCode.BACKUP, "lost", remedy=save)
         node.features.append(Warns((), lost))
         own = evolve(node.view.report().node, config="/my e2d.yaml")
         (warning,) = evolve(node.view, node=own).summary().details
-        self.assertEqual(warning.remedy, "run e2d snapshot save -c '/my e2d.yaml'")
+        self.assertEqual(warning.remedy, "run `e2d snapshot save -c '/my e2d.yaml'`")
 
     def test_base(self) -> None:
         """A feature need only override what it has."""

@@ -381,7 +381,7 @@ class ChangedFileTests(ClusterTestCase):
         del record["trusted_cas"]
         path.write_text(json.dumps(record))
         node.start()
-        await_warning(node, "run e2d restart once")
+        await_warning(node, "run `e2d restart` once")
         done = node.e2d("restart", "--yes")
         self.assertEqual(done.code, 0, done)
         node.wait_status("no warning", lambda each: "W28" not in str(each["warnings"]))

@@ -15,7 +15,7 @@ from tests.system.test_issued_certificates import give_ca
 def advised(printed: str) -> str:
     """The command that a message advises, as a person completes it."""
     assert "edited" not in printed, printed
-    (line,) = re.findall(r"e2d snapshot [^;\n]*KEYFILE[^;\n]*", printed)
+    (line,) = re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed)
     return str(line).replace("KEYFILE", "escrow.key")
 
 
@@ -51,7 +51,7 @@ class EscrowTests(LogCase):
             failed = shell(f"e2d snapshot {words} -c /etc/e2d/e2d.yaml").stdout
             self.assertNotIn("edited", failed)
             self.assertEqual("escrow.pub" in failed, "--key" not in words, failed)
-            again = failed.rpartition(", run ")[2].replace("KEYFILE", "escrow.key")
+            again = failed.split("`")[-2].replace("KEYFILE", "escrow.key")
             self.assertEqual(shell(again).returncode, 0, failed)
         early = command(node, "snapshot", "restore", "--unsigned", "--dry-run", code=1)
         self.assertIn("--key escrow.key", advised(early.err))

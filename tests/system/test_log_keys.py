@@ -96,7 +96,7 @@ class PassphraseTests(LogCase):
         """The message is about the passphrase, and its command works."""
         self.assertIn("needs a different passphrase", printed)
         self.assertNotIn("damaged", printed)
-        (line,) = set(re.findall(r"e2d snapshot [^;\n]*KEYFILE[^;\n]*", printed))
+        (line,) = set(re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed))
         line = line.replace("KEYFILE", "old")
         at_once = " --yes --now" if " restore " in line else ""
         done = shell_of(self.node)(line + at_once)

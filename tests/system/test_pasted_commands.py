@@ -33,7 +33,7 @@ class PastedTests(UndoCase):
         lose(old)
         new.start()
         await_code(new, "E2D-H23")
-        shell, pattern = shell_without_defaults(new), r"e2d recover -[^;\n]*"
+        shell, pattern = shell_without_defaults(new), r"(?<=`)e2d recover -[^`\n]*(?=`)"
         (line,) = re.findall(pattern, new.e2d("status").out)
         self.assertIn(str(new.config), shlex.split(line))
         self.assertIn(line, new.e2d("why").out)
@@ -69,7 +69,7 @@ class PastedTests(UndoCase):
         node, key = self.node, RESTART.decode()
         self.gateway.put(key, "garbage")
         refused = command(node, "restart", "--rolling", "--yes", code=1).err
-        line, shell = refused.rpartition(" run ")[2], shell_without_defaults(node)
+        line, shell = refused.split("`")[-2], shell_without_defaults(node)
         self.assertIn(str(node.config), line)
         self.assertEqual(node.e2d("endpoints").code, 0)
         done = shell(line)

@@ -33,7 +33,7 @@ def now() -> str:
 
 def advised(text, words):
     """The arguments of the command that a refusal gives for a choice."""
-    return shlex.split(re.search(f"for {words}[^;]*, run e2d ([^;\n]*)", text)[1])
+    return shlex.split(re.search(f"for {words}[^;]*, run `e2d ([^`\n]*)`", text)[1])
 
 
 class ChoiceCase(UndoCase):

@@ -19,7 +19,7 @@ REEXEC, LOOK, SAVE, CHECK = 1, 2, 3, 4
 
 NEW_KEYS = {"maintenance": {"defrag": "online"}}
 
-_CAUSED = "unsafeNoFsync|e2d defrag needs|Cannot gossip with .* Connection refused"
+_CAUSED = "unsafeNoFsync|e2d defrag`? needs|Cannot gossip with .* Connection refused"
 """True warnings: of the configuration, a refused command, and a stopped seed."""
 
 _ALARM = re.compile(rf"\[(warn|error|critical)\] e2d\.(?!.*({_CAUSED}))|Traceback")

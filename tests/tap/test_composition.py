@@ -230,7 +230,7 @@ class RereadTests(SynchronousTestCase):
         refused = self.assertRaises(ConfigurationRefused, self.daemon._reload_or_refuse)
         self.assertIn("etcd was not restarted", refused.reason)
         self.assertIn("`evictAftr`", refused.reason)
-        self.assertIn("and 1 more: e2d config check", refused.reason)
+        self.assertIn("and 1 more: `e2d config check`", refused.reason)
 
     def test_gone(self) -> None:
         """A file that is gone is no wish for the defaults."""

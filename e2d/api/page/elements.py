@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 from twisted.web.template import Tag
 
+from e2d import shell
 from e2d.cluster.wording import duration_text
 from e2d.status.text import format_time, printable
 
@@ -140,6 +141,7 @@ def ago(moment: datetime, now: datetime) -> Tag:
     )
 
 
-def sentence(text: str) -> str:
-    """Add a full stop to a message. It gets no capital: it may begin with a name."""
-    return text if text.endswith(".") else f"{text}."
+def coded(text: str) -> Iterable[Content]:
+    """Set the text between backquotes as code."""
+    for place, part in enumerate(shell.split(text)):
+        yield element("code", part[1:-1]) if place % 2 else part

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from twisted.web.template import Tag
 
-from e2d import shell
 from e2d.api.page.activity import certificates_section, events_section, jobs_section
 from e2d.api.page.backups import backups_section
-from e2d.api.page.elements import Content, Tone, element, icon, quiet, sentence, state
+from e2d.api.page.elements import Content, Tone, coded, element, icon, quiet, state
 from e2d.api.page.members import members_section
 from e2d.api.page.verdict import Notice, Verdict, notices_of, verdict_of
 from e2d.api.runbook import Block, blocks_of, title_of
@@ -159,7 +157,8 @@ def _verdict(
 
 
 def _labelled(label: str, message: str) -> Tag:
-    return element("p", element("b", f"{label}: "), _with_code(sentence(message)))
+    sentence = message.removesuffix(".") + "."  # no capital: it may begin with a name
+    return element("p", element("b", f"{label}: "), coded(sentence))
 
 
 def _folded(
@@ -169,7 +168,7 @@ def _folded(
         return None
     items = [_notice(each, runbook) for each in notices[:MAX_NOTICES]]
     if len(notices) > MAX_NOTICES:
-        items.append(_labelled("More", "run e2d status on each node"))
+        items.append(_labelled("More", "run `e2d status` on each node"))
     summary = element("summary", format_count(sum(len(e.texts) for e in notices), noun))
     return element("details", summary, element("div", items), id="more-warnings")
 
@@ -201,7 +200,7 @@ def _runbook_page(code: str | None, runbook: Mapping[str, str], node: str) -> Co
     if code is None:
         return None
     if (source := runbook.get(code)) is None:  # a newer e2d on another node
-        return element("p", quiet(f"Run e2d explain {code} on {node}."))
+        return element("p", quiet(coded(f"Run `e2d explain {code}` on {node}.")))
     _title, *blocks = blocks_of(source)
     summary = element("summary", f"Runbook {code}: {title_of(source)}")
     return element("details", summary, element("div", map(_block, blocks)))
@@ -209,14 +208,6 @@ def _runbook_page(code: str | None, runbook: Mapping[str, str], node: str) -> Co
 
 def _block(block: Block) -> Tag:
     if block.kind in ("bullets", "steps"):
-        items = (element("li", _with_code(each)) for each in block.texts)
+        items = (element("li", coded(each)) for each in block.texts)
         return element("ul" if block.kind == "bullets" else "ol", items)
-    return element("h2" if block.kind == "heading" else "p", _with_code(block.texts[0]))
-
-
-def _with_code(text: str) -> Iterator[Content]:
-    """Set commands as code, and all text between backquotes."""
-    for number, span in enumerate(re.split("`([^`]+)`", text)):
-        parts = ["", span] if number % 2 else shell.split(span)
-        for place, part in enumerate(parts):
-            yield element("code", part) if place % 2 else part
+    return element("h2" if block.kind == "heading" else "p", coded(block.texts[0]))

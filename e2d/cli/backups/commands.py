@@ -70,7 +70,7 @@ _MAX_PRUNED = 10_000
 
 _FORKED = (
     "two clusters of lineage {} have written to the snapshot store side by side, so all"
-    " their snapshots stay: choose one as e2d explain E2D-H26 describes"
+    " their snapshots stay: choose one as `e2d explain E2D-H26` describes"
 )
 
 _config = config_option(
@@ -149,7 +149,7 @@ def show(
     backup, _ = with_backup(version, configuration, opening, _no_work, SNAPSHOT_ALONE)
     if backup.manifest is None:
         raise click.ClickException(
-            f"{backup.title} has no manifest to show; use e2d snapshot verify to "
+            f"{backup.title} has no manifest to show; use `e2d snapshot verify` to "
             "check the snapshot itself"
         )
     if as_json:

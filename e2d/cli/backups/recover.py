@@ -43,7 +43,7 @@ _POLL_SECONDS = 0.25
 _WITHDRAWAL_POLLS = 60
 """A second each. The restorer hears of a stop within seconds, unless it is cut off."""
 
-_ADVICE = "e2d recover --stop stops it, and e2d status shows its progress"
+_ADVICE = "`e2d recover --stop` stops it, and `e2d status` shows its progress"
 
 
 @frozen(kw_only=True)
@@ -160,7 +160,7 @@ def recover(
 
 
 _TAKEN = {
-    "stop": "stopped: nothing is restored until you run e2d recover again, or until"
+    "stop": "stopped: nothing is restored until you run `e2d recover` again, or until"
     " quorum has returned",
     "keep": "keeping the data of {keep}; the cluster that you gave up stops, and its"
     " nodes join {keep} if they are in the same gossip ring",
@@ -172,7 +172,7 @@ _OUTCOMES = {
     "withdrawn": "the order is withdrawn, and nothing was restored; a cluster with a"
     " quorum keeps its data, and one without waits for your next command",
     "committed": "too late to withdraw the order: the restored cluster is committed,"
-    " and replaces the old one, whose data is set aside; see e2d status",
+    " and replaces the old one, whose data is set aside; see `e2d status`",
     "replaced": f"a later command has replaced this order, and goes on; {_ADVICE}",
 }
 
@@ -193,7 +193,9 @@ async def order_recovery(
     request = {**body, "premise": preview.premise}
     if preview.action in _TAKEN:
         taken = await await_answer(
-            daemon.reactor, daemon.recover("recover", request), advice="see e2d status"
+            daemon.reactor,
+            daemon.recover("recover", request),
+            advice="see `e2d status`",
         )
         return {**taken.sent, "message": _TAKEN[preview.action].format_map(body)}
     earlier = (await daemon.status()).recovery.order_id
@@ -235,7 +237,7 @@ async def _withdraw(
         await deferLater(daemon.reactor, 1.0)
     return (
         "the order is stopped here, but the restoring node has not confirmed that"
-        " and may have committed the restore; run e2d status on that node"
+        " and may have committed the restore; run `e2d status` on that node"
     )
 
 
@@ -266,7 +268,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     if generation <= order.after_generation:
         if recovery.order_id == order.order_id:
             return None
-        why = recovery.problem or "another order replaced this one; see e2d status"
+        why = recovery.problem or "another order replaced this one; see `e2d status`"
         raise Failed(f"nothing was restored: {with_config(why, status.node.config)}")
     done = f"restored as generation {generation}"
     if status.ready and recovery.generation == generation:
@@ -283,7 +285,7 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
 
 _READS_ONLY = (
     "etcd serves reads, but refuses writes because the data is at its quota;"
-    " see e2d explain E2D-W12"
+    " see `e2d explain E2D-W12`"
 )
 
 _LASTING = ("E2D-W07", "E2D-W11", "E2D-W21", "E2D-W30")

@@ -200,7 +200,7 @@ class RestoreByHand:
             node.orders.order(command, preview.premise),
             follow,
             withdraw=withdraw,
-            advice="to cancel it, start e2d here and run e2d recover --stop",
+            advice="to cancel it, start e2d here and run `e2d recover --stop`",
         )
 
     def _restored(self, generation: int) -> str:

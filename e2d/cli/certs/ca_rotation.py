@@ -38,7 +38,7 @@ POLL_SECONDS = 0.5
 
 _NO_ROTATION = (
     "No rotation is under way. Put a new CA into next/ beside caCert on each node;"
-    " then: e2d certs rotate trust"
+    " then: `e2d certs rotate trust`"
 )
 
 _PREVIEWS = {
@@ -50,7 +50,7 @@ _PREVIEWS = {
     " fault until the step drop restarts etcd.",
     "drop": "Each node drops the CA {old}, and restarts its etcd in turn. Clients with"
     " its certificates are refused, and so are clients that have not loaded the CA"
-    " {new}. e2d certs rotate --abort undoes this.",
+    " {new}. `e2d certs rotate --abort` undoes this.",
     "undo": "Each node trusts the CA {old} again, restarts its etcd in turn, and goes"
     " back to certificates of that CA. Client certificates of both CAs are accepted."
     " Clients that no longer trust {old} can no longer connect.",
@@ -61,11 +61,11 @@ _PREVIEWS = {
 _RESULTS = {
     "trust": "Both CAs are trusted. Give all clients {ca_cert}, which holds both, and"
     " restart those that read it only when they start, such as kube-apiserver; then:"
-    " e2d certs rotate issue",
+    " `e2d certs rotate issue`",
     "undo": "Both CAs are trusted, and the nodes use {old} again. When all clients are"
-    " ready: e2d certs rotate issue. To stop trusting {new}, run --abort again.",
+    " ready: `e2d certs rotate issue`. To stop trusting {new}, run --abort again.",
     "issue": "The nodes use the CA {new}. Give all clients certificates signed by it;"
-    " then: e2d certs rotate drop",
+    " then: `e2d certs rotate drop`",
     "drop": "The CA is {new}. Keep a copy of its key elsewhere. Keep the key of {old}"
     " too: it is needed to restore the older backups.",
     "old": "The rotation was aborted: the CA is {old}.",
@@ -148,12 +148,12 @@ async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
         confirm_with_reactor("Go on?")
     if step in {"trust", "drop"}:
         await save_snapshot_first(daemon)
-    back = ", and e2d certs rotate --abort goes back to the old CA"
+    back = ", and `e2d certs rotate --abort` goes back to the old CA"
     return await follow_order(
         daemon.reactor,
         daemon.order_rotation(step),
         partial(_follow, daemon),
-        advice="a step cannot be withdrawn; e2d certs rotate shows its progress"
+        advice="a step cannot be withdrawn; `e2d certs rotate` shows its progress"
         + ("" if step == "old" else back),
     )
 
@@ -164,7 +164,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
     def judge(status: Status) -> Document | Pending:
         rotation = status.ca_rotation or ordered
         if rotation.step != ordered.step:
-            raise Failed("another step was ordered meanwhile: see e2d certs rotate")
+            raise Failed("another step was ordered meanwhile: see `e2d certs rotate`")
         if _is_done(rotation):
             return dict(status.sent["ca_rotation"])
         return Pending("; ".join(rotation.waits_for))
@@ -181,7 +181,7 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         news=news,
         every=POLL_SECONDS,
         limit=RESTART.limit + daemon.disk_seconds,
-        too_long="no progress: {}; see e2d status there. The step stays active, and"
+        too_long="no progress: {}; see `e2d status` there. The step stays active, and"
         " continues once that is fixed",
         daemon_may_restart=True,
     )

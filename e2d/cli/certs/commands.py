@@ -283,7 +283,7 @@ def generate(
         raise click.ClickException(
             printable(
                 f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
-                " create a CA with e2d certs init"
+                " create a CA with `e2d certs init`"
             )
         )
     if out_dir is not None and path is not None:

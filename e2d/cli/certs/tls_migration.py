@@ -15,7 +15,7 @@ from e2d.status.text import printable
 
 _UNSIGNED = (
     "backups are now signed with caKey, and the older, unsigned ones can only be"
-    " restored with --unsigned: run e2d snapshot save once to get a signed one"
+    " restored with --unsigned: run `e2d snapshot save` once to get a signed one"
 )
 
 

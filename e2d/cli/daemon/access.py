@@ -182,7 +182,7 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
     except ConfigurationError as error:
         first = error.problems[0]
         more = len(error.problems) - 1
-        others = f" (and {more} more: see e2d config check)" if more else ""
+        others = f" (and {more} more: see `e2d config check`)" if more else ""
         hint = (
             "if the daemon uses another file, give -c FILE or --socket PATH"
             if config is None

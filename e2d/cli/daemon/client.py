@@ -222,8 +222,8 @@ class DaemonClient:
         return await await_answer(
             self.reactor,
             self._post(f"gossip/keys/{command}", body, RING_TIMEOUT_SECONDS),
-            advice="check with e2d gossip keys list; e2d gossip keys abort undoes an"
-            " unfinished change",
+            advice="check with `e2d gossip keys list`; `e2d gossip keys abort` undoes"
+            " an unfinished change",
         )
 
     async def change_members(self, command: str, body: Document) -> Document:
@@ -267,7 +267,7 @@ class DaemonClient:
     async def _command(self, command: str, body: Document, timeout: float) -> Document:
         """Post a request that changes something, and is done once it is answered."""
         request = self._post(command, body, timeout)
-        return await await_answer(self.reactor, request, advice="see e2d status")
+        return await await_answer(self.reactor, request, advice="see `e2d status`")
 
     async def _post(self, command: str, body: Document, timeout: float) -> Document:
         url = f"http://e2d/{command}"

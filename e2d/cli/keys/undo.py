@@ -77,7 +77,7 @@ def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:
     def called(wanted: Wanted, **others: object) -> object:
         if wanted.at is None:
             raise WrongUsage(
-                "give --revision N or --time T; e2d keys history shows both"
+                "give --revision N or --time T; `e2d keys history` shows both"
             )
         return command(wanted=wanted.at, generation=wanted.generation, **others)
 
@@ -131,7 +131,7 @@ def history(
 
     selection, given = _selection(name, prefix), _since(since or DEFAULT_SINCE)
     if values and selection.is_prefix:
-        raise WrongUsage("--values needs a KEY; for a prefix, see e2d keys diff")
+        raise WrongUsage("--values needs a KEY; for a prefix, see `e2d keys diff`")
 
     async def read(session: Session) -> None:
         if since and isinstance(given, datetime) and session.backups is None:
@@ -302,5 +302,5 @@ def _require_exact(past: Past, *, overwrite: bool) -> None:
     if overwrite and past.may_be_early:
         raise Failed(
             "--overwrite might also undo writes from before the time that you gave:"
-            " find the revision with e2d keys history, and give --revision"
+            " find the revision with `e2d keys history`, and give --revision"
         )

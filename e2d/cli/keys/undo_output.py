@@ -427,7 +427,7 @@ def _why_none(selection: Selection, revision: int, *, existed: bool) -> str:
     if existed:  # as after a restore that has succeeded
         return (
             f"No key that was deleted after revision {revision} is left to put back. If"
-            " other keys are missing, look for an earlier delete with e2d keys history."
+            " other keys are missing, look for an earlier delete in `e2d keys history`."
         )
     earlier = f"If revision {revision} is the delete, give {revision - 1}."
     key = _short(selection.key)

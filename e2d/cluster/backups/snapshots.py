@@ -137,8 +137,8 @@ def snapshots_are_late(observation: Observation, interval: float) -> str | None:
     """
     if observation.denied is not None:
         return (
-            "no snapshots are taken, because etcd refuses e2d's requests: see e2d"
-            " explain E2D-W11"
+            "no snapshots are taken, because etcd refuses e2d's requests: see `e2d"
+            " explain E2D-W11`"
         )
     age = unsaved_for(observation)
     if age <= _patience(observation, interval):

@@ -91,7 +91,7 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
             code=Code.MUST_LISTEN_FIRST,
             reason=f"{keys} lacks a required key, so e2d cannot check whether other"
             " nodes already run this cluster and creates no new cluster",
-            remedy="add the key that e2d config check names, or remove discovery.type"
+            remedy="add the key that `e2d config check` names, or remove discovery.type"
             " from the configuration",
         )
     return None
@@ -102,7 +102,7 @@ def _paused(situation: Situation) -> Wait | None:
         return Wait(
             code=Code.PAUSED,
             reason="e2d is paused, so no new cluster is created",
-            remedy="e2d resume",
+            remedy="run `e2d resume`",
         )
     paused = [each.name for each in situation.peers if each.paused]
     if paused:
@@ -110,7 +110,7 @@ def _paused(situation: Situation) -> Wait | None:
             code=Code.PAUSED,
             reason=f"e2d is paused on {list_names(paused)}, so no new cluster is"
             " created",
-            remedy="run e2d resume there",
+            remedy="run `e2d resume` there",
         )
     return None
 

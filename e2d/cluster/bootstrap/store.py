@@ -32,7 +32,7 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
             code=Code.SNAPSHOT_REQUIRED,
             reason="this node has no data and recovery.requireSnapshot is set, so no"
             " empty cluster is created",
-            remedy="restore a snapshot (e2d snapshot restore FILE), or remove"
+            remedy="restore a snapshot (`e2d snapshot restore FILE`), or remove"
             " recovery.requireSnapshot from the configuration until the new cluster is"
             " serving",
         )
@@ -75,7 +75,7 @@ def _store_forbids(situation: Situation) -> Halt | Wait | None:
         return Halt(
             code=Code.STORE_HOLDS,
             reason=f"{answer.words}, so no empty cluster is created",
-            remedy="to restore the backup, see e2d explain E2D-H23; to create a new,"
+            remedy="to restore the backup, see `e2d explain E2D-H23`; to create a new,"
             " empty cluster instead, point snapshot.file to an empty location and"
             " restart e2d",
         )

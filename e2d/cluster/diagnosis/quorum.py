@@ -295,7 +295,7 @@ def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
         f" {missing or 'no known member'}",
         remedy="bring the missing members back with their disks; a node that has data"
         " starts etcd automatically. If a majority is permanently lost, restore the"
-        f" cluster from the remaining data with {recover}; nothing is deleted",
+        f" cluster from the remaining data with `{recover}`; nothing is deleted",
     )
 
 
@@ -309,9 +309,9 @@ def _all_moved(presence: _VoterPresence) -> Halt:
         reason=f"etcd has had no quorum for ten minutes, although {presence.here} of"
         f" the {presence.voters} voters are up and have their data:"
         f" {_none_in_place(presence)}",
-        remedy="run e2d recover. To keep the cluster ID instead, give one node its old"
-        " peer address back: see e2d explain"
-        f" E2D-H21{back if presence.missing else ''}",
+        remedy="run `e2d recover`. To keep the cluster ID instead, give one node its"
+        " old peer address back: see"
+        f" `e2d explain E2D-H21`{back if presence.missing else ''}",
     )
 
 

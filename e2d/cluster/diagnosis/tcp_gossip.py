@@ -94,6 +94,6 @@ def _not_confirmed(view: MemberView, membership: Membership) -> Wait | None:
         reason=f"member {title(view.member)} has been unreachable through both gossip"
         f" and etcd for {patience:.0f} s, but it is not removed or replaced, because"
         f" that is not confirmed by {named}",
-        remedy=f"run e2d status on {named} to see whether the member answers there; if"
-        f" it does not, {_REMEDY}",
+        remedy=f"run `e2d status` on {named} to see whether the member answers there;"
+        f" if it does not, {_REMEDY}",
     )

@@ -57,7 +57,7 @@ def remedy_of(peer_url: str) -> str:
         return (
             "remove caCert, caKey and certs from the configuration of every node that"
             " has them, and restart e2d there: the cluster then serves as before, with"
-            " all its data. To switch to TLS afterwards, follow e2d certs migration"
+            " all its data. To switch to TLS afterwards, follow `e2d certs migration`"
         )
     return (
         "configure caCert, caKey and certs on this node as on the other nodes, and"

@@ -49,7 +49,7 @@ The time between two defragmentations that leave the member full doubles up to t
 Leases may expire for hours, and each raises the revision and frees almost nothing.
 """
 
-_RAISE = "or raise etcd.quotaBackendBytes and run e2d restart --rolling"
+_RAISE = "or raise etcd.quotaBackendBytes and run `e2d restart --rolling`"
 
 
 @frozen(kw_only=True)
@@ -193,7 +193,7 @@ def repair_step(
     queue = [view for each in alarms if (view := membership.find(each)) and view.voter]
     if queue and not queue[0].local:
         name = title(queue[0].member)
-        return Hold(f"{name} is repaired first; if this lasts, run e2d status there")
+        return Hold(f"{name} is repaired first; if this lasts, run `e2d status` there")
     turn = _own_turn if queue else _for_learners
     return turn(membership, progress, compacts=compacts)
 
@@ -237,7 +237,7 @@ def _obstacle(membership: Membership) -> str | None:
         return (
             f"waiting for {names}: e2d must be running on all voters, and their etcd"
             " must answer this node at its client URL. For a lost voter, see"
-            " e2d explain E2D-W12"
+            " `e2d explain E2D-W12`"
         )
     return None
 
@@ -252,8 +252,8 @@ def _for_learners(
         return step
     names = list_names(title(each.member) for each in membership.learners)
     return (Recount if helps else Hold)(
-        f"waiting for a learner ({names}) to be defragmented; if this lasts, run e2d"
-        " status there, or run e2d etcdctl member remove ID, and e2d adds it again"
+        f"waiting for a learner ({names}) to be defragmented; if this lasts, run `e2d"
+        " status` there, or run `e2d etcdctl member remove ID`, and e2d adds it again"
     )
 
 
@@ -314,6 +314,6 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
         f"current keys take {sizes}. Delete keys that you do not need"
         if compacts
         else f"keys and their history take {sizes}, and compactionInterval is 0. Run"
-        " e2d etcdctl compact REVISION, then e2d etcdctl defrag"
+        " `e2d etcdctl compact REVISION`, then `e2d etcdctl defrag`"
     )
     return f"{cause}, {_RAISE}; e2d then continues"

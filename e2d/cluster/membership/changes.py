@@ -235,7 +235,7 @@ def _catching_up(view: MemberView, membership: Membership) -> Wait:
         " whether it has caught up; other membership changes wait until it is promoted"
         f" or removed; it is removed after {patience:.0f} s of this, unless it is"
         " still starting",
-        remedy=f"{remedy}; or remove it with e2d member remove",
+        remedy=f"{remedy}; or remove it with `e2d member remove`",
     )
 
 
@@ -319,7 +319,7 @@ def _wait_before_next_seat(membership: Membership) -> Wait | None:
         code=Code.CHANGING,
         reason=f"{peer.name} was invited but did not join; e2d will invite it again"
         " later",
-        remedy=f"run e2d status on {peer.name} to see why its etcd is not running",
+        remedy=f"run `e2d status` on {peer.name} to see why its etcd is not running",
     )
 
 
@@ -359,7 +359,7 @@ def _no_candidate(membership: Membership) -> Wait | None:
             " because an operator removed its member",
             remedy="start a new node; or, to let the removed node join again, stop e2d"
             " there, move the whole data directory away, start e2d, and delete the"
-            " file that e2d status then names",
+            " file that `e2d status` then names",
         )
     if membership.observation.gossip is None:
         return Wait(

@@ -54,7 +54,7 @@ from e2d.model import (
 )
 
 WHY_NOT_INVITED = (
-    "if this lasts, run e2d status on a serving member to see why this node is not"
+    "if this lasts, run `e2d status` on a serving member to see why this node is not"
     " invited"
 )
 """What a person can do while a node waits for a seat."""

@@ -206,8 +206,8 @@ def _forbidden(case: _Removal, membership: Membership) -> str | None:
         return (
             f"the removal is blocked, because {left} voters would be less than a"
             f" majority of the target size {membership.size}: if the member is"
-            " permanently gone, run e2d member remove, or lower the size with e2d"
-            " scale"
+            " permanently gone, run `e2d member remove`, or lower the size with"
+            " `e2d scale`"
         )
     return None
 

@@ -120,8 +120,8 @@ def size_refusal(
         )
     if in_force is None and not unclear:
         return Refusal(
-            "e2d has not read the target size from etcd yet: check e2d status, and try"
-            " again"
+            "e2d has not read the target size from etcd yet: check `e2d status`, and"
+            " try again"
         )
     return None
 
@@ -153,7 +153,7 @@ def members_to_remove(
             f"a size of {size} removes {over} of the {len(voters)} voters, so --remove"
             " cannot name"
             f" {_list_members([each for each in members if each.member_id in first])}:"
-            " use e2d member remove to remove a member regardless of the size"
+            " use `e2d member remove` to remove a member regardless of the size"
         )
     return tuple(voters[each] for each in [*going][:over])
 

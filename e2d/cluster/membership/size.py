@@ -89,8 +89,8 @@ def size_warning(membership: Membership) -> str | None:
     return (
         f"the cluster's target size is {keys.size.size}, but requiredClusterSize on its"
         f" nodes is: {listed} (after a change of that setting, the cluster grows once a"
-        " majority has the new number and shrinks once all have it; e2d scale sets the"
-        " size at once)"
+        " majority has the new number and shrinks once all have it; `e2d scale` sets"
+        " the size at once)"
     )
 
 

@@ -36,7 +36,7 @@ from e2d.model import (
     SurvivorSource,
     format_id,
 )
-from e2d.model.recovery import FailureCause, RestoreOffer
+from e2d.model.recovery import FailureCause
 
 
 @frozen
@@ -74,7 +74,7 @@ def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
             code=Code.RESTORING,
             reason="the surviving members stop etcd and compare their logs for the"
             f" restore; waiting for {names or 'all of them'}; if this lasts, update e2d"
-            " there, or stop it there and run e2d recover --gone NAME",
+            " there, or stop it there and run `e2d recover --gone NAME`",
         )
     last_entry, _, winner = max(logs, key=lambda each: each[:2])
     return Choice(winner, SurvivorSource(order.cluster_id, last_entry))
@@ -110,15 +110,10 @@ def not_by_itself(view: RecoveryView, why: str, command: str) -> Halt:
     )
 
 
-_RECOVER = "run e2d recover to restore the newest snapshot"
+_RECOVER = "run `e2d recover` to restore the newest snapshot"
 _NAME_ONE = (
-    "choose a snapshot from e2d snapshot list and run e2d snapshot restore VERSION"
+    "choose a snapshot from `e2d snapshot list` and run `e2d snapshot restore VERSION`"
 )
-
-
-def offer_text(offer: RestoreOffer, *flags: str) -> str:
-    """When to run a restore, and its command with these flags."""
-    return f"{offer.condition}, run {shell.restore(*flags, *offer.arguments)}"
 
 
 def log_advice(cause: FailureCause) -> str | None:
@@ -127,21 +122,25 @@ def log_advice(cause: FailureCause) -> str | None:
         return None
     return (
         "put the missing or damaged object back if you have a copy, or accept the loss"
-        f" of the later changes and run {shell.restore(*cause.before_gap)}"
+        f" of the later changes and run `{shell.restore(*cause.before_gap)}`"
     )
 
 
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
     store, unreachable = situation.recovery.store, unaccounted(fences(situation))
-    ways = [offer_text(each) for each in store.choices]
-    ways += filter(None, [store.advice])
+    offers = [(each, shell.restore(*each.arguments)) for each in store.choices]
+    if keys := store.advice:
+        offers.append((keys, shell.command(shell.restore(), *keys.arguments)))
+    ways = "; ".join(
+        f"{offer.condition}, run `{shell.with_gone(command, unreachable)}`"
+        for offer, command in offers
+    )
     if not ways or not unreachable:
-        return "; ".join(ways) or None
-    gone = "; ".join(shell.with_gone(each, unreachable) for each in ways)
+        return ways or None
     here = {each.name for each in situation.recovery.nodes}
     old = (f"the other machine named {n}" if n in here else n for n in unreachable)
-    return f"make sure that {list_names(old)} will never run again; then, {gone}"
+    return f"make sure that {list_names(old)} will never run again; then, {ways}"
 
 
 def _needs_a_person(situation: Situation) -> Halt | None:
@@ -154,7 +153,7 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
-        why = order.problem or f"{order.by} ran e2d recover --stop"
+        why = order.problem or f"{order.by} ran `e2d recover --stop`"
         return not_by_itself(view, why, log_advice(order.cause) or _RECOVER)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)

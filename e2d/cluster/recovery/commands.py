@@ -103,7 +103,7 @@ class RecoveryPreview:
         return (
             "some voters are unreachable and may still be running:"
             f" {list_names(self.unnamed)}; start them or, if they are gone for good,"
-            f" add {shell.with_gone('', self.unnamed)}"
+            f" add `{shell.with_gone('', self.unnamed)}`"
         )
 
 
@@ -168,7 +168,7 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
     if not observation.data_in_place:
         return Refusal(
             "etcd is running, but its data directory is gone: first save its data with"
-            " etcdctl snapshot save and stop e2d (see e2d explain E2D-H10)"
+            " `etcdctl snapshot save` and stop e2d (see `e2d explain E2D-H10`)"
         )
     problem = (
         data.reason if isinstance(data, Unreadable) else observation.recovery_problem
@@ -176,7 +176,7 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
     usable = situation.recovery.local.data in CAN_PROMISE and observation.node_id
     if problem is None and usable:
         return None
-    return Refusal(problem or "the data directory is not ready: see e2d status")
+    return Refusal(problem or "the data directory is not ready: see `e2d status`")
 
 
 def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | Refusal:
@@ -185,14 +185,14 @@ def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | R
         n.has_quorum or n.state.record.phase for n in view.nodes
     ):
         return Refusal(
-            "there is no recovery to stop: the cluster is running; see e2d status"
+            "there is no recovery to stop: the cluster is running; see `e2d status`"
         )
     order = new_order(situation, OrderKind.STOP, command.by)
     return RecoveryPreview(
         record=evolve(view.record, order=order),
         action=order.kind.value,
         lines=(
-            "Nothing will be restored until you run e2d recover or quorum returns.",
+            "Nothing will be restored until you run `e2d recover` or quorum returns.",
         ),
     )
 
@@ -202,13 +202,13 @@ def _serve(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | 
     cleared = keys and record.committed and keys.restored == record.committed.cluster_id
     if not cleared:
         return Refusal(
-            "the restored cluster is still starting on this node: see e2d status"
+            "the restored cluster is still starting on this node: see `e2d status`"
         )
     if not command.now:
         return Refusal(
             "the cluster is restored and waits for a second voter before it accepts"
-            " clients: start e2d on a node with an empty data directory, or run e2d"
-            " recover --now to accept clients with one voter"
+            " clients: start e2d on a node with an empty data directory, or run `e2d"
+            " recover --now` to accept clients with one voter"
         )
     return RecoveryPreview(
         record=evolve(record, phase=RestorePhase.COMPARE),
@@ -279,8 +279,8 @@ def _keep(
     if not others:
         return Refusal(
             "--keep has nothing to choose between: no reachable node has another"
-            " generation of this cluster; for data of an unrelated cluster, see e2d"
-            " explain E2D-H14"
+            " generation of this cluster; for data of an unrelated cluster, see `e2d"
+            " explain E2D-H14`"
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept, replaces=others)
 
@@ -290,13 +290,13 @@ def _survivors(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Re
     if len(view.held) > 1 or view.successor(view.held[0]):
         return Refusal(
             f"the cluster has more than one generation; {_held(situation)}: choose one"
-            " with e2d recover --keep CLUSTER, or run e2d snapshot restore"
+            " with `e2d recover --keep CLUSTER`, or run `e2d snapshot restore`"
         )
     serving = list_names(each.name for each in view.nodes if each.has_quorum)
     if serving:
         return Refusal(
             f"there is nothing to recover: the cluster has quorum on {serving}, or had"
-            " it seconds ago; to roll it back to a backup, run e2d snapshot restore"
+            " it seconds ago; to roll it back to a backup, run `e2d snapshot restore`"
         )
     return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=view.held[0])
 
@@ -316,7 +316,7 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
     elif newest is not None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
     advice = (
-        store_advice(situation) or "name one with e2d snapshot restore VERSION|FILE"
+        store_advice(situation) or "name one with `e2d snapshot restore VERSION|FILE`"
     )
     return Refusal(
         f"no reachable node has data, and e2d cannot choose a snapshot: {why}; {advice}"

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from e2d import fields as check
+from e2d import shell
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
@@ -41,6 +42,8 @@ MAX_TEXT = 512
 _OLDER_LOG_ADVICE = re.compile(
     "changes, run e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
 )
+_LOG_COMMAND = r"(e2d snapshot restore(?: --[a-z]+ [0-9]+)+ -c CONFIG)"
+"""It is sent without its backquotes, because an older e2d would not find it."""
 
 _number = check.number((1 << 64) - 1)
 _generation = check.number(MAX_GENERATION)
@@ -64,7 +67,8 @@ _Document = dict[str, object]
 
 def as_text(message: str) -> str:
     """A message in the form that the decoders accept."""
-    return "".join(c if c.isprintable() else "?" for c in message[:MAX_TEXT]) or "?"
+    short = shell.cut(message, MAX_TEXT)
+    return "".join(c if c.isprintable() else "?" for c in short) or "?"
 
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
@@ -184,7 +188,7 @@ def state_from_json(value: object) -> RecoveryState:
         has_backups=fields.required("has_backups", check.boolean),
         failures=fields.required("failures", _number),
         quota_bytes=fields.optional("quota_bytes", _number),
-        problem=fields.optional("problem", _text),
+        problem=_optional(fields.optional("problem", _text), _marked),
         cause=_cause(fields),
     )
 
@@ -224,7 +228,7 @@ def _order(value: object) -> RecoveryOrder:
         now=fields.required("now", check.boolean),
         chosen=fields.document.get("chosen") is True,
         lineage=fields.optional("lineage", _short_id),
-        problem=fields.optional("problem", _text),
+        problem=_optional(fields.optional("problem", _text), _marked),
         cause=_cause(fields),
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
@@ -235,7 +239,12 @@ def _order(value: object) -> RecoveryOrder:
 
 def _problem_to_json(problem: str | None, cause: FailureCause) -> _Document:
     details = {"lacks_key": cause.lacks_key, "before_gap": list(cause.before_gap)}
-    return {"problem": problem, **(details if problem else {})}
+    bare = problem and re.sub(f"(?<=changes, run )`{_LOG_COMMAND}`", r"\1", problem)
+    return {"problem": bare, **(details if problem else {})}
+
+
+def _marked(problem: str) -> str:
+    return re.sub(f"(?<=changes, run ){_LOG_COMMAND}", r"`\1`", problem)
 
 
 def _cause(fields: Fields) -> FailureCause:

@@ -33,7 +33,7 @@ def keep_unreachable(
         return Refusal(
             f"{kept} is not in this gossip ring, and the snapshot store does not show"
             f" that it replaces {here}. To keep cluster {format_id(kept.cluster_id)},"
-            f" stop e2d on all nodes of {here}. Then run e2d status on a node of"
+            f" stop e2d on all nodes of {here}. Then run `e2d status` on a node of"
             f" {kept.title}; if that still shows two clusters, run this command there"
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept.cluster_id)
@@ -79,7 +79,7 @@ def why_not_stop(situation: Situation, order: RecoveryOrder) -> Refusal | None:
     if why_too_large(size_bytes, observation.quota_bytes):
         return Refusal(
             "the database fills etcd's quota, so the restored cluster would accept no"
-            " writes: free some space first (see e2d explain E2D-W12)"
+            " writes: free some space first (see `e2d explain E2D-W12`)"
         )
     seconds = seconds_to_watch(situation, fences(situation))
     if not seconds:

@@ -19,7 +19,6 @@ from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
-from e2d.cluster.recovery.choosing import offer_text
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
 from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
 from e2d.cluster.recovery.steps import RecordRecovery
@@ -203,7 +202,7 @@ def other_history(situation: Situation) -> str | None:
         for each in found[-2:]
     )
     why = "a backup and the survivors have different generations: either may be newer"
-    return or_keep(view, f"{why} (see e2d snapshot list)", *offers)
+    return or_keep(view, f"{why} (see `e2d snapshot list`)", *offers)
 
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:
@@ -220,11 +219,13 @@ def or_keep(view: RecoveryView, reason: str, *offers: RestoreOffer) -> str:
     gone = ["--gone", ",".join(order.gone)] if order.gone else []
     flags = ["--now"] if order.now else gone
     keep = shell.keep(view.holders(order.cluster_id)[0].name)
-    advice = f"; for the surviving data, run {shell.command(keep, *flags)}"
-    problem = "; ".join([reason, *(offer_text(each, *flags) for each in offers)])
+    advice = f"; for the surviving data, run `{shell.command(keep, *flags)}`"
+    problem = reason
+    for each in offers:
+        problem += f"; {each.condition}, run `{shell.restore(*flags, *each.arguments)}`"
     room = MAX_TEXT - len(advice)
     if len(problem) > room:  # half a command would be worse than none
-        problem = reason.partition("; ")[0][:room]
+        problem = shell.cut(reason.partition("; ")[0], room)
     return problem + advice
 
 

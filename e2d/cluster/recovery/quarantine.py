@@ -140,8 +140,8 @@ def tell_quarantine(situation: Situation, step: Step | None) -> Step | None:
         code=Code.QUARANTINED,
         reason="the cluster is restored, and accepts clients once two voters have the"
         f" data{detail}",
-        remedy="start e2d on the other nodes with empty data directories, or run e2d"
-        " recover --now to serve from this one disk"
+        remedy="start e2d on the other nodes with empty data directories, or run `e2d"
+        " recover --now` to serve from this one disk"
         if alone
         else None,
     )

@@ -155,14 +155,14 @@ def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
             code=Code.RESTORE_FAILED,
             reason=f"the recovery cannot continue: {why}",
             remedy="start the unreachable nodes, or run the command again and name them"
-            " with --gone; to cancel the recovery, run e2d recover --stop",
+            " with --gone; to cancel the recovery, run `e2d recover --stop`",
         )
     return not_by_itself(
         situation.recovery,
         why,
         "start the old nodes, or empty nodes at their addresses (a node that waits for"
-        " its disk counts as unreachable: see e2d explain E2D-W06); if they are gone"
-        f" for good, run {shell.with_gone('e2d recover', unaccounted(found))}",
+        " its disk counts as unreachable: see `e2d explain E2D-W06`); if they are gone"
+        f" for good, run `{shell.with_gone('e2d recover', unaccounted(found))}`",
     )
 
 
@@ -182,7 +182,7 @@ def _nodes_missing(situation: Situation) -> Wait | None:
         code=Code.RESTORE_DUE,
         reason=f"waiting for {size} empty nodes before a snapshot is restored;"
         f" reachable so far: {list_names(each.name for each in view.nodes)}",
-        remedy="start e2d on the other nodes, or run e2d recover to restore without"
+        remedy="start e2d on the other nodes, or run `e2d recover` to restore without"
         " them",
     )
 
@@ -197,8 +197,8 @@ def _store_missing(situation: Situation) -> Wait | None:
         code=Code.RESTORE_DUE,
         reason="the restore waits because e2d cannot check in the snapshot store that"
         f" the old cluster has stopped: {view.store.words}",
-        remedy="fix the access to the snapshot store, or run e2d recover --now to skip"
-        " this check",
+        remedy="fix the access to the snapshot store, or run `e2d recover --now` to"
+        " skip this check",
     )
 
 
@@ -217,8 +217,8 @@ def _countdown(
         f" unless {', or '.join(signs)}; it will use"
         f" {describe_source(situation, choice.source)}; old voters:"
         f" {describe_fences(found)}",
-        remedy="wait, or run e2d recover --now to restore at once, or e2d recover"
-        " --stop to prevent the restore",
+        remedy="wait, or run `e2d recover --now` to restore at once, or `e2d recover"
+        " --stop` to prevent the restore",
     )
 
 
@@ -229,7 +229,7 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     source = describe_source(situation, choice.source)
     return Wait(
         code=Code.RESTORING,
-        reason=f"waiting for {name} to restore {source}: see e2d status there",
+        reason=f"waiting for {name} to restore {source}: see `e2d status` there",
     )
 
 
@@ -237,8 +237,8 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
     other = (
         "run the command above"
         if cause.lacks_key
-        else "choose an older snapshot from e2d snapshot list and run e2d snapshot"
-        " restore VERSION"
+        else "choose an older snapshot from `e2d snapshot list` and run `e2d snapshot"
+        " restore VERSION`"
     )
     return Halt(
         code=Code.RESTORE_FAILED,
@@ -395,7 +395,7 @@ def _await_promises(situation: Situation, proposal: RestoreProposal) -> Step | N
     waited = situation.observation.lasted(PromisesAwaited(proposal.proposal_id)) or 0.0
     if order is not None and waited >= PROMISE_SECONDS:
         why = (
-            f"{list_names(missing)} did not agree to the restore in time: run e2d why"
+            f"{list_names(missing)} did not agree to the restore in time: run `e2d why`"
             " there"
         )
         return give_up(situation, order, why)
@@ -437,7 +437,7 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
             return None
         if job.problem:
             reason += (
-                ", which failed (e2d retries; e2d recover --now skips this step):"
+                ", which failed (e2d retries; `e2d recover --now` skips this step):"
                 f" {job.problem}"
             )
     return start_when_due(observation, claim) or Wait(

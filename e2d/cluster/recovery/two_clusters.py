@@ -125,12 +125,12 @@ def _remedy(situation: Situation, *both: Generation) -> str:
         if not situation.recovery.store.rivals and old_id != new_id:
             return stop
         return (
-            f"{stop}. Then run e2d recover --keep NODE on a node of the cluster that"
-            " you keep, with that node's name"
+            f"{stop}. Then run `{shell.keep_elsewhere('NODE')}` on a node of the"
+            " cluster that you keep, with that node's name"
         )
     return (
-        f"choose one cluster. To keep {new_id}, run {shell.keep(new_id)} on a node of"
-        f" {old.title}. To keep {old_id}, first stop e2d on all nodes of {new.title},"
-        f" then run {shell.keep(old_id)} on a node of {old.title}, and name the stopped"
-        " nodes with --gone"
+        f"choose one cluster. To keep {new_id}, run `{shell.keep_elsewhere(new_id)}` on"
+        f" a node of {old.title}. To keep {old_id}, first stop e2d on all nodes of"
+        f" {new.title}, then run `{shell.keep_elsewhere(old_id)}` on a node of"
+        f" {old.title}, and name the stopped nodes with --gone"
     )

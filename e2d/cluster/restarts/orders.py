@@ -14,7 +14,7 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names, mebibytes
 
 _NOT_KNOWN = Refusal(
-    "this node cannot read the member list from etcd at the moment: see e2d status"
+    "this node cannot read the member list from etcd at the moment: see `e2d status`"
 )
 
 
@@ -70,8 +70,8 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
     if record.due:
         other = "restart --rolling" if record.task is Task.RESTART else "defrag"
         return (
-            f"a {record.task.noun} is under way: wait until it has ended, or run e2d"
-            f" {other} --cancel"
+            f"a {record.task.noun} is under way: wait until it has ended, or run `e2d"
+            f" {other} --cancel`"
         )
     effect = "etcd is not restarted" if task is Task.RESTART else "nothing is changed"
     paused = paused_anywhere(membership.situation, effect)
@@ -82,14 +82,14 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
         # It would count as restarted, with the configuration from before the order.
         if view.member_id == record.holder and record.holder_task is Task.RESTART:
             return (
-                f"{title(view.member)} is not back from an earlier restart: run e2d"
-                " status on that node"
+                f"{title(view.member)} is not back from an earlier restart: run `e2d"
+                " status` on that node"
             )
     unheard = [title(view.member) for view in voters if _follows(view) is None]
     if unheard:
         return (
             f"e2d is unreachable on {list_names(unheard)}: start it there, or remove"
-            " the member with e2d member remove"
+            " the member with `e2d member remove`"
         )
     return None
 
@@ -108,10 +108,10 @@ def _older_nodes(
     if task is Task.RESTART:
         what, way = "a rolling restart under the alarm NOSPACE", "e2d restart"
     else:
-        what, way = "e2d defrag", "etcdctl defrag"
+        what, way = "`e2d defrag`", "etcdctl defrag"
     return (
         f"{what} needs a newer e2d on {list_names(older)}: update it there, or run"
-        f" {way} on one node at a time"
+        f" `{way}` on one node at a time"
     )
 
 
@@ -121,7 +121,7 @@ def _cannot_defragment(membership: Membership) -> str | None:
         if view.answer is None:
             return (
                 f"{title(view.member)} does not answer, and all voters must be healthy"
-                " for a defragmentation: see e2d status"
+                " for a defragmentation: see `e2d status`"
             )
         if report is not None and not report.has_room:
             needed = mebibytes(disk_needed(in_use(view.answer)))

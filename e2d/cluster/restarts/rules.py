@@ -43,7 +43,7 @@ meanwhile, and an etcd that ends right after its start stops the rolling restart
 
 UNDECODABLE = (
     f"the key {RESTART.decode()} cannot be decoded: update e2d on this node or, once"
-    f" all members are serving, run {shell.etcdctl('del', RESTART.decode())}"
+    f" all members are serving, run `{shell.etcdctl('del', RESTART.decode())}`"
 )
 
 
@@ -235,8 +235,8 @@ def restart_obstacle(
         return f"a membership change is under way ({membership.keys.change})"
     if membership.observation.alarms != () and not record.read_only:
         return (
-            "etcd has an active alarm, or its alarms cannot be read: see e2d etcdctl"
-            " alarm list"
+            "etcd has an active alarm, or its alarms cannot be read: see `e2d etcdctl"
+            " alarm list`"
         )
     needed = _needed_for_quorum if task is Task.RESTART else defrag.cluster_obstacle
     return _unconfirmed(record, membership) or needed(view, membership)

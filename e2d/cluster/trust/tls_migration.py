@@ -71,7 +71,7 @@ def stage_refusal(
         remedy = "set caCert, caKey and certs as on those nodes"
     return (
         f"this node is configured for the stage {wanted.word} of the migration to TLS,"
-        f" which would cut it off from {names}; {remedy} (see e2d explain E2D-W31)"
+        f" which would cut it off from {names}; {remedy} (see `e2d explain E2D-W31`)"
     )
 
 
@@ -121,7 +121,7 @@ def _obstacle(member: MemberStage) -> tuple[str, str, str] | None:
     if member.url_outdated and member.learner:
         line = (
             f"{name} is a learner, whose peer URL cannot be changed: run"
-            f" {shell.etcdctl('member remove', member.member_id)}; it then joins again"
+            f" `{shell.etcdctl('member remove', member.member_id)}`; it then rejoins"
         )
         return "remove", name, line
     if member.stage is None or not member.serves:

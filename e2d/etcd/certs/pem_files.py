@@ -128,7 +128,7 @@ def load_authority(cert_path: str, key_path: str, now: datetime) -> Authority:
     if certificate.not_valid_after_utc <= now:
         raise CertificateError(
             f"{cert_path} has expired",
-            "check this machine's clock, or renew the CA with e2d certs init --renew",
+            "check this machine's clock, or renew the CA with `e2d certs init --renew`",
         )
     if not may_sign(certificate):
         raise _unusable(cert_path, "is not a CA certificate")

@@ -138,13 +138,13 @@ class CARotator(Service):
         if situation is not None:
             yield from coded(Code.CA_NOT_LOADED, *reload_warnings(situation))
         if isinstance(self._child(), Serving) and self._started_with() is None:
-            remedy = "run e2d restart once"
+            remedy = "run `e2d restart` once"
             yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS, remedy=remedy)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
             problem = (
                 "; ".join(report.waits_for[:3])
-                or f"the step {report.step} is done; run e2d certs rotate to see the"
+                or f"the step {report.step} is done; run `e2d certs rotate` to see the"
                 " next step"
             )
         if problem is not None:

@@ -95,7 +95,7 @@ def _exposed_keys(configuration: Configuration) -> Iterator[CertificateFinding]:
                 yield CertificateFinding(
                     path=path,
                     problem="is a private key that all users can read",
-                    remedy="chown it to e2d's user, and run chmod o-r on it",
+                    remedy="chown it to e2d's user, and run `chmod o-r` on it",
                     stops=False,
                 )
 
@@ -166,7 +166,7 @@ def tls_error_findings(
             remedy="issue both again with a key type that e2d's gRPC client supports:"
             " RSA, or EC on the curve P-256 or P-384"
             if any(map(_has_unusual_key, (server.cert, client)))
-            else "check both with openssl verify; etcd logs the reason only with"
+            else "check both with `openssl verify`; etcd logs the reason only with"
             " EtcdLogLevel: warn",
             stops=True,
         )

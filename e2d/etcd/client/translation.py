@@ -24,7 +24,6 @@ from e2d.rpc.methods import Fields, Reply
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 """Etcd's alarms by their numbers. ``etcd3`` has a name only for the first."""
 
-_DELETION = 1
 _RESULTS = {
     CompareResult.EQUAL: "EQUAL",
     CompareResult.GREATER: "GREATER",

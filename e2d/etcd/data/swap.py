@@ -84,7 +84,7 @@ def _count_below_limit(aside: str) -> int:
         raise DataDirectoryError(
             f"{aside}: {count} old copies of etcd's data are already set aside, which"
             " is the limit; find out in e2d's log why, then remove the copies that"
-            f" you do not need: {shell.command('rm -r', f'{aside}/NAME')}"
+            f" you do not need: `{shell.command('rm -r', f'{aside}/NAME')}`"
         )
     return count
 

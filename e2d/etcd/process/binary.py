@@ -145,7 +145,8 @@ class BinaryFinder:
             message=f"etcd was not found: `{self._name}` is not on PATH"
             if os.path.sep not in self._name
             else f"etcd was not found: {self._name} does not exist",
-            remedy="install etcd (Debian: apt install etcd-server), or set etcd.binary",
+            remedy="install etcd (Debian: `apt install etcd-server`), or set"
+            " etcd.binary",
         )
 
     def _unusable_problem(self, path: str, reason: str) -> ChildProblem:

@@ -49,8 +49,8 @@ _FULL_REMEDY = (
 _CERTIFICATE_REMEDY = "check the files configured in caCert and certs"
 _CORRUPT_REMEDY = (
     "delete nothing, and check the disk. If the other members are serving, make this"
-    f" node rejoin as a new member: mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged;"
-    " if it is the only member, restore a snapshot: see e2d explain E2D-H01"
+    f" node rejoin as a new member: `mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged`;"
+    " if it is the only member, restore a snapshot: see `e2d explain E2D-H01`"
 )
 
 
@@ -103,7 +103,7 @@ _RULES = (
         r"listen \w+ (\S+): bind: address already in use",
         ProblemKind.PORT_IN_USE,
         lambda match: f"etcd can't listen on {match[1]}: the port is in use",
-        "stop the process that listens there (ss -ltnp shows it), or choose another"
+        "stop the process that listens there (`ss -ltnp` shows it), or choose another"
         " clientAddr, peerAddr or metrics.addr",
     ),
     _rule(
@@ -122,7 +122,7 @@ _RULES = (
         r"flocked by another process|file already locked|cannot lock",
         ProblemKind.DATA_LOCKED,
         _quoted("another process has the data directory open"),
-        f"find it with fuser -v {_DATA_DIR}/member/snap/db and stop it",
+        f"find it with `fuser -v {_DATA_DIR}/member/snap/db` and stop it",
     ),
     _REMOVED,
     _rule(
@@ -132,13 +132,13 @@ _RULES = (
         ProblemKind.DATA_TOO_NEW,
         _quoted("the data was written by a newer etcd than this one"),
         "install the etcd version that wrote it; etcd can be downgraded by one minor"
-        " version at most, and only after e2d etcdctl downgrade enable VERSION",
+        " version at most, and only after `e2d etcdctl downgrade enable VERSION`",
     ),
     _rule(
         r"disallowed (?:v2 WAL|custom content)|non-metadata legacy v2 request",
         ProblemKind.VERSION_UNFIT,
         lambda _: f"the data contains v2 API keys or requests, which {_ETCD} refuses",
-        "install the previous etcd again, and see e2d explain E2D-H22",
+        "install the previous etcd again, and see `e2d explain E2D-H22`",
     ),
     _rule(
         r"incompatible with current running cluster",
@@ -194,7 +194,7 @@ _RULES = (
         r"permission denied|operation not permitted",
         ProblemKind.PERMISSION_DENIED,
         _quoted("etcd is not permitted to access its files"),
-        f"make e2d's user the owner of the data directory: chown -R USER {_DATA_DIR}",
+        f"make e2d's user the owner of the data directory: `chown -R USER {_DATA_DIR}`",
     ),
     _rule(
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"

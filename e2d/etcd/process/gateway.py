@@ -45,6 +45,6 @@ def gateway_warnings(settings: EtcdSettings, command: Sequence[str]) -> tuple[st
         return ()
     return (
         f"etcd's JSON gateway is off, because {tls.cert} was not usable as a client"
-        " certificate when etcd started: replace it if e2d has not done so (e2d certs"
-        " generate server --json-gateway), then run e2d restart",
+        " certificate when etcd started: replace it if e2d has not done so (`e2d certs"
+        " generate server --json-gateway`), then run `e2d restart`",
     )

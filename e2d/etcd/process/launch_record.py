@@ -249,7 +249,7 @@ def settings_warning(
     if launch.version is not None and launch.version != str(version):
         return (
             f"etcd {launch.version} is still running, but {version} is installed:"
-            " restart to apply (e2d restart)"
+            " restart to apply (`e2d restart`)"
         )
     assert line_of(version) is not None, version
     # No setting decides on the gateway, and `gateway_warnings` says if it is missed.
@@ -266,7 +266,7 @@ def settings_warning(
     flags = list(dict.fromkeys(each.partition("=")[0] for each in sorted(changed)))
     return (
         "etcd is running with settings that differ from the configuration"
-        f" ({', '.join(flags[:5])}): restart to apply (e2d restart)"
+        f" ({', '.join(flags[:5])}): restart to apply (`e2d restart`)"
     )
 
 

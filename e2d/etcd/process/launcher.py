@@ -514,7 +514,7 @@ class Launcher:
             )
         if launch is None:
             return (
-                "etcd is running with unknown settings: run e2d restart to apply the"
+                "etcd is running with unknown settings: run `e2d restart` to apply the"
                 " current configuration"
             )
         return settings_warning(launch, self._settings, binary.path, binary.version)

@@ -197,7 +197,7 @@ class SupervisedProcess:
         except OSError as error:
             self.stop_problem = (
                 f"etcd (pid {self.child.pid}) can't be sent a signal to stop:"
-                f" {error.strerror}; stop it yourself: kill {self.child.pid}"
+                f" {error.strerror}; stop it yourself: `kill {self.child.pid}`"
             )
             self.log.warn("{reason}", reason=self.stop_problem)
 

@@ -42,7 +42,7 @@ def bind_obstacle(
 def data_in_use_problem(data_dir: str, user: RunningProcess) -> ChildProblem:
     """The problem that another process uses the data."""
     find = shell.command("fuser -v", data_dir)
-    way = f"stop it: kill {user.pid}" if user.pid else f"find it: {find}"
+    way = f"stop it: `kill {user.pid}`" if user.pid else f"find it: `{find}`"
     return ChildProblem(
         kind=ProblemKind.DATA_LOCKED,
         message=f"{data_dir} is in use by {user}, which this e2d did not start",
@@ -73,9 +73,9 @@ def _listen_problem(
         return ChildProblem(
             kind=ProblemKind.PORT_IN_USE,
             message=f"etcd can't listen on {address}: the port is in use{by}",
-            remedy="stop the process that listens there (ss -ltnp sport ="
-            f" :{address.port}; if it is Debian's etcd: systemctl disable --now etcd),"
-            " or choose another clientAddr, peerAddr or metrics.addr",
+            remedy="stop the process that listens there (`ss -ltnp sport ="
+            f" :{address.port}`; if it is Debian's etcd: `systemctl disable --now"
+            " etcd`), or choose another clientAddr, peerAddr or metrics.addr",
         )
     if error.errno == errno.EADDRNOTAVAIL:
         return ChildProblem(

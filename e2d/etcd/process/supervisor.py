@@ -211,11 +211,11 @@ class EtcdSupervisor:
             return None
         who = f"member {format_id(self._process.foreign_member)}"
         where = self.quarantine_address() or self._settings.client.listen
-        why = "stop the process that listens there (ss -ltnp shows it)"
+        why = "stop the process that listens there (`ss -ltnp` shows it)"
         if self._process.adopted:
             why = (
-                "etcd is not running with the configured addresses: run e2d restart to"
-                " apply them"
+                "etcd is not running with the configured addresses: run `e2d restart`"
+                " to apply them"
             )
         return f"etcd {who} answers on {where}, but is not this node's member; {why}"
 
@@ -339,7 +339,7 @@ class EtcdSupervisor:
             self._log.failure(
                 "The running etcd's settings could not be compared with the"
                 " configuration because of a bug in e2d. etcd keeps running; if you"
-                " have changed its settings, run e2d restart",
+                " have changed its settings, run `e2d restart`",
                 failure=failure,
             )
 

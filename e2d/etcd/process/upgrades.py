@@ -136,7 +136,7 @@ def _data_format_problem(
             f"etcd {version} would mistake voters for learners: up to 3.5.19, etcd"
             " does not record in its database that a learner was promoted",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " then run e2d restart on each",
+            " then run `e2d restart` on each",
         )
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
@@ -144,8 +144,8 @@ def _data_format_problem(
             f"etcd {version} would use the peer URLs from before the switch to TLS: up"
             " to 3.5.19, etcd does not record a new peer URL in its database",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " set each voter's peer URL again: e2d etcdctl member update ID"
-            " --peer-urls=URL",
+            " set each voter's peer URL again: `e2d etcdctl member update ID"
+            " --peer-urls=URL`",
         )
     return None
 
@@ -207,7 +207,7 @@ def _skipped_version_problem(
 def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     major, minor = line
     back = f"{major}.{minor - 1}"
-    how = f"e2d etcdctl downgrade enable {back}, which takes effect within seconds"
+    how = f"`e2d etcdctl downgrade enable {back}`, which takes effect within seconds"
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, in 3.4.32 or later"
     return _problem(

@@ -82,7 +82,8 @@ async def find_restore_tool(
     raise JobFailed(
         f"{name} {etcd.version.major}.{etcd.version.minor} is needed to restore"
         f" snapshots and to defragment offline, but was not found beside {etcd.path} or"
-        f" on PATH{''.join(problems[:1])}: install it (Debian: apt install etcd-client)"
+        f" on PATH{''.join(problems[:1])}: install it (Debian:"
+        " `apt install etcd-client`)"
     )
 
 

@@ -55,8 +55,8 @@ def _check(member: str, source: SurvivorSource) -> None:
     if cluster_id != source.cluster_id:
         raise JobFailed(
             f"{member} belongs to cluster {format_id(cluster_id)}, not to"
-            f" {format_id(source.cluster_id)}: check e2d status, then run e2d recover"
-            " again"
+            f" {format_id(source.cluster_id)}: check `e2d status`, then run"
+            " `e2d recover` again"
         )
     last, expected = read_tail(wal), source.last_entry
     if last is None:
@@ -65,7 +65,7 @@ def _check(member: str, source: SurvivorSource) -> None:
         raise JobFailed(
             f"{member}: the write-ahead log ends at entry {last.index} of term"
             f" {last.term}, but the recovery expected entry {expected.index} of term"
-            f" {expected.term}: check e2d status, then run e2d recover again"
+            f" {expected.term}: check `e2d status`, then run `e2d recover` again"
         )
 
 

@@ -94,14 +94,14 @@ class KeyringState:
         if self.change is not None and self.change != change:
             raise KeyChangeRefused(
                 f"a change to the gossip key {self.change.new} is under way: finish it"
-                f" with {shell.command('e2d gossip keys use', self.change.new)} or run"
-                " e2d gossip keys abort"
+                f" with `{shell.command('e2d gossip keys use', self.change.new)}` or"
+                " run `e2d gossip keys abort`"
             )
         keys = self.keys if key in self.keys else (*self.keys, key)
         if len(keys) > MAX_KEYS:
             raise KeyChangeRefused(
-                f"there are {MAX_KEYS} gossip keys already: remove one with e2d gossip"
-                " keys remove"
+                f"there are {MAX_KEYS} gossip keys already: remove one with `e2d gossip"
+                " keys remove`"
             )
         retiring = {n: at for n, at in self.retires_at.items() if n != change.new}
         return evolve(self, keys=keys, retires_at=retiring, change=change)
@@ -116,8 +116,8 @@ class KeyringState:
         key = self._key_named(name)
         if key is None:
             raise KeyChangeRefused(
-                f"the gossip key {name} is not known on this node: run e2d gossip keys"
-                " add first"
+                f"the gossip key {name} is not known on this node: run `e2d gossip keys"
+                " add` first"
             )
         if key == self.keys[0]:
             return self
@@ -135,7 +135,7 @@ class KeyringState:
         if name == name_key(self.keys[0]):
             raise KeyChangeRefused(
                 f"the gossip key {name} is in use: first switch to another one with"
-                " e2d gossip keys use"
+                " `e2d gossip keys use`"
             )
         keys = tuple(each for each in self.keys if name_key(each) != name)
         retiring = {n: at for n, at in self.retires_at.items() if n != name}

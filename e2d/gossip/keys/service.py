@@ -164,7 +164,7 @@ class RingKeysService(Service):
         if lacking:
             raise KeyChangeRefused(
                 f"the gossip key {name} is not accepted by {', '.join(lacking)}: run"
-                " e2d gossip keys add first"
+                " `e2d gossip keys add` first"
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, name)
         await self._apply_on_all(lock_owner, KeyOperation.FINISH, name)
@@ -175,7 +175,7 @@ class RingKeysService(Service):
         if using:
             raise KeyChangeRefused(
                 f"the gossip key {name} is in use by {', '.join(using)}: first switch"
-                " to another one with e2d gossip keys use"
+                " to another one with `e2d gossip keys use`"
             )
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, name)
 
@@ -189,14 +189,14 @@ class RingKeysService(Service):
                 "no change of gossip keys is under way"
                 if not changes
                 else "several changes of gossip keys are under way: first choose one"
-                " of their keys with e2d gossip keys use"
+                " of their keys with `e2d gossip keys use`"
             )
         (change,) = changes
         lacking = survey.lacking(change.old)
         if lacking:
             raise KeyChangeRefused(
                 f"the previous gossip key {change.old} is not accepted by"
-                f" {', '.join(lacking)}: run e2d gossip keys use with {change.new} or"
+                f" {', '.join(lacking)}: run `e2d gossip keys use` with {change.new} or"
                 " another key instead"
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, change.old)
@@ -216,7 +216,7 @@ class RingKeysService(Service):
         """Run a change while all nodes are locked, and unlock them in any case."""
         if self._busy:
             raise KeyChangeRefused(
-                "another e2d gossip keys command is running on this node: wait for it"
+                "another `e2d gossip keys` command is running on this node: wait for it"
                 " to finish"
             )
         self._busy = True
@@ -248,7 +248,7 @@ class RingKeysService(Service):
         if survey.silent:
             raise KeyChangeRefused(
                 f"no answer from {', '.join(survey.silent)}: repeat the command when"
-                " they are reachable, or when e2d gossip members shows them as dead"
+                " they are reachable, or when `e2d gossip members` shows them as dead"
             )
         return survey
 

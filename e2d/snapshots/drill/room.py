@@ -53,7 +53,7 @@ class Room:
                 raise DrillSkipped(
                     f"a restore drill needs {need // _MIB} MiB of free {what}, but"
                     f" only {max(0, free) // _MIB} MiB are free: add {what}, or run"
-                    " e2d snapshot verify --drill on another machine"
+                    " `e2d snapshot verify --drill` on another machine"
                 )
 
 

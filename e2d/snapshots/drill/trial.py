@@ -91,8 +91,8 @@ class Drill:
         try:
             if (await self._run_in_pool(self._keys)).only_seals:
                 raise DrillSkipped(
-                    "this node has no key that decrypts snapshots: run e2d snapshot"
-                    " verify --drill on a machine with the private key, and set"
+                    "this node has no key that decrypts snapshots: run `e2d snapshot"
+                    " verify --drill` on a machine with the private key, and set"
                     " snapshot.drill.enabled to false"
                 )
             await self._require(room_to_restore(database_bytes))

@@ -153,7 +153,7 @@ class Restorer:
         if fetched:
             await self._fetch(source, progress)
         elif not os.path.isfile(path):
-            raise JobFailed(f"{path} is missing: run e2d snapshot restore again")
+            raise JobFailed(f"{path} is missing: run `e2d snapshot restore` again")
         if request.old_serves:
             await self._check_pages(path, progress)
         size = await self._threads.run(partial(os.path.getsize, path))

@@ -79,7 +79,7 @@ def _event(
 
 
 def _failure(now: Summary, kind: EventKind, text: str, code: str | None) -> Event:
-    return _event(now, kind, f"{text} (e2d explain {code})", problem=True, code=code)
+    return _event(now, kind, f"{text} (`e2d explain {code}`)", problem=True, code=code)
 
 
 def _earlier(before: Summary | None, now: ClusterSummary) -> ClusterSummary | None:
@@ -239,7 +239,7 @@ def _restore_due(now: Summary) -> Event:
         text = f"The cluster is lost, and a restore is due: {now.plan.reason}"
         return _failure(now, EventKind.RESTORE_DUE, text, now.plan.code)
     # Not the plan: its advice is for a wait that lasts, and is dangerous before that.
-    text = "A restore of the cluster has begun; e2d status shows its progress"
+    text = "A restore of the cluster has begun; `e2d status` shows its progress"
     return _failure(now, EventKind.RESTORE_DUE, text, Code.RESTORING.value)
 
 

@@ -41,7 +41,7 @@ _GAPS = (
     " etcd at its current revision"
 )
 _SAVE = (
-    "run e2d snapshot save -c CONFIG on this node, and check whether something else"
+    "run `e2d snapshot save -c CONFIG` on this node, and check whether something else"
     " deletes files in the store"
 )
 

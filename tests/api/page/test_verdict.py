@@ -89,7 +89,7 @@ class SentenceTests(SynchronousTestCase):
 
     def test_no_quorum(self):
         """The remedy comes with its page of the runbook."""
-        report = waiting("E2D-W05", remedy="run e2d recover -c CONFIG")
+        report = waiting("E2D-W05", remedy="run `e2d recover -c CONFIG`")
         page = self.says(report, "This node has no quorum, and does not serve.")
         self.assertIn("run e2d recover -c /etc/e2d/config.yaml.", page["remedy"])
         self.assertIn("Runbook E2D-W05: no quorum What happened", page["remedy"])

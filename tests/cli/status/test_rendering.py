@@ -185,7 +185,7 @@ class StatusTests(SynchronousTestCase):
         """The advice names the member that does not answer."""
         lines = status_lines(received(three("well", "silent")))
         self.assertEqual(lines[0].tone, Tone.CAUTION)
-        self.assertRegex(lines[1].text, "^do: .* n3: run e2d status there")
+        self.assertRegex(lines[1].text, "^do: .* n3: run `e2d status` there")
 
     def test_too_few(self) -> None:
         """A cluster below its target size is advised to get another node."""
@@ -213,7 +213,7 @@ class StatusTests(SynchronousTestCase):
         self.assertIn(
             "paused on n2: no members are changed, nothing is restored, and no old"
             " snapshots are removed; the database is not defragmented, compacted early"
-            " or repaired; to end the pause, run e2d resume there",
+            " or repaired; to end the pause, run `e2d resume` there",
             " ".join(shown(evolve(serving_report(), cluster=report)).split()),
         )
 
@@ -222,7 +222,7 @@ class StatusTests(SynchronousTestCase):
         pause = Pause(until_at=datetime.max.replace(tzinfo=UTC), by="recovery.observe")
         lines = shown(evolve(serving_report(), pause=pause)).splitlines()
         self.assertEqual(
-            lines[1], "paused    until you run e2d resume, by recovery.observe"
+            lines[1], "paused    until you run `e2d resume`, by recovery.observe"
         )
 
     def test_warning(self) -> None:

@@ -256,9 +256,9 @@ class NewerBackupTests(SynchronousTestCase):
         """The order ends at once, with a whole command however long the reason is."""
         order = self.order(self.DAMAGED, 6)
         self.assertIs(order.kind, OrderKind.STOP)
-        self.assertIn("restore --gone n2,n3 --revision 5 -c CONFIG; ", order.problem)
+        self.assertIn("restore --gone n2,n3 --revision 5 -c CONFIG`; ", order.problem)
         order = self.order(evolve(self.DAMAGED, doubt="x" * 350), 6)
-        self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3$")
+        self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3`$")
         self.assert_survivor(self.DAMAGED, 7)
 
     def test_shared_log(self):
@@ -280,7 +280,7 @@ class NewerBackupTests(SynchronousTestCase):
         failed = with_job(seen, step(seen, POLICY).request, **outcome)
         problem = step(failed, POLICY).record.order.problem
         self.assertRegex(
-            problem, "--gone n2,n3 --revision 5 -c CONFIG;.* --keep n1 --gone n2,n3$"
+            problem, "--gone n2,n3 --revision 5 -c CONFIG`;.* --keep n1 --gone n2,n3`$"
         )
 
     def test_newer_survivor_appears(self):
@@ -297,15 +297,15 @@ class NewerBackupTests(SynchronousTestCase):
     def test_either_may_be_newer(self):
         """If that backup is behind its heartbeat, a person has to choose."""
         problem = self.order(store(1, 2, 3, raft_term=3, revision=9), 8).problem
-        self.assertRegex(problem, "restore --gone n2,n3 -c CONFIG;.* --keep n1 --gone")
+        self.assertRegex(problem, "restore --gone n2,n3 -c CONFIG`;.* --keep n1 --gone")
 
 
 class OtherGenerationTests(SynchronousTestCase):
     """Generations 1 and 2 have the survivor's cluster ID. It is at revision 50."""
 
     ASKS = (
-        "restore --now --generation 1 -c CONFIG;.* --now --generation 2 -c CONFIG;"
-        ".* e2d recover --keep n1 --now$"
+        "restore --now --generation 1 -c CONFIG`;.* --now --generation 2 -c CONFIG`;"
+        ".* `e2d recover --keep n1 --now`$"
     )
 
     def both(self, saved=7, **more):
@@ -324,7 +324,7 @@ class OtherGenerationTests(SynchronousTestCase):
         """The command stops nothing, and names each choice."""
         seen = evolve(survivor(self.both()), generation=1)
         self.assertRegex(typed(seen, now=True).reason, self.ASKS)
-        self.assertIn("add --gone n2,n3", typed(seen).refusal)  # the choices need it
+        self.assertIn("add `--gone n2,n3`", typed(seen).refusal)  # the choices need it
 
     def test_not_compared(self):
         """Neither the term nor the revision of another generation counts."""

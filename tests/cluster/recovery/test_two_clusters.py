@@ -169,7 +169,7 @@ class KeepTests(SynchronousTestCase):
         )
         self.assertIn(
             "To keep cluster c2, stop e2d on all nodes of cluster c1 (n1, n2, n3). Then"
-            " run e2d status on a node of cluster c2 (n4, n5, n6)",
+            " run `e2d status` on a node of cluster c2 (n4, n5, n6)",
             typed(seen, keep="n4").reason,
         )
 

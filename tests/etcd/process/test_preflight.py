@@ -58,7 +58,7 @@ class PreflightTests(SynchronousTestCase):
             problem.message,
             "/data is in use by etcd (pid 12), which this e2d did not start",
         )
-        self.assertIn("kill 12;", problem.remedy)
+        self.assertIn("`kill 12`;", problem.remedy)
 
     def test_data_in_use_out_of_sight(self) -> None:
         """If that process is not visible, the remedy finds it."""

@@ -61,7 +61,7 @@ class ChangedAddressTests(DaemonTestCase):
         self.assertEqual(_peer_urls(status), [f"http://127.0.0.1:{old}"])
         said = node.wait_status("what differs", _warnings)
         self.assertIn("--listen-peer-urls", _warnings(said)[0])
-        self.assertIn("(e2d restart)", _warnings(said)[0])
+        self.assertIn("(`e2d restart`)", _warnings(said)[0])
         self.assertIn("--listen-peer-urls", node.log())
         done = node.e2d("restart", "--yes")
         self.assertEqual((done.code, done.err), (0, ""))

@@ -244,7 +244,7 @@ class CommandTests(TestCase):
         report = self.daemon.current
         cluster = evolve(report.cluster, paused_nodes=("n2", "n3"))
         self.daemon.current = evolve(report, cluster=cluster)
-        others = "; still paused: n2, n3; run e2d resume there\n"
+        others = "; still paused: n2, n3; run `e2d resume` there\n"
         ended = await self.ask("resume")
         self.assertEqual(
             (ended.code, ended.out), (0, f"there was no pause on this node{others}")
@@ -363,7 +363,7 @@ class CommandTests(TestCase):
         ended = await self.change("member", "remove", "n9")
         self.assertEqual(
             (ended.code, ended.out, ended.err),
-            (1, "", "Error: no member is called n9: see e2d status\n"),
+            (1, "", "Error: no member is called n9: see `e2d status`\n"),
         )
 
     async def test_change_without_a_daemon(self) -> None:

@@ -140,7 +140,9 @@ class InFlightTests(SynchronousTestCase):
         """It cannot withdraw an order, and the command says how to stop it."""
         answers = {"/recover/preview": ORDER, "/recover": ORDER}
         self.interrupt("recover --yes", "/recover", answers)
-        self.assertIn("may still be carried out; e2d recover --stop", self.answered(1))
+        self.assertIn(
+            "may still be carried out; `e2d recover --stop`", self.answered(1)
+        )
 
     def test_rotation(self) -> None:
         """A step goes on."""

@@ -15,7 +15,7 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
 
-RESTART = "run e2d restart"
+RESTART = "run `e2d restart`"
 
 
 @on_newest_line

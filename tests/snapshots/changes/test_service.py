@@ -181,7 +181,7 @@ class RecordingTests(LogCase):
         self.log.history.row = self.log.history.row.replace(b"v", b"w")
         self.log.write(3)
         with self.assertRaisesRegex(
-            ArchiveError, f"another history.* {good} -c CONFIG$"
+            ArchiveError, f"another history.* {good} -c CONFIG`$"
         ):
             self.log.restorable()
 
@@ -318,7 +318,7 @@ class DamageTests(LogCase):
         """With this in place of the third object."""
         self.store.content[self.objects[2]] = content
         with self.assertRaisesRegex(
-            ArchiveError, f"restore --revision {self.good} -c CONFIG$"
+            ArchiveError, f"restore --revision {self.good} -c CONFIG`$"
         ):
             self.log.restorable()
         self.assertEqual(self.log.restorable(self.good), self.good)
@@ -354,7 +354,7 @@ class DamageTests(LogCase):
         for each in self.objects[2:]:
             del self.store.content[each]
         self.assertRaisesRegex(
-            ArchiveError, f"{self.good} -c CONFIG$", self.log.restorable
+            ArchiveError, f"{self.good} -c CONFIG`$", self.log.restorable
         )
         self.assertIn("the rest is gone", self.log.survey().doubt)
 
@@ -362,7 +362,7 @@ class DamageTests(LogCase):
         """No restore begins by itself either."""
         del self.store.content[self.objects[2]]
         self.assertRaisesRegex(
-            ArchiveError, f"{self.good} -c CONFIG$", self.log.restorable
+            ArchiveError, f"{self.good} -c CONFIG`$", self.log.restorable
         )
         answer = self.log.survey()
         self.assertIsNone(answer.newest)

@@ -80,7 +80,7 @@ class BackupPartsTests(SynchronousTestCase):
             return parts(situation=Situation(lasting(seen, seconds, POLICY), POLICY))
 
         (warning,) = after(0.0).warnings()
-        self.assertRegex(str(warning), "^E2D-W38: .*a hole; run e2d snapshot save")
+        self.assertRegex(str(warning), "^E2D-W38: .*a hole; run `e2d snapshot save")
         self.assertIsNone(after(0.0).report(full_report()).snapshots.loss_seconds)
         self.assertIsNone(after(0.0).health().problem)
         self.assertEqual(list(after(60.0).warnings()), [warning])
