@@ -35,6 +35,7 @@ __all__ = ["BALANCER", "BalancedCase"]
 
 BALANCER = "etcd.example.com:2379"
 PAGE = "connecting-clients"
+_REFERENCE = "client-reference"
 _USR = ROOT / "build/haproxy/usr"
 
 _NAMED = """
@@ -216,7 +217,7 @@ class BalancedCase(ClusterTestCase):
         node = self.nodes.add(f"n{number}", places=places)
         node.api = 7981
         pki = shutil.copytree(self.home / "pki", node.root / "pki")
-        [dns] = yaml.safe_load(self.block("yaml", "etcd-dns"))["hooks"]
+        [dns] = yaml.safe_load(self.block("yaml", "etcd-dns", _REFERENCE))["hooks"]
         write = [self._at("write-endpoints"), str(node.root / "endpoints")]
         node.configure(
             api=self.nodes.keys.get("api"),
@@ -240,7 +241,7 @@ class BalancedCase(ClusterTestCase):
             for path in (*_USR.glob("sbin/*"), *_USR.glob("bin/*"))
             if path.name in {"haproxy", "named", "nsupdate", "dig"}
         }
-        programs["etcd-dns"] = self.block("python3", "nsupdate")
+        programs["etcd-dns"] = self.block("python3", "nsupdate", _REFERENCE)
         programs["write-endpoints"] = self.block("python3?", "os.replace", "hooks")
         for name, text in {
             **programs,
