@@ -126,7 +126,7 @@ class RestartRunner:
                 "this node's id has not been read from its data directory yet"
             )
         # An earlier e2d may have taken the lock with these words: they must not change.
-        return ChangeLock(self._client, node_id, "restarting its etcd")
+        return ChangeLock(self._client, node_id, "restart its etcd")
 
     async def _release(self, record: RestartRecord) -> bool:
         if not record.read_only:

@@ -228,10 +228,10 @@ class OrderTests(SynchronousTestCase):
         self.assertEqual(len(roll.reach("done").restarted), 2)
 
     def test_membership_waits(self) -> None:
-        """The member that restarts has the key for changes."""
+        """The member that restarts has the key for changes, with 1.0.0's value."""
         roll, _ = self.under_way(3)
         keys = keys_of(*roll.simulation.world.clusters.values())
-        self.assertIn("restarting its etcd", str(keys and keys.change))
+        self.assertIn("restart its etcd", str(keys and keys.change))
 
     def test_not_back(self) -> None:
         """No other member restarts, though one could; not after its removal either."""
