@@ -218,7 +218,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A configured peer of {{ $labels.job }} does not answer gossip."
-          manual: finding-nodes
+          manual: gossip-ring
       - alert: E2dGossipKeysDiffer
         expr: rate(e2d_gossip_packets_dropped_total{reason="sealed"}[10m]) > 0
         for: 15m

@@ -128,8 +128,9 @@ def _fields(warning: NodeWarning) -> list[object]:
 def _warning(line: str, fields: object) -> NodeWarning:
     match fields:
         case [str(code), int(text_length), int(remedy_start), since, bool(is_plan), *_]:
-            text = line.removeprefix(f"{code}: ")[:text_length]
-            remedy = line[remedy_start:] or None
+            message = line.removeprefix(f"{code}: ")
+            remedy = line[remedy_start:] or None  # also if the line was cut before it
+            text = message[:text_length] if remedy else message
             return NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
         case _:
             return NodeWarning.from_older(line)

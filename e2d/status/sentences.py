@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import ceil
 
+from e2d.cluster.codes import Code
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.shell import with_config
@@ -47,7 +48,9 @@ def remedies_of(status: Status) -> list[str]:
     remedy = status.plan.remedy or status.etcd.remedy
     if remedy and (status.plan.code or not status.ready):
         return [with_config(remedy, status.node.config)]
-    return list(_member_remedies(status.cluster)) if status.ready else []
+    if not status.ready or status.plan.code == Code.RESTART_DUE.value:
+        return []  # in a rolling restart, a member is down on purpose
+    return list(_member_remedies(status.cluster))
 
 
 def outlook(status: Status) -> Iterator[str]:

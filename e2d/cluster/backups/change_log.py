@@ -160,11 +160,16 @@ def lasting_doubt(seen: Observation) -> str | None:
     return f"{_NOT_RESTORED}{_store_problem(seen)}" if lasts else None
 
 
-def lost_backup(seen: Observation) -> str | None:
-    """A warning that the store has lost a part of the newest backup."""
+def lost_backup(situation: Situation) -> str | None:
+    """A warning that the store has lost this cluster's newest backup, or a part."""
+    seen = situation.observation
     store, last = seen.store, own_snapshot(seen)
-    if store and store.has_lost and last and not _is_listed_before(seen, last):
-        return f"{_NOT_RESTORED}{store.doubt}"
+    if store is None or last is None or _is_listed_before(seen, last):
+        return None
+    has_lost = store.has_lost or store.state is StoreState.EMPTY
+    # With two clusters the loss may be the other's, and they have their own warning.
+    if has_lost and other_generation(situation) is None:
+        return f"{_NOT_RESTORED}{_doubt(seen)}"
     return None
 
 

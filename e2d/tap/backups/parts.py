@@ -127,7 +127,7 @@ class BackupParts(Feature):
     def warnings(self) -> Iterator[StatusWarning]:
         """What is lost, fails, or is late."""
         situation = self._loop.last_situation()
-        lost = None if situation is None else lost_backup(situation.observation)
+        lost = None if situation is None else lost_backup(situation)
         if lost is not None:
             yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
         yield from (each for each in self._failures() if each.text != lost)

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.metrics import _snapshots
 from e2d.cluster.situation import Situation
-from e2d.model import ChangeLogState
+from e2d.model import ChangeLogState, StoreAnswer, StoreState
 from e2d.status.report import ChangeLogReport, SnapshotReport
 from e2d.tap.backups.parts import BackupParts
 from tests.cluster.backups.test_snapshots import saved_before
@@ -86,6 +86,14 @@ class BackupPartsTests(SynchronousTestCase):
         self.assertEqual(list(after(60.0).warnings()), [warning])
         self.assertEqual(after(60.0).health().problem, warning.text)
         self.assertEqual(list(after(0.0, snapshot_age=0).warnings()), [])
+
+    def test_emptied_store(self) -> None:
+        """That is a loss too, with the same remedy."""
+        empty = StoreAnswer(StoreState.EMPTY, asked_at=HEALTHY.now)
+        seen = saved_before(evolve(HEALTHY, store=empty), 100)
+        (warning,) = parts(situation=Situation(seen, POLICY)).warnings()
+        self.assertIn("the snapshot store is empty", warning.text)
+        self.assertIn("e2d snapshot save", warning.remedy)
 
     def test_age_in_doubt(self) -> None:
         """The age of the backups is known even if e2d cannot choose one."""
