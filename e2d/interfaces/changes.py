@@ -7,8 +7,6 @@ from zope.interface import Interface
 from e2d.model import LeaseID
 from e2d.model.changes import TakeChanges
 
-__all__ = ["IChangeSource"]
-
 
 class IChangeSource(Interface):
     """The history of all keys, from one member. Each call may raise `EtcdError`."""

@@ -18,23 +18,6 @@ from e2d.status.report import Decision, PlanReport, Report, RotationReport
 from e2d.status.timeline import Timeline
 from e2d.status.warnings import StatusWarning
 
-__all__ = [
-    "ClusterChangeRefused",
-    "Command",
-    "ConfigurationRefused",
-    "IClusterControl",
-    "IDaemonControl",
-    "IDaemonView",
-    "IDefragControl",
-    "IFeature",
-    "ILoop",
-    "IRecoveryControl",
-    "IRestartControl",
-    "IRotationControl",
-    "ISnapshotControl",
-    "SnapshotFailed",
-]
-
 
 class ClusterChangeRefused(Exception):
     """

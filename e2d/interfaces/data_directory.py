@@ -18,8 +18,6 @@ from e2d.model import (
     RestoreProposal,
 )
 
-__all__ = ["DataDirectoryError", "IEtcdDataDirectory"]
-
 
 class DataDirectoryError(Exception):
     """

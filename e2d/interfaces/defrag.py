@@ -6,8 +6,6 @@ from zope.interface import Interface
 
 from e2d.model.maintenance import Space
 
-__all__ = ["IDefragmenter"]
-
 
 class IDefragmenter(Interface):
     """

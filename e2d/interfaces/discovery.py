@@ -12,8 +12,6 @@ from zope.interface import Attribute, Interface
 
 from e2d.model import Instance
 
-__all__ = ["DiscoveryFailed", "DiscoveryRefused", "IDiscovery", "IDiscoveryPlugin"]
-
 
 class DiscoveryFailed(Exception):
     """

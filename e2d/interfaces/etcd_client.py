@@ -16,24 +16,6 @@ from zope.interface import Attribute, Interface
 
 from e2d.model import EtcdMember, EtcdStatus, LeaseID, MemberID, Revision
 
-__all__ = [
-    "Compare",
-    "CompareResult",
-    "CompareTarget",
-    "Delete",
-    "EtcdDenied",
-    "EtcdError",
-    "EtcdRefused",
-    "EtcdUnavailable",
-    "IByteSource",
-    "IEtcdClient",
-    "IEtcdPeers",
-    "KeyValue",
-    "Page",
-    "Put",
-    "TxnResult",
-]
-
 
 class EtcdError(Exception):
     """A call to etcd failed."""

@@ -8,8 +8,6 @@ from zope.interface import Interface
 
 from e2d.model import ChildState, EtcdStart, EtcdVersion
 
-__all__ = ["IEtcdServer"]
-
 
 class IEtcdServer(Interface):
     """

@@ -12,8 +12,6 @@ from e2d.interfaces.etcd_client import IEtcdClient
 from e2d.interfaces.restoring import ReportProgress
 from e2d.model import EtcdVersion, NodeName, RestoredData, SurvivorSource
 
-__all__ = ["SCRATCH_MEMBER", "FirstMember", "IEtcdTools"]
-
 
 @frozen(kw_only=True)
 class FirstMember:

@@ -8,13 +8,6 @@ from zope.interface import Interface
 
 from e2d.model import Announcement, KeyName, KeySurvey, NodeName, RingView
 
-__all__ = [
-    "IGossipRing",
-    "IRingKeys",
-    "KeyChangeRefused",
-    "MessageUndelivered",
-]
-
 
 class MessageUndelivered(Exception):
     """

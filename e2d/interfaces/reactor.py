@@ -15,8 +15,6 @@ from twisted.internet.interfaces import (
 )
 from zope.interface import Interface
 
-__all__ = ["IDaemonReactor"]
-
 
 class IDaemonReactor(
     IReactorCore,

@@ -15,8 +15,6 @@ from e2d.model import (
 )
 from e2d.model.recovery import RestoreFailure
 
-__all__ = ["IClaims", "IRestorer", "JobFailed", "ReportProgress"]
-
 ReportProgress = Callable[[JobProgress], None]
 """Takes the progress of a job. It may be called in any thread."""
 

@@ -9,18 +9,6 @@ from attrs import frozen
 
 from zope.interface import Attribute, Interface
 
-__all__ = [
-    "ORIGINAL",
-    "BlockingReader",
-    "ISnapshotStore",
-    "IUpload",
-    "ObjectMissing",
-    "ObjectPage",
-    "RemovalDenied",
-    "StoreError",
-    "StoredObject",
-]
-
 _T = TypeVar("_T")
 
 ORIGINAL = "original"

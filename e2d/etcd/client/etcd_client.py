@@ -23,11 +23,7 @@ from e2d.cluster.quota import disk_seconds
 from e2d.etcd.client.connection import Connection, Redirect, Timeouts, no_redirect
 from e2d.etcd.client.metrics import AuthRevision, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
-from e2d.etcd.client.streams import (
-    PullStream,
-    SnapshotStream,
-    read_snapshot_piece,
-)
+from e2d.etcd.client.streams import PullStream, SnapshotStream, read_snapshot_piece
 from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.client.translation import (
     ALARMS,

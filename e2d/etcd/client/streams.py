@@ -50,11 +50,11 @@ class PullStream:
     _error: EtcdError | None = field(default=None, init=False)
     _waiter: Deferred[None] | None = field(default=None, init=False)
 
-    async def receive(self, seconds: float | None = None) -> Reply:
+    async def receive(self, seconds: float) -> Reply:
         """
         Wait for the next message.
 
-        :param seconds: the time limit, after which the stream ends; None for none.
+        :param seconds: the time limit, after which the stream ends.
         :raises EtcdUnavailable: the stream broke, was stopped, or took too long.
         """
         if not self._messages and self._error is None:
@@ -68,19 +68,17 @@ class PullStream:
         """End the stream. Idempotent."""
         self._end(EtcdUnavailable(self._endpoint, "e2d stopped the stream"))
 
-    async def _wait(self, seconds: float | None) -> None:
+    async def _wait(self, seconds: float) -> None:
         assert self._waiter is None, "one reader at a time"
         waiter: Deferred[None] = Deferred()
         self._waiter = waiter
-        timeout = None
-        if seconds is not None:
-            timeout = self._reactor.callLater(seconds, self._on_timeout, seconds)
+        timeout = self._reactor.callLater(seconds, self._on_timeout, seconds)
         self._read()
         try:
             await waiter
         finally:
             self._waiter = None
-            if timeout is not None and timeout.active():
+            if timeout.active():
                 timeout.cancel()
 
     def _read(self) -> None:

@@ -111,10 +111,10 @@ class Cursor:
         """The next field, or ``default`` if an older version did not write it."""
         return next(self._values, default)
 
-    def pull_optional(self, read: Callable[[object], _T]) -> _T | None:
+    def pull_optional(self, read: Callable[..., _T], *arguments: object) -> _T | None:
         """The next field, decoded by ``read``; None if it is nil or missing."""
         value = self.pull()
-        return None if value is None else read(value)
+        return None if value is None else read(value, *arguments)
 
 
 def read_record(value: object, what: str, count: int) -> Cursor:

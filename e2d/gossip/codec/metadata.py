@@ -136,14 +136,10 @@ def _read_meta(values: Sequence[object]) -> NodeMeta:
         etcd_version=fields.pull_optional(_read_etcd_version),
         cluster=ClusterMark(
             name=read_bytes(fields.pull(), "the hash of the cluster's name", _ID_BYTES),
-            lineage=fields.pull_optional(_read_lineage),
+            lineage=fields.pull_optional(read_bytes, "the lineage's hash", _ID_BYTES),
         ),
         data=_read_data_summary(cluster_id=fields.pull(), member_id=fields.pull()),
     )
-
-
-def _read_lineage(value: object) -> bytes:
-    return read_bytes(value, "the hash of the lineage", _ID_BYTES)
 
 
 def _read_etcd_version(value: object) -> EtcdVersion:

@@ -175,7 +175,7 @@ def read_peer_state(value: object) -> PeerState:
         member=fields.pull_optional(_read_data_summary),
         required_size=read_number(fields.pull(), "the required size"),
         bootstrap_record=fields.pull_optional(_read_bootstrap_record),
-        store=fields.pull_optional(_read_store),
+        store=fields.pull_optional(read_text, "the store", MAX_STORE_BYTES),
         paused=_read_flag(fields.pull()),
         unanswered=_read_unanswered(fields.pull()),
         invitation=fields.pull_optional(_read_invitation),
@@ -284,10 +284,6 @@ def _voter_list_values(voter_list: VoterList) -> list[object]:
 # -- reading ----------------------------------------------------------------------
 
 
-def _read_store(value: object) -> str:
-    return read_text(value, "the store", MAX_STORE_BYTES)
-
-
 def _read_flag(value: object) -> bool:
     if not isinstance(value, bool):
         raise PayloadError("the flag 'paused' or 'cannot act' is not a boolean")
@@ -374,17 +370,13 @@ def _read_invitation(value: object) -> Invitation:
         joining=Joining(
             cluster_id=ClusterID(_read_nonzero(fields.pull(), "the cluster id")),
             member_id=MemberID(_read_nonzero(fields.pull(), "the member id")),
-            lineage=fields.pull_optional(_read_lineage),
+            lineage=fields.pull_optional(read_text, "the lineage", _MAX_LINEAGE_BYTES),
             peers=tuple(
                 _pull_name_and_url(read_record(each, "a member to join", 2))
                 for each in read_list(fields.pull(), "the members to join", _MAX_PEERS)
             ),
         ),
     )
-
-
-def _read_lineage(value: object) -> str:
-    return read_text(value, "the lineage", _MAX_LINEAGE_BYTES)
 
 
 def _read_recovery(value: object) -> RecoveryState | None:
@@ -429,16 +421,12 @@ def _read_voter(value: object) -> Voter:
     fields = read_record(value, "a voter", 3)
     return Voter(
         member_id=MemberID(_read_nonzero(fields.pull(), "a voter's id")),
-        name=fields.pull_optional(_read_voter_name),
+        name=fields.pull_optional(read_text, "a voter's name", _MAX_VOTER_BYTES),
         peer_urls=tuple(
             _read_voter_url(each)
             for each in read_list(fields.pull(), "a voter's peer URLs", _MAX_VOTER_URLS)
         ),
     )
-
-
-def _read_voter_name(value: object) -> str:
-    return read_text(value, "a voter's name", _MAX_VOTER_BYTES)
 
 
 def _read_voter_url(value: object) -> str:

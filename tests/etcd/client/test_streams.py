@@ -105,7 +105,7 @@ class PullStreamTests(StreamCase):
         """Each call reads one message in the pool."""
         stream = self.stream(ListedMessages("one", "two"))
         self.assertEqual(self.pool.work, [])
-        first = Deferred.fromCoroutine(stream.receive())
+        first = Deferred.fromCoroutine(stream.receive(60.0))
         self.assertEqual(len(self.pool.work), 1)
         self.pool.run()
         self.assertEqual(self.successResultOf(first), "one")
@@ -114,11 +114,11 @@ class PullStreamTests(StreamCase):
     def test_cancelled_wait(self) -> None:
         """A message that arrives after a cancelled wait is for the next one."""
         stream = self.stream(ListedMessages("one"))
-        given_up = Deferred.fromCoroutine(stream.receive())
+        given_up = Deferred.fromCoroutine(stream.receive(60.0))
         given_up.cancel()
         self.failureResultOf(given_up)
         self.pool.run()
-        after = Deferred.fromCoroutine(stream.receive())
+        after = Deferred.fromCoroutine(stream.receive(60.0))
         self.assertEqual(self.successResultOf(after), "one")
 
     def test_stall(self) -> None:
@@ -138,7 +138,7 @@ class PullStreamTests(StreamCase):
         """A broken stream raises its error each time."""
         stream = self.stream(ListedMessages(CallError("UNAVAILABLE", "gone")))
         for _ in range(2):
-            waiting = Deferred.fromCoroutine(stream.receive())
+            waiting = Deferred.fromCoroutine(stream.receive(60.0))
             self.pool.run()
             self.failureResultOf(waiting, EtcdUnavailable)
 
