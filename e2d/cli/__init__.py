@@ -2,7 +2,7 @@
 The command line.
 
 `e2d.cli.program` lists the commands and the modules that define them. The other modules
-talk to the daemon (`daemon_access`, `daemon_client`) or render what it answers.
+talk to the daemon (`e2d.cli.daemon`) or render what it answers.
 """
 
 from __future__ import annotations

@@ -21,13 +21,7 @@ from e2d.cli.daemon.access import (
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all
-from e2d.cli.terminal import (
-    Failed,
-    confirm,
-    print_result,
-    same_daemon,
-    understood,
-)
+from e2d.cli.terminal import Failed, confirm, print_result, same_daemon, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Paused, Status

@@ -11,7 +11,7 @@ import click
 from attrs import frozen
 
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, save_snapshot_first
-from e2d.cli.daemon.answers import Cancellation, RestartOrder
+from e2d.cli.daemon.answers import RestartOrder
 from e2d.cli.daemon.following import (
     NoProgress,
     Pending,
@@ -114,7 +114,7 @@ async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:
 def cancel_round(kind: Round, where: DaemonLocation, *, as_json: bool) -> None:
     """Cancel the order that is under way, and print whether there was one."""
     answer = ask_daemon(where, lambda daemon: daemon.cancel_restarts(kind.task))
-    was_ordered = understood(Cancellation, answer).cancelled
+    was_ordered = understood(bool, answer.get("cancelled"))
     text = kind.cancelled if was_ordered else kind.not_ordered
     print_result(answer, text, as_json=as_json)
 

@@ -45,6 +45,7 @@ from e2d.cli.terminal import (
     confirm_with_reactor,
     print_json,
     print_lines,
+    print_result,
     require_terminal,
 )
 from e2d.config import needs
@@ -114,10 +115,9 @@ def save(config: str | None, *, as_json: bool) -> None:
             await client.close()
 
     taken = with_store(configuration, take)
-    if as_json:
-        print_json(snapshot_document(taken.name, taken.manifest.stored_bytes))
-        return
-    click.echo(f"snapshot {taken.name.version} of revision {taken.manifest.revision}")
+    document = snapshot_document(taken.name, taken.manifest.stored_bytes)
+    text = f"snapshot {taken.name.version} of revision {taken.manifest.revision}"
+    print_result(document, text, as_json=as_json)
 
 
 @snapshot.command("list")
@@ -256,10 +256,9 @@ def fetch(
 
     configuration, opening = settings_to_open(config, needs.OPEN, version, opening)
     backup, revision = with_backup(version, configuration, opening, get, wanted)
-    if as_json:
-        print_json({"version": backup.title, "revision": revision, "output": output})
-        return
-    click.echo(f"{printable(output)}: {printable(backup.title)}, revision {revision}")
+    document = {"version": backup.title, "revision": revision, "output": output}
+    text = f"{printable(output)}: {printable(backup.title)}, revision {revision}"
+    print_result(document, text, as_json=as_json)
 
 
 @snapshot.command()
@@ -404,10 +403,8 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         return changed, problems + await rekeyer.sign_records(wall_clock(), wait)
 
     changed, problems = with_store(configuration, change)
-    if as_json:
-        print_json({"changed": changed, "problems": problems})
-    else:
-        click.echo(f"changed {format_count(len(changed), 'snapshot')}")
+    text = f"changed {format_count(len(changed), 'snapshot')}"
+    print_result({"changed": changed, "problems": problems}, text, as_json=as_json)
     if problems:
         stay = "was not changed" if len(problems) == 1 else "were not changed"
         message = f"{format_count(len(problems), 'object')} {stay}: {problems[0]}"

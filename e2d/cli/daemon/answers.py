@@ -45,10 +45,3 @@ class RestartOrder:
 
     order: int
     new: bool
-
-
-@frozen
-class Cancellation:
-    """Whether there was such an order to cancel."""
-
-    cancelled: bool

@@ -31,7 +31,7 @@ from zope.interface import implementer
 
 from e2d import shell
 from e2d.api.control_socket import SocketRefused, check_owner
-from e2d.cli.daemon.answers import Cancellation, RecoveryAnswer, RestartOrder
+from e2d.cli.daemon.answers import RecoveryAnswer, RestartOrder
 from e2d.cli.daemon.following import await_answer
 from e2d.cli.daemon.socket_candidate import SocketCandidate
 from e2d.cli.terminal import Failed, NotUnderstood, Unreachable, WrongUsage, understood
@@ -94,11 +94,6 @@ class _AnotherDaemon(_NoAnswer):
 
 class _NoSuchCommand(click.ClickException):
     """The daemon does not know the command, because it is older."""
-
-
-@frozen
-class _Withdrawal:
-    outcome: str
 
 
 @implementer(IAgentEndpointFactory)
@@ -194,7 +189,7 @@ class DaemonClient:
         """Cancel the order with this number; False if it is not under way."""
         body = {"order": order}
         answer = await self._post(f"{task}/withdraw", body, STOP_TIMEOUT_SECONDS)
-        return understood(Cancellation, answer).cancelled
+        return understood(bool, answer.get("cancelled"))
 
     async def save_changes(self) -> None:
         """
@@ -262,7 +257,7 @@ class DaemonClient:
             "after_generation": taken.after_generation,
         }
         answer = await self._post("recover/withdraw", body, STOP_TIMEOUT_SECONDS)
-        return understood(_Withdrawal, answer).outcome
+        return understood(str, answer.get("outcome"))
 
     async def _command(self, command: str, body: Document, timeout: float) -> Document:
         """Post a request that changes something, and is done once it is answered."""
