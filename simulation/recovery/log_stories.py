@@ -220,6 +220,8 @@ def _damage(
 
     run.until(choices)
     name, following = run.random.choice(choices())
+    if after and how is _remove_the_rest:
+        name, following = choices()[0]  # so that only the heartbeat knows of more
     run.simulation.told(run.hosts[0], f"** {how.__name__} {name}")
     log.undamaged = dict(store.truth.content)
     how(store.truth.content, str(name), str(following))
