@@ -5,26 +5,15 @@ from __future__ import annotations
 from typing import assert_never
 
 from e2d.cluster.recovery.steps import (
-    ClearVolatile,
-    InstallRestored,
-    RaiseNoSpace,
-    RecordRecovery,
-    StartJob,
-    StopEtcd,
+    RecoveryStep,
     describe_recovery,
 )
 from e2d.cluster.restarts.steps import (
-    AbortDefrag,
-    DefragSpare,
-    ReleaseRestartLock,
-    StartDefrag,
-    StopForRestart,
-    WriteRestartRecord,
+    RestartStep,
     describe_restart,
 )
 from e2d.cluster.steps import (
     AbandonBootstrap,
-    AddMember,
     ClearLeaving,
     EndDaemon,
     FinishSwap,
@@ -33,17 +22,14 @@ from e2d.cluster.steps import (
     JoinCluster,
     MoveLeader,
     Plan,
-    PromoteLearner,
     RecordBootstrap,
     RecordCluster,
     RecordLineage,
     RecordMember,
-    RemoveMember,
     RestartMember,
     SetAside,
     StartCluster,
     Step,
-    UpdatePeerURL,
     Wait,
     describe_change,
 )
@@ -60,29 +46,15 @@ def plan_of(step: Step, look_again: float) -> Plan:
 
 def describe(step: Step) -> str:
     """What e2d is doing: "starting n1". The imperative is for an operator's tasks."""
+    if isinstance(step, MembershipChange):
+        return describe_change(step)
+    if isinstance(step, RecoveryStep):
+        return describe_recovery(step)
+    if isinstance(step, RestartStep):
+        return describe_restart(step)
     match step:
-        case AddMember() | PromoteLearner() | RemoveMember() | UpdatePeerURL():
-            return describe_change(step)
         case RecordBootstrap() | StartCluster() | JoinCluster() | AbandonBootstrap():
             return _describe_bootstrap(step)
-        case (
-            StartJob()
-            | RecordRecovery()
-            | StopEtcd()
-            | InstallRestored()
-            | ClearVolatile()
-            | RaiseNoSpace()
-        ):
-            return describe_recovery(step)
-        case (
-            StopForRestart()
-            | StartDefrag()
-            | DefragSpare()
-            | AbortDefrag()
-            | ReleaseRestartLock()
-            | WriteRestartRecord()
-        ):
-            return describe_restart(step)
         case Wait() | Halt():
             word = "waiting" if isinstance(step, Wait) else "halted"
             return f"{word} ({step.code.value}): {step.reason}"
