@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from e2d.cluster.recovery.steps import (
-    RecoveryStep,
-    describe_recovery,
-)
-from e2d.cluster.restarts.steps import (
-    RestartStep,
-    describe_restart,
-)
+from e2d.cluster.recovery.steps import RecoveryStep, describe_recovery
+from e2d.cluster.restarts.steps import RestartStep, describe_restart
 from e2d.cluster.steps import (
     AbandonBootstrap,
     ClearLeaving,
@@ -20,6 +14,7 @@ from e2d.cluster.steps import (
     ForgetMembers,
     Halt,
     JoinCluster,
+    MembershipChange,
     MoveLeader,
     Plan,
     RecordBootstrap,
