@@ -14,10 +14,10 @@ Note [The sealed format]
                            bytes that AES-GCM adds
 
 Each object has a random data key, with which AES-256-GCM encrypts the chunks. The nonce
-of a chunk is its number and a byte that is 1 for the last chunk only. The SHA-256 of all
-that precedes the chunks is the associated data of each. So changed, moved, missing and
-foreign chunks, a changed header and a missing end are all noticed before a byte of the
-chunk is used.
+of a chunk is its number and a byte that is 1 for the last chunk only. The SHA-256 of
+all that precedes the chunks is the associated data of each. So changed, moved, missing
+and foreign chunks, a changed header and a missing end are all noticed before a byte of
+the chunk is used.
 
 This is the STREAM construction (Hoang, Reyhanitabar, Rogaway, Vizár: "Online
 Authenticated-Encryption and its Nonce-Reuse Misuse-Resistance", 2015).
