@@ -153,6 +153,12 @@ class PastedTests(SynchronousTestCase):
         self.assertEqual(sent["problem"], problem.replace("`", ""))
         self.assertEqual(state_from_json(sent).problem, problem)
 
+    def test_one_line_from_older_node(self):
+        """Its command has no marks, and is not wrapped either."""
+        whole = "e2d recover --keep n1 --gone n2,n3"
+        lines = section("do:", [f"{'x' * 45} {whole}; then wait"])
+        self.assertIn(whole, "\n".join(each.text for each in lines))
+
     def test_one_line(self):
         """No command is wrapped, wherever it begins: half of it would run."""
         for whole in (

@@ -17,22 +17,8 @@ from twisted.internet.task import deferLater
 
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import leaving_key
-from e2d.cluster.recovery.steps import (
-    ClearVolatile,
-    InstallRestored,
-    RaiseNoSpace,
-    RecordRecovery,
-    StartJob,
-    StopEtcd,
-)
-from e2d.cluster.restarts.steps import (
-    AbortDefrag,
-    DefragSpare,
-    ReleaseRestartLock,
-    StartDefrag,
-    StopForRestart,
-    WriteRestartRecord,
-)
+from e2d.cluster.recovery.steps import RecoveryStep
+from e2d.cluster.restarts.steps import RestartStep
 from e2d.cluster.steps import (
     AbandonBootstrap,
     AddMember,
@@ -210,24 +196,10 @@ class StepRunner:
                 await self._update_disk(step)
             case StartCluster() | JoinCluster() | RestartMember():
                 await self._start_member(step)
-            case (
-                StartJob()
-                | RecordRecovery()
-                | StopEtcd()
-                | InstallRestored()
-                | ClearVolatile()
-                | RaiseNoSpace()
-            ):
+            case _ if isinstance(step, RecoveryStep):
                 assert self._recovery is not None
                 await self._recovery.perform(step)
-            case (
-                StopForRestart()
-                | StartDefrag()
-                | DefragSpare()
-                | AbortDefrag()
-                | ReleaseRestartLock()
-                | WriteRestartRecord()
-            ):
+            case _ if isinstance(step, RestartStep):
                 assert self._restarts is not None
                 await self._restarts.perform(step)
             case EndDaemon():

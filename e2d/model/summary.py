@@ -7,6 +7,8 @@ from datetime import UTC, datetime
 
 from attrs import field, frozen
 
+from e2d import shell
+
 MAX_WARNINGS = 6
 MAX_JOBS = 5
 MAX_TEXT_BYTES = 700
@@ -157,4 +159,5 @@ def _cut(text: str, limit: int = MAX_TEXT_BYTES) -> str:
     encoded = text.encode(errors="replace")
     if len(encoded) <= limit:
         return encoded.decode()
-    return encoded[: limit - 3].decode(errors="ignore") + "..."
+    fitting = encoded[: limit - 3].decode(errors="ignore")
+    return shell.cut(encoded.decode(), len(fitting)) + "..."

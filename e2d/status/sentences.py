@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import ceil
 
-from e2d.cluster.codes import Code
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.shell import with_config
@@ -48,9 +47,7 @@ def remedies_of(status: Status) -> list[str]:
     remedy = status.plan.remedy or status.etcd.remedy
     if remedy and (status.plan.code or not status.ready):
         return [with_config(remedy, status.node.config)]
-    if not status.ready or status.plan.code == Code.RESTART_DUE.value:
-        return []  # in a rolling restart, a member is down on purpose
-    return list(_member_remedies(status.cluster))
+    return list(_member_remedies(status)) if status.ready else []
 
 
 def outlook(status: Status) -> Iterator[str]:
@@ -67,9 +64,11 @@ def without_e2d(cluster: Cluster) -> str:
     return list_names(each.name for each in members if each.standing == "unmanaged")
 
 
-def _member_remedies(cluster: Cluster) -> Iterator[str]:
-    down = ", ".join(each.name or each.member_id for each in voters_down(cluster))
-    if down:
+def _member_remedies(status: Status) -> Iterator[str]:
+    cluster, restart = status.cluster, status.restart
+    planned = restart.restarting if restart and restart.state == "running" else None
+    voters = [each.name or each.member_id for each in voters_down(cluster)]
+    if down := ", ".join(each for each in voters if each != planned):
         yield f"check {down}: run `e2d status` there, or start the machine if it is off"
     if lacks_voters(cluster):
         yield (

@@ -118,6 +118,14 @@ class ValuesTests(SynchronousTestCase):
         (read,) = NodeSummary.from_values(sent.values()).details
         self.assertEqual(read, NodeWarning("E2D-W38", "ä" * 344 + "..."))
 
+    def test_long_command(self):
+        """No half of it is left to be pasted."""
+        text = "ä" * 330 + " run "
+        whole = NodeWarning("E2D-W38", f"{text}`e2d snapshot restore --revision 1234`")
+        sent = NodeSummary(ready=True, details=(whole,))
+        (read,) = NodeSummary.from_values(sent.values()).details
+        self.assertEqual(read.text, f"{text}...")
+
     def test_bounded(self):
         """It leaves two thirds of a report to the rest, and can always be encoded."""
         text = "\udc80ä" * 9999

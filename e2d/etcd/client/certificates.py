@@ -95,7 +95,7 @@ def _exposed_keys(configuration: Configuration) -> Iterator[CertificateFinding]:
                 yield CertificateFinding(
                     path=path,
                     problem="is a private key that all users can read",
-                    remedy="chown it to e2d's user, and run `chmod o-r` on it",
+                    remedy="chown it to e2d's user, and make it unreadable for others",
                     stops=False,
                 )
 

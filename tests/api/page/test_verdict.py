@@ -6,7 +6,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.model import Voter
 from e2d.model.summary import JobSummary
-from e2d.status.report import ClusterReport, RecoveryReport, SnapshotReport
+from e2d.status.report import (
+    ClusterReport,
+    RecoveryReport,
+    RestartReport,
+    SnapshotReport,
+)
 from e2d.status.warnings import StatusWarning, WarningCode
 from simulation.fake_daemon import failed_report, serving_report, starting_report
 from tests.api.page.shown import Shown, beside
@@ -43,6 +48,19 @@ class SentenceTests(SynchronousTestCase):
         """It is named, with the remedy of ``e2d status``."""
         page = self.says(three("well", "silent"), "The cluster serves, but n3 is down.")
         self.assertIn("What to do: check n3: run e2d status there", page["remedy"])
+
+    def test_member_restarts(self):
+        """It needs no check, unless it does not come back or it is another's turn."""
+        down = three("well", "silent")
+        rest = {"by": None, "reason": "", "pending": (), "restarted": (), "skipped": ()}
+
+        def verdict(state, name):
+            restart = RestartReport(order=1, state=state, restarting=name, **rest)
+            return Shown(evolve(down, restart=restart))["verdict"]
+
+        self.assertNotIn("check n3", verdict("running", "n3"))
+        self.assertIn("check n3", verdict("blocked", "n3"))
+        self.assertIn("check n3", verdict("running", None))
 
     def test_no_backups(self):
         """That is part of the answer."""
