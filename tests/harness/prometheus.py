@@ -117,6 +117,9 @@ class Dashboard:
         each of its series.
         """
         now = float(self._prometheus.ask("query", {"query": "time()"})["result"][1])
+        # A scrape's samples get the time of its start, but appear at its end, up to a
+        # second later. Only older times give the same answer to each query.
+        now -= 2
         readers = {"stat": self._stat, "table": self._table}
         return {
             title: readers.get(panel["type"], self._chart)(panel, now)
