@@ -335,7 +335,8 @@ def _replaced(
         remedy=f"to keep cluster {new}, do nothing or switch this machine off. If both"
         f" clusters are in one gossip ring, `{shell.keep(new)}` lets this node join"
         f" {new}. To go back to cluster {old}, first stop e2d on all nodes of"
-        f" {later.title}, then run `{shell.keep(old)}`",
+        f" {later.title}, then run `{shell.keep(old)}`, and name the stopped nodes with"
+        " --gone",
     )
 
 

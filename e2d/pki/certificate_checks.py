@@ -287,8 +287,8 @@ class _Checker:
 
 
 _NEW_CA = (
-    "renew the CA with `e2d certs init --renew`, and copy the new file to all nodes and"
-    " clients"
+    "renew the CA with `e2d certs init --renew` where its key is, and copy the new file"
+    " to all nodes and clients"
 )
 
 
@@ -315,9 +315,9 @@ def _remedy(same: Sequence[NodeCertificate], authority: str) -> str:
     names = f"names {' and '.join(hosts)}, " if hosts else ""
     return (
         f"replace {same[0].certificate.path} and {same[0].key.path} (`e2d certs"
-        f" generate` does this) with a certificate that {names}may be used as"
-        f" {' and '.join(uses)} and is signed by the CA in {authority}; no restart is"
-        " needed"
+        f" generate all` does this where the CA's key is) with a certificate that"
+        f" {names}may be used as {' and '.join(uses)} and is signed by the CA in"
+        f" {authority}; no restart is needed"
     )
 
 

@@ -163,7 +163,8 @@ _TAKEN = {
     "stop": "stopped: nothing is restored until you run `e2d recover` again, or until"
     " quorum has returned",
     "keep": "keeping the data of {keep}; the cluster that you gave up stops, and its"
-    " nodes join {keep} if they are in the same gossip ring",
+    " nodes join {keep} if they are in the same gossip ring. The status may report two"
+    " clusters for a few more minutes",
     "serve": "e2d restarts etcd and opens it to clients",
 }
 

@@ -466,7 +466,10 @@ def _later_writes(situation: Situation, source: SnapshotSource) -> str:
 def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     view = situation.recovery
     is_far = order.kind is OrderKind.KEEP and order.cluster_id not in view.held
-    for each in dict.fromkeys(order.replaces):
+    replaced = list(order.replaces)
+    if order.kind is OrderKind.SURVIVORS and (new := view.successor(order.cluster_id)):
+        replaced.append(new.cluster_id)  # its nodes may be in another gossip ring
+    for each in dict.fromkeys(replaced):
         lost = "" if each == order.cluster_id else ", with the writes that only it has"
         if each == order.cluster_id and order.chosen:
             yield f"Will be kept as the next generation: {_cluster(situation, each)}."
@@ -488,7 +491,7 @@ def _who_is_fenced(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         f"The new cluster has a target size of {size}; its keys under /_e2d/ are"
         " deleted."
     )
-    yield f"Old voters: {describe_fences(found)}."
+    yield f"The voters to be replaced: {describe_fences(found)}."
     if is_assumed(found):
         yield (
             f"{list_names(unproved(found)) or 'The old voters'} must not be running"

@@ -16,6 +16,7 @@ from e2d.model import (
     RestorePhase,
     StoreAnswer,
     StoreState,
+    format_id,
 )
 from tests.cluster.builders import (
     HOLDS,
@@ -40,6 +41,7 @@ from tests.cluster.restores import (
     prepared,
     store,
     survivor,
+    typed,
     with_empty,
     with_job,
 )
@@ -224,6 +226,16 @@ class OldMemberTests(SynchronousTestCase):
         claim = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
         seen = evolve(PENDING, data=HOLDS, started=NOW - 3, early_claims=(claim,))
         self.assertEqual(code(seen, POLICY), Code.REPLACED)
+
+    def test_going_back(self):
+        """The preview names the restored cluster, whose writes are lost."""
+        claim = RestoreClaim.of(evolve(PROPOSAL, assumed=True))
+        seen = evolve(
+            PENDING, data=HOLDS, store=evolve(store(1, 2, 3), claims=(claim,))
+        )
+        preview = typed(seen, keep=format_id(PROPOSAL.replaces[0]))
+        (line,) = [each for each in preview.lines if "Will be given up" in each]
+        self.assertIn(format_id(PROPOSAL.cluster_id), line)
 
     def test_starts_at_once(self):
         """It starts open as soon as the store has answered, or if there is none."""
