@@ -95,7 +95,7 @@ class AloneTests(RestartCase):
             lambda: '"etcdcluster":"3.7' in get(node.client, "/version", 5.0)[1],
         )
         install(node, old)
-        self.refused(node, "etcdctl downgrade enable 3.6")
+        self.refused(node, f"e2d etcdctl -c {node.config} downgrade enable 3.6")
         node.send(signal.SIGHUP)
         until("it is reloaded", lambda: node.log().count("Reloaded etcd.binary") == 2)
         node.kill_etcd()
