@@ -13,20 +13,17 @@ class ArchiveError(Exception):
     A backup is missing, damaged or can't be opened.
 
     The message is one line. It says what is wrong and, if possible, what to do.
+
+    :ivar failure: the error as values, for a restore that it has ended.
     """
 
     def __init__(self, message: str, *, lacks_key: bool = False) -> None:
         super().__init__(message)
-        self.cause = FailureCause(lacks_key=lacks_key)
-
-    @property
-    def failure(self) -> RestoreFailure:
-        """The error as values, for a restore that it has ended."""
-        return RestoreFailure(str(self), cause=self.cause)
+        self.failure = RestoreFailure(message, cause=FailureCause(lacks_key=lacks_key))
 
     def about(self, title: str) -> ArchiveError:
         """The same error, with the name of the backup in front."""
-        return ArchiveError(f"{title}: {self}", lacks_key=self.cause.lacks_key)
+        return ArchiveError(f"{title}: {self}", lacks_key=self.failure.cause.lacks_key)
 
 
 def bad_snapshot(problem: str) -> ArchiveError:
@@ -63,8 +60,7 @@ class KeyMissing(ArchiveError):
     def advice(self, command: str, *arguments: str) -> str:
         """What to do; it ends with this command, and the options that it lacks."""
         offer = self.offer()
-        whole = shell.command(command, *arguments, adding=offer.arguments)
-        return f"{offer.condition}, run `{whole}`"
+        return offer.advice(shell.command(command, *arguments, adding=offer.arguments))
 
     def offer(self, *arguments: str) -> RestoreOffer:
         """A restore with these arguments, and with the options that it lacks."""

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from e2d import shell
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
@@ -36,27 +35,20 @@ class Alternative:
             words += ["--generation", str(self.generation)]
         return words
 
+    @property
+    def offer(self) -> RestoreOffer:
+        """The restore that gives it."""
+        return RestoreOffer(f"for {self.what}", tuple(self.arguments))
+
 
 class NotRestorable(ArchiveError):
     """The store does not have a state, or it is not clear which one is meant."""
 
     def __init__(self, reason: str, choices: Sequence[Alternative] = ()) -> None:
         self.reason, self.choices = reason, tuple(choices)
-        super().__init__(self.with_advice(lambda each: shell.restore(*each.arguments)))
-
-    @property
-    def failure(self) -> RestoreFailure:
-        """See `ArchiveError.failure`."""
-        offers = tuple(
-            RestoreOffer(f"for {each.what}", tuple(each.arguments))
-            for each in self.choices
-        )
-        return RestoreFailure(self.reason, offers, self.cause)
-
-    def with_advice(self, command: Callable[[Alternative], str]) -> str:
-        """The reason, and a command for each choice."""
-        advice = (f"for {each.what}, run `{command(each)}`" for each in self.choices)
-        return "; ".join([self.reason, *advice])
+        failure = RestoreFailure(reason, tuple(each.offer for each in choices))
+        super().__init__(str(failure))
+        self.failure = failure
 
 
 class LogBroken(NotRestorable):
@@ -71,7 +63,8 @@ class LogBroken(NotRestorable):
             [Alternative(what, revision=reached, generation=generation)],
         )
         self.reached = reached
-        self.cause = FailureCause(before_gap=tuple(self.choices[0].arguments))
+        cause = FailureCause(before_gap=tuple(self.choices[0].arguments))
+        self.failure = evolve(self.failure, cause=cause)
 
 
 class NotListed(NotRestorable):

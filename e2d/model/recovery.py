@@ -8,6 +8,7 @@ from enum import Enum
 
 from attrs import field, frozen
 
+from e2d import shell
 from e2d.model.bootstrap import InitialMember
 from e2d.model.etcd import EtcdMember, LogPosition
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
@@ -125,6 +126,10 @@ class RestoreOffer:
     condition: str
     arguments: tuple[str, ...] = ()
 
+    def advice(self, command: str | None = None) -> str:
+        """The condition, and this restore or another command in its place."""
+        return f"{self.condition}, run `{command or shell.restore(*self.arguments)}`"
+
 
 @frozen
 class FailureCause:
@@ -147,6 +152,10 @@ class RestoreFailure:
     reason: str
     offers: tuple[RestoreOffer, ...] = ()
     cause: FailureCause = FailureCause()
+
+    def __str__(self) -> str:
+        """The reason and the offers in one line."""
+        return "; ".join([self.reason, *(each.advice() for each in self.offers)])
 
 
 @frozen(kw_only=True)

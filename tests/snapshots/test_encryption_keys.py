@@ -151,7 +151,7 @@ class KeyTests(SynchronousTestCase):
         wrapped = Passphrase("correct horse", bytes(16)).wrap(b"k" * 32)
         error = self.assertRaises(KeyMissing, keys.opening_keys.unwrap, [wrapped])
         self.assertTrue(error.reason.endswith("needs a different passphrase"))
-        self.assertIsNone(log_advice(error.cause))
+        self.assertIsNone(log_advice(error.failure.cause))
         self.assertTrue(error.about("a").failure.cause.lacks_key)
 
     def test_named_twice(self) -> None:

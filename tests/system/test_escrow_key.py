@@ -62,7 +62,7 @@ class EscrowTests(LogCase):
         reader.type_next(shell)
         node.start()
         await_code(node, "E2D-H23", "escrow.pub")
-        whole = f"e2d snapshot restore -c {node.config} --key escrow.key --unsigned"
+        whole = f"e2d snapshot restore --key escrow.key --unsigned -c {node.config}"
         whole += " --gone n1"
         self.assertEqual(advised(node.e2d("status").out), whole)
         self.assertEqual(advised(command(node, "recover", "--yes", code=1).err), whole)

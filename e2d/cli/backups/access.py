@@ -183,8 +183,9 @@ def store_errors() -> Iterator[None]:
     except KeyMissing as error:
         raise Failed(f"{error.reason}; {error.advice('e2d', *sys.argv[1:])}") from None
     except NotRestorable as error:
-        usable = NotRestorable(error.reason, list(filter(_can_take, error.choices)))
-        raise Failed(usable.with_advice(_command_for)) from None
+        usable = filter(_can_take, error.choices)
+        advice = (each.offer.advice(_command_for(each)) for each in usable)
+        raise Failed("; ".join([error.reason, *advice])) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
 

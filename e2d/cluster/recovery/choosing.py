@@ -129,12 +129,9 @@ def log_advice(cause: FailureCause) -> str | None:
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
     store, unreachable = situation.recovery.store, unaccounted(fences(situation))
-    offers = [(each, shell.restore(*each.arguments)) for each in store.choices]
-    if keys := store.advice:
-        offers.append((keys, shell.command(shell.restore(), *keys.arguments)))
     ways = "; ".join(
-        f"{offer.condition}, run `{shell.with_gone(command, unreachable)}`"
-        for offer, command in offers
+        each.advice(shell.with_gone(shell.restore(*each.arguments), unreachable))
+        for each in filter(None, (*store.choices, store.advice))
     )
     if not ways or not unreachable:
         return ways or None

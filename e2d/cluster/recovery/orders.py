@@ -222,10 +222,10 @@ def or_keep(view: RecoveryView, reason: str, *offers: RestoreOffer) -> str:
     advice = f"; for the surviving data, run `{shell.command(keep, *flags)}`"
     problem = reason
     for each in offers:
-        problem += f"; {each.condition}, run `{shell.restore(*flags, *each.arguments)}`"
+        problem += f"; {each.advice(shell.restore(*flags, *each.arguments))}"
     room = MAX_TEXT - len(advice)
     if len(problem) > room:  # half a command would be worse than none
-        problem = shell.cut(reason.partition("; ")[0], room)
+        problem = shell.cut(reason, room)
     return problem + advice
 
 

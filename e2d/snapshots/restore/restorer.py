@@ -31,7 +31,6 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from e2d import shell
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Alternative
 from e2d.interfaces import (
@@ -248,15 +247,14 @@ class Restorer:
             await self._threads.run(partial(grown, 0))
             await fetcher.fetch_unsynced(backup, self._snapshot, grown)
         except ArchiveError as error:
-            message, failure = str(error), error.failure
+            failure = error.failure
             if isinstance(error, KeyMissing):
                 point = Alternative("", source.version, source.revision).arguments
-                message = f"{error.reason}; {error.advice(shell.restore(), *point)}"
                 offers = (error.offer(*point),)
                 failure = evolve(failure, reason=error.reason, offers=offers)
             unread = f"; {keys.missing[0]}" if keys.missing else ""
             failure = evolve(failure, reason=failure.reason + unread)
-            raise JobFailed(message + unread, failure) from None
+            raise JobFailed(str(failure), failure) from None
         except StoreError as error:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)
