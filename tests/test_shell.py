@@ -156,8 +156,9 @@ class PastedTests(SynchronousTestCase):
     def test_one_line_from_older_node(self):
         """Its command has no marks, and is not wrapped either."""
         whole = "e2d recover --keep n1 --gone n2,n3"
-        lines = section("do:", [f"{'x' * 45} {whole}; then wait"])
-        self.assertIn(whole, "\n".join(each.text for each in lines))
+        for rest in ("then wait", "see `e2d why`"):
+            lines = section("do:", [f"{'x' * 45} {whole}; {rest}"])
+            self.assertIn(whole, "\n".join(each.text for each in lines))
 
     def test_one_line(self):
         """No command is wrapped, wherever it begins: half of it would run."""

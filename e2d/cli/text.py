@@ -15,7 +15,7 @@ from e2d.status.text import printable
 WIDTH = 80
 """In columns; every terminal has that many."""
 
-_OLDER_COMMAND = re.compile(r"(e2d (?:recover|snapshot restore) [-\d][^;]*)")
+_OLDER_COMMAND = re.compile(r"e2d (?:recover|snapshot restore) [-\d][^;`]*")
 """Older nodes do not mark their commands. Half of one of these could do harm."""
 
 
@@ -67,11 +67,10 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
     :param indent: the column at which the text begins.
     """
     # Commands are not wrapped, because each half would run when it is pasted.
-    parts = shell.split(text) if "`" in text else _OLDER_COMMAND.split(text)
+    parts = shell.split(text)
     parts[1::2] = [command.replace(" ", "\0") for command in parts[1::2]]
-    lines = wrap(
-        "".join(parts), WIDTH - indent, break_long_words=False, break_on_hyphens=False
-    )
+    text = _OLDER_COMMAND.sub(lambda found: found[0].replace(" ", "\0"), "".join(parts))
+    lines = wrap(text, WIDTH - indent, break_long_words=False, break_on_hyphens=False)
     labels = [label, *[""] * len(lines)]
     return [
         f"{each:<{indent}}{line}".replace("\0", " ")
