@@ -114,7 +114,7 @@ class RecoveryRunner:
         """
         async with self._lock:
             if await self._directory.recovery_record() != before:
-                raise StepRefused("another recovery step or command ran at that moment")
+                raise StepRefused("the recovery state was changed concurrently")
             await self._directory.record_recovery(after)
 
     async def _stop(self, step: StopEtcd) -> None:
@@ -180,8 +180,8 @@ class RecoveryRunner:
             together = self._jobs.jobs()[kind_of(request)].failures > 1
             if together:
                 self._log.warn(
-                    "Hashing the keys on all members at once, since taking turns has"
-                    " failed. Writes may wait for up to five seconds a gigabyte"
+                    "Hashing the keys on all members at once, because hashing one at a"
+                    " time failed. Writes may wait for up to five seconds a gigabyte"
                 )
             await for_each(asked, ask, len(asked) if together else 1)
         except EtcdError as error:

@@ -510,5 +510,7 @@ def _who_is_fenced(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
             f"{lives if order.now else ''}e2d first watches the old"
             f" cluster's heartbeat in the snapshot store for {duration_text(seconds)}."
         )
+        if seconds_to_watch(_with(situation, evolve(order, now=True)), found) == 0:
+            yield "If you are sure that it has stopped, add `--now` to skip this wait."
     elif seconds_to_watch(_with(situation, evolve(order, now=False)), found):
         yield may_be_alive(situation)

@@ -107,7 +107,7 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
     halt = Halt(
         code=Code.TWO_IN_STORE,
         reason="two clusters use the snapshot store, so no snapshots are pruned: this"
-        f" node is in {own}, not in {other}{also}",
+        f" node belongs to {own}, and the other is {other}{also}",
         remedy=_remedy(situation, own, other),
     )
     return evolve(plan_of(halt, decided.look_again), due=decided.due)

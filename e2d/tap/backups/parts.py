@@ -41,8 +41,8 @@ _GAPS = (
     " etcd at its current revision"
 )
 _SAVE = (
-    "run `e2d snapshot save -c CONFIG` on the node that warns, and check whether"
-    " something else deletes files in the store"
+    "run `e2d snapshot save -c CONFIG` on the node with this warning, and check"
+    " whether something else deletes files in the store"
 )
 
 

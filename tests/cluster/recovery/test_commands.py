@@ -261,6 +261,11 @@ class NewerBackupTests(SynchronousTestCase):
         self.assertRegex(order.problem, "x; [^;]* recover --keep n1 --gone n2,n3`$")
         self.assert_survivor(self.DAMAGED, 7)
 
+    def test_long_reason(self):
+        """A semicolon does not end it."""
+        order = self.order(evolve(self.DAMAGED, doubt="a; " + "x" * 350), 6)
+        self.assertIn("x" * 350, order.problem)
+
     def test_shared_log(self):
         """A preview warns if e2d may choose a backup that a clone has written to."""
         plain = store(1, 2, 3)
@@ -365,6 +370,13 @@ class HurryTests(SynchronousTestCase):
         """A later one does, and the preview says so."""
         line = self.preview(1, 4, written_after=NOW - 59.0)
         self.assertRegex(line, "even with --now.* 1 m 30 s")
+
+    def test_offered(self):
+        """A preview offers ``--now`` only if that would skip the wait."""
+        for age, expected in ((61.0, "add `--now`"), (59.0, "first watches")):
+            answer = store(1, 4, moved=True, written_after=NOW - age)
+            seen = lasting(with_empty(survivor(answer), 2), 60.0, POLICY)
+            self.assertIn(expected, typed(seen, gone=("n3", "n4")).lines[-1])
 
     def test_may_be_alive(self):
         """The preview says how short the silence is, unless it is long enough."""

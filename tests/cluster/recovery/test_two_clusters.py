@@ -86,7 +86,7 @@ class ReportTests(SynchronousTestCase):
     def test_older(self):
         """The message says what each side holds."""
         self.assert_reported(OLDER)
-        own, other = step(OLDER, POLICY).reason.split("not in")
+        own, other = step(OLDER, POLICY).reason.split("the other is")
         self.assertRegex(own, "c1 on n1, n2, n3 .*generation 1, at revision 9,.* 5 s")
         self.assertRegex(other, "c2 on n4, n5, n6 .*generation 2.* 1000000020,.* 3 m")
 
@@ -123,7 +123,7 @@ class ReportTests(SynchronousTestCase):
         forked = evolve(clone, store=evolve(clone.store, rivals=(1, 2)))
         self.assert_reported(forked)
         self.assertRegex(
-            step(forked, POLICY).reason, "generation 2.*not in.*generation 1"
+            step(forked, POLICY).reason, "generation 2.*other is.*generation 1"
         )
         self.assertIn("--keep", step(forked, POLICY).remedy)
 
