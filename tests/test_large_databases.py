@@ -43,14 +43,16 @@ LARGE = 8_000_000_000
 class StoppingDaemon(DaemonClient):
     """Its etcd has a large database, and stops for good as soon as it is ordered to."""
 
+    ordered = False
+
     async def _ask(self, *_):
         sent = to_json(status("running", task="defrag"))
         member = {**sent["cluster"]["member"], "db_size_bytes": LARGE}
-        sent["cluster"]["member"] = None if self._http else member
+        sent["cluster"]["member"] = None if self.ordered else member
         return sent
 
-    async def _post(self, command, *_):
-        self._http.append(command)
+    async def _post(self, *_):
+        self.ordered = True
         return {"order": 2, "new": True}
 
     async def save_changes(self):
@@ -64,7 +66,7 @@ class CommandTests(SynchronousTestCase):
         """It gives up after so long."""
         self.enterContext(redirect_stderr(io.StringIO()))
         clock = MemoryReactorClock()
-        running = Deferred.fromCoroutine(command(StoppingDaemon("", clock, [])))
+        running = Deferred.fromCoroutine(command(StoppingDaemon("", clock)))
         clock.pump([1, seconds - 1])
         self.assertNoResult(running)
         clock.advance(2)

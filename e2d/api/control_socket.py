@@ -32,25 +32,13 @@ from twisted.internet.tcp import Port as StreamPort
 from twisted.internet.unix import Port
 from twisted.python.failure import Failure
 
-from e2d.api.listen_addresses import SocketLocation
+from e2d.api.listen_addresses import SocketLocation, SocketRefused, check_owner
 from e2d.api.retrying_port import CannotListen, listen_error_text
 from e2d.interfaces import IDaemonReactor
 from e2d.support.services import Repeater
 
 BACKLOG = 50
 """How many connections may wait to be accepted."""
-
-
-class SocketRefused(Exception):
-    """
-    The control socket can't be created at its path.
-
-    :param message: one line with the path and what to do.
-    """
-
-    def __init__(self, message: str) -> None:
-        super().__init__(message)
-        self.message = message
 
 
 class SocketPort(Port):
@@ -162,22 +150,6 @@ def make_socket_directory(location: SocketLocation, uid: int) -> None:
         raise _socket_refused(location.path, error) from error
 
 
-def check_owner(directory: str, uid: int) -> None:
-    """
-    Check a directory below one that everybody can write to, such as ``/tmp``.
-
-    :param uid: who must own it.
-    :raises SocketRefused: somebody else owns it or has access to it.
-    """
-    found = os.lstat(directory)
-    ours = stat.S_ISDIR(found.st_mode) and found.st_uid == uid
-    if not ours or stat.S_IMODE(found.st_mode) & 0o077:
-        raise SocketRefused(
-            f"{directory} is not a private directory of uid {uid}: remove it, or set"
-            " api.socket"
-        )
-
-
 def remove_stale_socket(path: str) -> None:
     """
     Remove a socket at which no process listens any more.
@@ -229,26 +201,6 @@ def _socket_refused(path: str, error: OSError) -> SocketRefused:
 LINK_CHECK_SECONDS = 60.0
 """How often to restore the link: logouts remove a user's runtime directory."""
 
-MAX_LINKED_SOCKETS = 16
-"""More daemons than one user runs on a host. Dead ones have older links."""
-
-
-def link_directories(uid: int, runtime_directory: str | None) -> Sequence[str]:
-    """
-    Where links may be. A daemon uses the first of these that it can write to.
-
-    See Note [Links to control sockets].
-
-    :param runtime_directory: ``$XDG_RUNTIME_DIR``. It is ignored if another user owns
-        it, which happens after ``su``.
-    """
-    usual = f"/run/user/{uid}"
-    named = usual if runtime_directory is None else os.path.normpath(runtime_directory)
-    if named != usual and _is_owned(named, uid):
-        return (os.path.join(named, "e2d"),)
-    # The user's runtime directory only exists during sessions.
-    return (os.path.join(usual, "e2d"), f"/tmp/e2d-{uid}")  # noqa: S108 - checked
-
 
 @define(eq=False)
 class SocketLink:
@@ -258,7 +210,7 @@ class SocketLink:
     See Note [Links to control sockets].
 
     :param socket: the control socket.
-    :param directories: see `link_directories`.
+    :param directories: see `e2d.api.listen_addresses.link_directories`.
     """
 
     _clock: IReactorTime
@@ -299,43 +251,6 @@ class SocketLink:
                 os.symlink(os.path.abspath(self._socket), link)
                 return link
         return None
-
-
-def linked_sockets(directories: Sequence[str], uid: int) -> Sequence[str]:
-    """
-    The control sockets to which links lead, the newest link first.
-
-    :param uid: the user of the command. Sockets of others, except root, are left out.
-    """
-    links = [link for each in directories for link in _links_in(each, uid)]
-    sockets = []
-    for _, link in sorted(links, reverse=True):
-        with suppress(OSError):
-            path = os.readlink(link)
-            found = os.lstat(path)
-            if stat.S_ISSOCK(found.st_mode) and found.st_uid in {uid, 0}:
-                sockets.append(path)
-    return tuple(dict.fromkeys(sockets))[:MAX_LINKED_SOCKETS]
-
-
-def _links_in(directory: str, uid: int) -> Sequence[tuple[float, str]]:
-    try:
-        check_owner(directory, uid)
-        with os.scandir(directory) as entries:
-            return [
-                (entry.stat(follow_symlinks=False).st_mtime, entry.path)
-                for entry in entries
-                if entry.is_symlink()
-            ]
-    except (OSError, SocketRefused):
-        return ()
-
-
-def _is_owned(directory: str, uid: int) -> bool:
-    try:
-        return os.stat(directory).st_uid == uid
-    except OSError:
-        return False
 
 
 def _make_private_directory(directory: str) -> None:

@@ -5,12 +5,15 @@ The daemon and the commands find the control socket by the same rules. Linux lim
 path of a socket to 107 bytes. A configured path that is longer is an error. A default
 path that is longer is replaced by a short one, derived from the data directory.
 
-This module loads quickly, since every start needs it.
+This module loads quickly, since every start and every command needs it.
 """
 
 from __future__ import annotations
 
 import os
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
 from hashlib import sha256
 
 from attrs import frozen
@@ -22,6 +25,9 @@ PACKAGED_SOCKET = "/run/e2d/e2d.sock"
 """The control socket of the packaged systemd unit."""
 
 SOCKET_NAME = "e2d.sock"
+
+MAX_LINKED_SOCKETS = 16
+"""More daemons than one user runs on a host. Dead ones have older links."""
 
 
 class SocketPathTooLong(Exception):
@@ -38,6 +44,18 @@ class SocketPathTooLong(Exception):
             f"{path}"
         )
         self.path = path
+
+
+class SocketRefused(Exception):
+    """
+    The control socket can't be created at its path.
+
+    :param message: one line with the path and what to do.
+    """
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message)
+        self.message = message
 
 
 @frozen(kw_only=True)
@@ -125,3 +143,73 @@ def default_socket_locations(
 
 def _length_bytes(path: str) -> int:
     return len(os.fsencode(path))
+
+
+def check_owner(directory: str, uid: int) -> None:
+    """
+    Check a directory below one that everybody can write to, such as ``/tmp``.
+
+    :param uid: who must own it.
+    :raises SocketRefused: somebody else owns it or has access to it.
+    """
+    found = os.lstat(directory)
+    ours = stat.S_ISDIR(found.st_mode) and found.st_uid == uid
+    if not ours or stat.S_IMODE(found.st_mode) & 0o077:
+        raise SocketRefused(
+            f"{directory} is not a private directory of uid {uid}: remove it, or set"
+            " api.socket"
+        )
+
+
+def link_directories(uid: int, runtime_directory: str | None) -> Sequence[str]:
+    """
+    Where links may be. A daemon uses the first of these that it can write to.
+
+    See Note [Links to control sockets] in `e2d.api.control_socket`.
+
+    :param runtime_directory: ``$XDG_RUNTIME_DIR``. It is ignored if another user owns
+        it, which happens after ``su``.
+    """
+    usual = f"/run/user/{uid}"
+    named = usual if runtime_directory is None else os.path.normpath(runtime_directory)
+    if named != usual and _is_owned(named, uid):
+        return (os.path.join(named, "e2d"),)
+    # The user's runtime directory only exists during sessions.
+    return (os.path.join(usual, "e2d"), f"/tmp/e2d-{uid}")  # noqa: S108 - checked
+
+
+def linked_sockets(directories: Sequence[str], uid: int) -> Sequence[str]:
+    """
+    The control sockets to which links lead, the newest link first.
+
+    :param uid: the user of the command. Sockets of others, except root, are left out.
+    """
+    links = [link for each in directories for link in _links_in(each, uid)]
+    sockets = []
+    for _, link in sorted(links, reverse=True):
+        with suppress(OSError):
+            path = os.readlink(link)
+            found = os.lstat(path)
+            if stat.S_ISSOCK(found.st_mode) and found.st_uid in {uid, 0}:
+                sockets.append(path)
+    return tuple(dict.fromkeys(sockets))[:MAX_LINKED_SOCKETS]
+
+
+def _links_in(directory: str, uid: int) -> Sequence[tuple[float, str]]:
+    try:
+        check_owner(directory, uid)
+        with os.scandir(directory) as entries:
+            return [
+                (entry.stat(follow_symlinks=False).st_mtime, entry.path)
+                for entry in entries
+                if entry.is_symlink()
+            ]
+    except (OSError, SocketRefused):
+        return ()
+
+
+def _is_owned(directory: str, uid: int) -> bool:
+    try:
+        return os.stat(directory).st_uid == uid
+    except OSError:
+        return False

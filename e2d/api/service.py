@@ -47,7 +47,7 @@ class ApiSettings:
 
     :param address: ``api.addr``; port 0 takes any free port.
     :param socket: the control socket.
-    :param link_directories: see `e2d.api.control_socket.link_directories`.
+    :param link_directories: see `e2d.api.listen_addresses.link_directories`.
     """
 
     address: Address

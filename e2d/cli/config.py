@@ -12,7 +12,7 @@ import os
 import re
 import secrets
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -182,19 +182,32 @@ def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
 
 def load_quietly(path: str | None, needs: Needs) -> Loaded:
     """As `load`, without the warning: for a file that no daemon has to accept."""
-    from e2d.discovery.host import host_address
-    from e2d.discovery.providers import plugins
-    from e2d.snapshots.plugins import has_plugin
+    host_ip: str | None = "127.0.0.1"
+    if needs.addresses:
+        from e2d.discovery.host import host_address
 
-    host_ip = host_address() if needs.addresses else "127.0.0.1"
+        host_ip = host_address()
     return read_configuration(
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=HostFacts(host_ip=host_ip, has_store=has_plugin, discovery_types=plugins),
+        host=HostFacts(host_ip=host_ip, has_store=_has_store, discovery_types=_plugins),
         original=OriginalFlags(environment=os.environ),
         needs=needs,
     )
+
+
+def _has_store(scheme: str) -> bool:
+    """Plugins need Twisted, so they load only for a name that is not built in."""
+    from e2d.snapshots.plugins import has_plugin
+
+    return has_plugin(scheme)
+
+
+def _plugins() -> Iterable[str]:
+    from e2d.discovery.providers import plugins
+
+    return plugins()
 
 
 def load_or_refuse(path: str | None, needs: Needs) -> Loaded:

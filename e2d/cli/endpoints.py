@@ -15,7 +15,7 @@ from e2d.cli.daemon.access import (
     configured_candidates,
     socket_candidates,
 )
-from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.options import config_option
 from e2d.cli.terminal import (
     Failed,
@@ -35,7 +35,6 @@ from e2d.status.text import printable
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
     from e2d.etcd.client.member_search import MemberList, SearchResult
-    from e2d.interfaces import IDaemonReactor
 
 _MAX_NAMED = 3
 """Machines whose errors a message gives."""
@@ -62,7 +61,7 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
     1. The exit code is 3 if there is neither a daemon nor a discovery.
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     given = None if config is None else load_for_client(config)
-    members, is_confirmed = run_with_reactor(lambda r: _find(r, config, given))
+    members, is_confirmed = _find(config, given)
     urls = endpoints_of(members)
     if as_json:
         print_json({"endpoints": urls})
@@ -83,12 +82,12 @@ def load_for_client(path: str | None) -> Configuration:
         raise WrongUsage(str(error.problems[0])) from None
 
 
-async def _find(
-    reactor: IDaemonReactor, path: str | None, given: Configuration | None
+def _find(
+    path: str | None, given: Configuration | None
 ) -> tuple[Sequence[EtcdMember], bool]:
     """The members, and whether a quorum has confirmed them."""
     try:
-        status = await _daemon_status(reactor, path, given)
+        status = _daemon_status(path, given)
     except Unreachable as error:
         configuration, own = given or load_for_client(file_or_packaged(None)), []
         if not _has_discovery(configuration):
@@ -104,18 +103,15 @@ async def _find(
     from e2d.tap.member_search import search_members
 
     _check_certificates(configuration)
-    found = _choose(*await search_members(reactor, configuration, own), own)
+    result = run_with_reactor(lambda r: search_members(r, configuration, own))
+    found = _choose(*result, own)
     return found.members, found.confirmed
 
 
-async def _daemon_status(
-    reactor: IDaemonReactor, path: str | None, given: Configuration | None
-) -> Status:
+def _daemon_status(path: str | None, given: Configuration | None) -> Status:
     """:raises Unreachable: no daemon of the configuration's cluster answers."""
-    from e2d.cli.daemon.client import find_daemon
-
     candidates = _candidates(path, given)
-    _daemon, sent = await find_daemon(reactor, candidates, has_socket_option=False)
+    _socket, sent = find_daemon(candidates, has_socket_option=False)
     status = understood(Status, sent)
     if given is None or _is_same_file(path, status.node.config):
         return status

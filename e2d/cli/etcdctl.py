@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
 from e2d.cli.endpoints import load_for_client, members_of
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.status.endpoints import endpoints_of
@@ -35,7 +35,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
-    status = ask_daemon(where, lambda daemon: daemon.status())
+    status = read_status(where)
     urls = endpoints_of(members_of(status))
     flags, program = {"endpoints": ",".join(urls) or status.etcd.client_url}, None
     given = {each.partition("=")[0] for each in words}

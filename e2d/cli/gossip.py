@@ -13,6 +13,7 @@ from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
     daemon_options,
+    read_status,
 )
 from e2d.cli.daemon.following import Interrupted
 from e2d.cli.options import path_option
@@ -239,7 +240,7 @@ def members(where: DaemonLocation, *, everybody: bool, as_json: bool) -> None:
     may soon count as dead; dead, if it vanished; departed, if the ring has forgotten it
     but etcd still lists its member; or left, if it announced that it was leaving.
     """
-    status = ask_daemon(where, lambda daemon: daemon.status())
+    status = read_status(where)
     if status.gossip is None:
         raise click.ClickException("this node does not take part in a gossip ring")
     if as_json:

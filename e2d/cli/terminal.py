@@ -6,7 +6,8 @@ import json
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -114,11 +115,20 @@ def confirm_with_reactor(question: str) -> None:
     """
     Ask as `confirm` does, but within `run_with_reactor`, where Twisted handles Ctrl-C.
     """
+    with aborting_on_interrupt():
+        click.confirm(question, abort=True, err=True)
+
+
+@contextmanager
+def aborting_on_interrupt() -> Iterator[None]:
+    """Have an interrupt end a blocking call with ``click.Abort``, also in a reactor."""
     before = {
         each: signal.signal(each, signal.default_int_handler) for each in _interrupts()
     }
     try:
-        click.confirm(question, abort=True, err=True)
+        yield
+    except KeyboardInterrupt:
+        raise click.Abort from None
     finally:
         for each, handler in before.items():
             signal.signal(each, handler)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
-from e2d.cluster.peers import Peer
 from e2d.model import DataKind, GossipMember
+
+if TYPE_CHECKING:
+    from e2d.cluster.peers import Peer
 
 MAX_NAMES = 8
 """Names in one message: a line that a person can read."""

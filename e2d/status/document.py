@@ -13,11 +13,10 @@ So words such as states are strings here, never enums.
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve, field, frozen
 
-from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.cluster.membership.members import MemberReport
 from e2d.model import EtcdMember, EtcdStatus, Pause, format_id
 from e2d.model.summary import NodeWarning
 from e2d.status.json_form import Document
@@ -41,6 +40,10 @@ from e2d.status.report import (
 )
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import display_order
+
+if TYPE_CHECKING:
+    from e2d.cluster.etcd_keys import LastSnapshot
+    from e2d.cluster.membership.members import MemberReport
 
 
 @frozen(kw_only=True)

@@ -14,11 +14,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
-from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
-from e2d.cluster.membership.members import MemberReport
 from e2d.model import (
     Alarm,
     CertificateExpiry,
@@ -30,9 +29,13 @@ from e2d.model import (
 )
 from e2d.model.peer_state import LossCost
 from e2d.model.summary import NodeSummary
-from e2d.status.events import Event
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
+
+if TYPE_CHECKING:
+    from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
+    from e2d.cluster.membership.members import MemberReport
+    from e2d.status.events import Event
 
 EMPTY_DATA = "empty"
 """`Report.data` of a node whose data directory is empty."""

@@ -12,7 +12,7 @@ from attrs import define, field, frozen
 
 from twisted.application.service import IService
 
-from e2d.api.listen_addresses import SocketLocation, socket_location
+from e2d.api.listen_addresses import SocketLocation, link_directories, socket_location
 from e2d.config.configuration import Configuration
 from e2d.interfaces import (
     IDaemonReactor,
@@ -85,7 +85,6 @@ class ApiParts(Feature):
             rotation_commands,
             snapshot_commands,
         )
-        from e2d.api.control_socket import link_directories
         from e2d.api.service import ApiService, ApiSettings
 
         # A reexec compares configurations, when the files are of the next version.

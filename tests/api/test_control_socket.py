@@ -18,14 +18,16 @@ from e2d.api.control_socket import (
     LINK_CHECK_SECONDS,
     ControlSocket,
     SocketLink,
+    make_socket_directory,
+    remove_stale_socket,
+)
+from e2d.api.listen_addresses import (
+    SocketLocation,
     SocketRefused,
     check_owner,
     link_directories,
     linked_sockets,
-    make_socket_directory,
-    remove_stale_socket,
 )
-from e2d.api.listen_addresses import SocketLocation
 from e2d.api.retrying_port import CannotListen
 
 

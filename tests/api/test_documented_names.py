@@ -17,6 +17,7 @@ from e2d.api.documents import decisions_document, readiness_document, status_doc
 from e2d.api.metrics import ReportCollector
 from e2d.api.resources import ReadHandlers
 from e2d.cluster.etcd_keys import LastSnapshot
+from e2d.cluster.membership.members import MemberReport
 from e2d.model import CertificateExpiry, Pause
 from e2d.model.summary import JobSummary, NodeSummary
 from e2d.status.report import (
@@ -25,7 +26,6 @@ from e2d.status.report import (
     DiscoveryReport,
     DrillReport,
     JobReport,
-    MemberReport,
     MemberSpace,
     OtherNode,
     RecoveryReport,

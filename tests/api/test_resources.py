@@ -6,8 +6,9 @@ from datetime import UTC, datetime
 
 from attrs import evolve
 
+from e2d.cluster.membership.members import MemberReport
 from e2d.model import MemberID, Pause
-from e2d.status.report import ClusterReport, Decision, MemberReport, PlanReport
+from e2d.status.report import ClusterReport, Decision, PlanReport
 from simulation.fake_daemon import serving_report, starting_report
 from tests.api.reads import ReadsCase
 

@@ -6,8 +6,6 @@ import os
 import stat
 from pathlib import Path
 
-from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.listen_addresses import PACKAGED_SOCKET
@@ -28,8 +26,7 @@ class EndpointsTests(SynchronousTestCase):
     def failure(self, kind: type[Exception], text: str = "") -> str:
         """The message for a file whose daemon does not run."""
         given = loaded(f"api: {{socket: /nowhere/e2d.sock}}\n{text}")
-        finding = Deferred.fromCoroutine(_find(Clock(), "client.yaml", given))
-        return self.failureResultOf(finding, kind).value.message
+        return self.assertRaises(kind, _find, "client.yaml", given).message
 
     def test_other_daemons(self) -> None:
         """They are not asked. The packaged one may be a file's that has data here."""

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d import tap
 from e2d.cli.daemon.access import DaemonLocation, socket_candidates
-from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.daemon.finding import SocketCandidate
 from e2d.cli.program import COMMANDS, program
 from e2d.cli.terminal import WrongUsage
 

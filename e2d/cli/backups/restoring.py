@@ -19,7 +19,8 @@ from e2d.cli.backups.output import progress_bar
 from e2d.cli.backups.recover import RecoveryOptions, order_recovery
 from e2d.cli.daemon.access import DaemonLocation, save_snapshot_first, socket_candidates
 from e2d.cli.daemon.answers import RecoveryAnswer
-from e2d.cli.daemon.client import DaemonClient, find_daemon
+from e2d.cli.daemon.client import DaemonClient
+from e2d.cli.daemon.finding import find_daemon
 from e2d.cli.daemon.following import Progress, follow_order
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage, understood
 from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
@@ -72,7 +73,7 @@ class RestoreByHand:
 
         :param config: the configuration file, by which the daemon is found.
         """
-        daemon = await self._find_daemon(config)
+        daemon = self._find_daemon(config)
         click.echo(printable(self._origin.text), err=True)
         try:
             outcome = await (self._through(daemon) if daemon else self._offline())
@@ -98,13 +99,14 @@ class RestoreByHand:
     def _lineage(self) -> str | None:
         return None if self._backup.folder is None else self._backup.folder.lineage
 
-    async def _find_daemon(self, config: str | None) -> DaemonClient | None:
+    def _find_daemon(self, config: str | None) -> DaemonClient | None:
         try:
             candidates = socket_candidates(DaemonLocation(config, None))
-            daemon, status = await find_daemon(self._reactor, candidates)
+            path, status = find_daemon(candidates)
         except (Unreachable, WrongUsage):  # none, or several of other directories
             return None
         data_dir = understood(Status, status).node.data_dir
+        daemon = DaemonClient(path, self._reactor)
         return daemon if data_dir == self._work.data_directory else None
 
     async def _fetch(

@@ -12,6 +12,7 @@ from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
     daemon_options,
+    read_status,
     save_snapshot_first,
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
@@ -105,9 +106,7 @@ def rotate(
     if step and not (yes or dry_run):
         require_terminal("a rotation of the CA affects all clients")
     if step is None:
-        answer = ask_daemon(where, lambda daemon: daemon.status()).sent.get(
-            "ca_rotation"
-        )
+        answer = read_status(where).sent.get("ca_rotation")
     elif dry_run:
         answer = ask_daemon(where, lambda daemon: daemon.preview_rotation(step))
     else:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 from attrs import asdict
 
-from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
+from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
 from e2d.cli.terminal import for_same_daemon, print_json
 from e2d.cluster.trust.tls_migration import MemberStage, next_action, stage_of
 from e2d.model.tls_stage import TLSStage
@@ -24,7 +24,7 @@ _UNSIGNED = (
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def migration(where: DaemonLocation, *, as_json: bool) -> None:
     """Show how far the switch to TLS is, and the next step."""
-    document = migration_document(ask_daemon(where, lambda daemon: daemon.status()))
+    document = migration_document(read_status(where))
     if as_json:
         print_json(document)
         return

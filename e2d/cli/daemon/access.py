@@ -1,7 +1,7 @@
 """
 Finds the control sockets at which the daemon may listen, and asks it there.
 
-This module loads quickly. It leaves HTTP, and so Twisted, to `e2d.cli.daemon.client`.
+This module loads quickly. It leaves Twisted to `e2d.cli.daemon.client`.
 """
 
 from __future__ import annotations
@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from attrs import evolve, frozen
 
-from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.api import listen_addresses
+from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.options import config_option, path_option
-from e2d.cli.terminal import WrongUsage, run_with_reactor
+from e2d.cli.terminal import WrongUsage, run_with_reactor, understood
+from e2d.status.document import Status
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
-    from e2d.interfaces import IDaemonReactor
 
 
 T = TypeVar("T")
@@ -70,14 +71,16 @@ def ask_at(
     question: Callable[[DaemonClient], Awaitable[T]],
 ) -> T:
     """The same as `ask_daemon`, for a command that has read the configuration."""
+    path, _status = find_daemon(candidates)
+    from e2d.cli.daemon.client import DaemonClient
 
-    async def find_and_ask(reactor: IDaemonReactor) -> T:
-        from e2d.cli.daemon.client import find_daemon
+    return run_with_reactor(lambda reactor: question(DaemonClient(path, reactor)))
 
-        daemon, _status = await find_daemon(reactor, candidates)
-        return await question(daemon)
 
-    return run_with_reactor(find_and_ask)
+def read_status(where: DaemonLocation) -> Status:
+    """The same as `ask_daemon` for the status alone, which needs no reactor."""
+    _path, sent = find_daemon(socket_candidates(where))
+    return evolve(understood(Status, sent), sent=sent)
 
 
 def socket_candidates(where: DaemonLocation) -> list[SocketCandidate]:
@@ -116,7 +119,6 @@ def configured_candidates(
     """
     if configured is not None:
         return [SocketCandidate(path=configured)]
-    from e2d.api.listen_addresses import PACKAGED_SOCKET
     from e2d.config.loading import DEFAULT_FILE
 
     runtime = os.environ.get("RUNTIME_DIRECTORY")
@@ -125,7 +127,9 @@ def configured_candidates(
     # If there is a configuration, the command must not reach another daemon.
     configured_here = config is not None or os.path.exists(DEFAULT_FILE)
     expected = data_dir if configured_here else None
-    found.append(SocketCandidate(path=PACKAGED_SOCKET, data_dir=expected))
+    found.append(
+        SocketCandidate(path=listen_addresses.PACKAGED_SOCKET, data_dir=expected)
+    )
     known = {each.path for each in found}
     found.extend(
         SocketCandidate(path=path, data_dir=expected, linked=True)
@@ -136,11 +140,10 @@ def configured_candidates(
 
 
 def _linked_sockets() -> Sequence[str]:
-    from e2d.api.control_socket import link_directories, linked_sockets
-
     uid = os.geteuid()
     runtime = os.environ.get("XDG_RUNTIME_DIR")
-    return linked_sockets(link_directories(uid, runtime), uid)
+    directories = listen_addresses.link_directories(uid, runtime)
+    return listen_addresses.linked_sockets(directories, uid)
 
 
 def _socket_below(runtime: str) -> str:
@@ -148,14 +151,12 @@ def _socket_below(runtime: str) -> str:
 
 
 def _default_candidates(data_dir: str) -> list[SocketCandidate]:
-    from e2d.api.listen_addresses import default_socket_locations
-
     try:
         uid = os.stat(data_dir).st_uid
     except OSError:
         uid = os.geteuid()
     user_runtime = f"/run/user/{uid}"
-    places = default_socket_locations(
+    places = listen_addresses.default_socket_locations(
         data_dir=data_dir,
         uid=uid,
         user_runtime=user_runtime if os.path.isdir(user_runtime) else None,

@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
+import time
+from contextlib import suppress
 
 import click
 
-from e2d.cli.daemon.access import (
-    DaemonLocation,
-    ask_daemon,
-    daemon_options,
-    socket_candidates,
-)
-from e2d.cli.daemon.socket_candidate import SocketCandidate
+from e2d.cli.daemon.access import DaemonLocation, daemon_options, socket_candidates
+from e2d.cli.daemon.exchange import NoAnswer, get, unreachable
+from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.status.decisions import decision_lines, mentions, names_of
 from e2d.cli.status.rendering import status_lines
 from e2d.cli.terminal import (
     Unreachable,
+    aborting_on_interrupt,
     print_json,
     print_lines,
-    run_with_reactor,
     understood,
 )
 from e2d.cli.text import Line
@@ -28,11 +25,6 @@ from e2d.shell import with_config
 from e2d.status.document import Decisions, Status
 from e2d.status.json_form import Document
 from e2d.status.text import printable
-
-if TYPE_CHECKING:
-    from e2d.cli.daemon.client import DaemonClient
-    from e2d.interfaces import IDaemonReactor
-
 
 WATCH_SECONDS = 1.0
 
@@ -48,48 +40,25 @@ def status(where: DaemonLocation, *, watch: bool, verbose: bool, as_json: bool) 
     """Show whether the cluster is healthy and, if not, what to do."""
     candidates = socket_candidates(where)
     if not watch:
-        document = run_with_reactor(lambda reactor: _fetch(reactor, candidates))
+        _path, document = find_daemon(candidates)
         _show_status(document, as_json=as_json, verbose=verbose)
         return
-    try:
-        run_with_reactor(
-            lambda reactor: _watch(
-                reactor, candidates, as_json=as_json, verbose=verbose
-            )
-        )
-    except click.Abort:
-        return
+    with suppress(click.Abort), aborting_on_interrupt():
+        _watch(candidates, as_json=as_json, verbose=verbose)
 
 
-async def _fetch(
-    reactor: IDaemonReactor, candidates: list[SocketCandidate]
-) -> Document:
-    from e2d.cli.daemon.client import find_daemon
-
-    _daemon, document = await find_daemon(reactor, candidates)
-    return document
-
-
-async def _watch(
-    reactor: IDaemonReactor,
-    candidates: list[SocketCandidate],
-    *,
-    as_json: bool,
-    verbose: bool,
-) -> None:
+def _watch(candidates: list[SocketCandidate], *, as_json: bool, verbose: bool) -> None:
     """Show the status until interrupted, also across restarts of the daemon."""
-    from twisted.internet.task import deferLater
-
     while True:
         try:
-            document = await _fetch(reactor, candidates)
+            _path, document = find_daemon(candidates)
         except Unreachable as error:
             _clear(as_json=as_json)
             click.echo(error.format_message(), err=True)
         else:
             _clear(as_json=as_json)
             _show_status(document, as_json=as_json, verbose=verbose)
-        await deferLater(reactor, WATCH_SECONDS)
+        time.sleep(WATCH_SECONDS)
 
 
 def _clear(*, as_json: bool) -> None:
@@ -128,11 +97,12 @@ def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) 
     The first decision is shown with all that e2d observed, the others with what had
     changed. With MEMBER, a name or an ID, only decisions about that member are shown.
     """
-
-    async def ask(daemon: DaemonClient) -> tuple[Document, Status]:
-        return await daemon.decisions(), await daemon.status()
-
-    answer, now = ask_daemon(where, ask)
+    path, sent = find_daemon(socket_candidates(where))
+    try:
+        answer = get(path, "decisions")
+    except NoAnswer as error:
+        raise unreachable([(path, error)]) from None
+    now = understood(Status, sent)
     names = set() if member is None else names_of(member, now)
     decisions = understood(Decisions, answer).decisions
     shown = [

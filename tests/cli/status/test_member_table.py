@@ -7,9 +7,10 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.status.member_table import member_rows
+from e2d.cluster.membership.members import MemberReport
 from e2d.model import EtcdMember, EtcdRole, MemberID
 from e2d.status.document import status_of
-from e2d.status.report import ClusterReport, MemberReport
+from e2d.status.report import ClusterReport
 from simulation.fake_daemon import MEMBER, serving_report
 
 JOINING = EtcdMember(
