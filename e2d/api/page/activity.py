@@ -11,9 +11,9 @@ from e2d.api.page.elements import (
     Content,
     Tone,
     ago,
-    coded,
     element,
     facts,
+    marked,
     meter,
     quiet,
     section,
@@ -91,14 +91,14 @@ def _orders(status: Status) -> Iterator[Content]:
         total = len(restart.restarted) + len(restart.pending)
         name = "Defragmentation" if restart.task == "defrag" else "Rolling restart"
         bar = meter(len(restart.restarted) / total) if total else None
-        yield [element("b", name), " ", coded("; ".join(rows)), bar]
+        yield [element("b", name), " ", marked("; ".join(rows)), bar]
     if rotation is not None and not rotation.finished:
         words = "; ".join((f"step {rotation.step}", *rotation.waits_for))
-        yield [element("b", "Rotation of the CA"), " ", coded(words)]
+        yield [element("b", "Rotation of the CA"), " ", marked(words)]
     for row in order_rows(status):
-        yield [element("b", "Recovery"), " ", coded(row)]
+        yield [element("b", "Recovery"), " ", marked(row)]
     for row in pause_rows(status):
-        yield [element("b", "Paused"), " ", coded(row)]
+        yield [element("b", "Paused"), " ", marked(row)]
 
 
 def events_section(events: Sequence[Event], now: datetime) -> Tag:
@@ -108,9 +108,9 @@ def events_section(events: Sequence[Event], now: datetime) -> Tag:
         element(
             "li",
             quiet(ago(each.at, now)),
-            state(Tone.CAUTION, coded(each.text))
+            state(Tone.CAUTION, marked(each.text))
             if each.problem
-            else element("span", coded(each.text)),
+            else element("span", marked(each.text)),
         )
         for each in reversed(events[-EVENTS_SHOWN:])
     ]

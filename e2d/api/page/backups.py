@@ -14,9 +14,9 @@ from e2d.api.page.elements import (
     Tone,
     age_text,
     ago,
-    coded,
     element,
     facts,
+    marked,
     quiet,
     section,
     state,
@@ -106,11 +106,11 @@ def _remarks(
     timeline: Timeline, holes: Sequence[Hole], now: datetime
 ) -> Iterator[Content]:
     if timeline.problem is not None:
-        yield state(Tone.UNKNOWN, "Cannot list the store: ", coded(timeline.problem))
+        yield state(Tone.UNKNOWN, "Cannot list the store: ", marked(timeline.problem))
     for hole in reversed(holes[-_HOLES_NAMED:]):
         yield _hole(hole, now)
     if len(holes) > _HOLES_NAMED:
-        yield quiet(coded("`e2d snapshot list` shows the older holes."))
+        yield quiet(marked("`e2d snapshot list` shows the older holes."))
 
 
 def _stored_text(

@@ -141,7 +141,7 @@ def ago(moment: datetime, now: datetime) -> Tag:
     )
 
 
-def coded(text: str) -> Iterable[Content]:
+def marked(text: str) -> Iterable[Content]:
     """Set the text between backquotes as code."""
     for place, part in enumerate(shell.split(text)):
         yield element("code", part[1:-1]) if place % 2 else part

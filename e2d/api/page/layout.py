@@ -8,7 +8,7 @@ from twisted.web.template import Tag
 
 from e2d.api.page.activity import certificates_section, events_section, jobs_section
 from e2d.api.page.backups import backups_section
-from e2d.api.page.elements import Content, Tone, coded, element, icon, quiet, state
+from e2d.api.page.elements import Content, Tone, element, icon, marked, quiet, state
 from e2d.api.page.members import members_section
 from e2d.api.page.verdict import Notice, Verdict, notices_of, verdict_of
 from e2d.api.runbook import Block, blocks_of, title_of
@@ -158,7 +158,7 @@ def _verdict(
 
 def _labelled(label: str, message: str) -> Tag:
     sentence = message.removesuffix(".") + "."  # no capital: it may begin with a name
-    return element("p", element("b", f"{label}: "), coded(sentence))
+    return element("p", element("b", f"{label}: "), marked(sentence))
 
 
 def _folded(
@@ -200,7 +200,7 @@ def _runbook_page(code: str | None, runbook: Mapping[str, str], node: str) -> Co
     if code is None:
         return None
     if (source := runbook.get(code)) is None:  # a newer e2d on another node
-        return element("p", quiet(coded(f"Run `e2d explain {code}` on {node}.")))
+        return element("p", quiet(marked(f"Run `e2d explain {code}` on {node}.")))
     _title, *blocks = blocks_of(source)
     summary = element("summary", f"Runbook {code}: {title_of(source)}")
     return element("details", summary, element("div", map(_block, blocks)))
@@ -208,6 +208,6 @@ def _runbook_page(code: str | None, runbook: Mapping[str, str], node: str) -> Co
 
 def _block(block: Block) -> Tag:
     if block.kind in ("bullets", "steps"):
-        items = (element("li", coded(each)) for each in block.texts)
+        items = (element("li", marked(each)) for each in block.texts)
         return element("ul" if block.kind == "bullets" else "ol", items)
-    return element("h2" if block.kind == "heading" else "p", coded(block.texts[0]))
+    return element("h2" if block.kind == "heading" else "p", marked(block.texts[0]))
