@@ -39,10 +39,8 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """Characters of a name, a URL or a message."""
 
-_OLDER_LOG_ADVICE = re.compile(
-    "changes, run e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
-)
-_LOG_COMMAND = r"(e2d snapshot restore(?: --[a-z]+ [0-9]+)+ -c CONFIG)"
+_LOG_RESTORE = "e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
+_LOG_COMMAND = f"({_LOG_RESTORE} -c CONFIG)"
 """It is sent without its backquotes, because an older e2d would not find it."""
 
 _number = check.number((1 << 64) - 1)
@@ -253,7 +251,7 @@ def _cause(fields: Fields) -> FailureCause:
         return FailureCause(fields.required("lacks_key", check.boolean), before_gap)
     # An older e2d writes only the text.
     problem = fields.optional("problem", _text) or ""
-    found = _OLDER_LOG_ADVICE.search(problem)
+    found = re.search(f"changes, run {_LOG_RESTORE}", problem)
     return FailureCause(
         lacks_key="--key" in problem or "--unsigned" in problem,
         before_gap=tuple(found[1].split()) if found else (),
