@@ -17,6 +17,7 @@ from e2d.cluster.membership.size import size_warning
 from e2d.cluster.observation import Observation
 from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
+from e2d.convergence.decision_log import COUNTERS
 from e2d.convergence.loop_state import LoopState
 from e2d.interfaces import IDaemonView, IEtcdServer, IFeature, IGossipRing
 from e2d.model import GossipState, Job, JobKind, RingView, Serving
@@ -70,7 +71,7 @@ class Reporter:
     _features: Sequence[IFeature] = ()
     _timeline: Callable[[], Timeline | None] = lambda: None
     _summary: SteadySummary = field(factory=SteadySummary, init=False)
-    _warned_at: dict[object, datetime] = field(factory=dict, init=False)
+    _warned_at: dict[tuple[str, str], datetime] = field(factory=dict, init=False)
 
     def report(self) -> Report:
         """See `IDaemonView.report`."""
@@ -133,14 +134,17 @@ class Reporter:
         )
 
     def _completed_warnings(self, report: Report) -> Iterator[StatusWarning]:
-        before = self._warned_at.copy()
+        warnings, before = list(self._warnings(report)), self._warned_at.copy()
+        keys = [(each.code.value, COUNTERS.sub("", each.text)) for each in warnings]
+        ended = {key[0]: at for key, at in before.items() if key not in keys}
         self._warned_at.clear()
-        for each in self._warnings(report):
-            # The text of a failure has ages and counts in it, so it keeps changing.
-            key = each.text if each.code.value in STANDING else each.code
-            self._warned_at[key] = before.get(key, report.at.replace(microsecond=0))
+        for key, each in zip(keys, warnings, strict=True):
+            # A failure that replaces one with its code is the same in other words.
+            earlier = None if key[0] in STANDING else ended.get(key[0])
+            since = before.get(key) or earlier or report.at.replace(microsecond=0)
+            self._warned_at[key] = since
             remedy = each.remedy and with_config(each.remedy, report.node.config)
-            yield evolve(each, remedy=remedy, since=self._warned_at[key])
+            yield evolve(each, remedy=remedy, since=since)
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
         yield from coded(WarningCode.ETCD, *self._server.warnings())

@@ -62,6 +62,16 @@ class FeatureTests(NodeCase):
         ]
         self.assertEqual([e.text for e in node.view.summary().details], ["new", "old"])
 
+    def test_second_failure(self) -> None:
+        """It has its own time, though it has the code of an older one."""
+        node = self.node()
+        node.features.append(Finding(()))
+        node.view.report()
+        node.clock.advance(5)
+        node.features.insert(0, Warns((), StatusWarning(WarningCode.DISCOVERY, "new")))
+        new, old = node.view.report().warnings
+        self.assertEqual((new.since - old.since).total_seconds(), 5)
+
     def test_remedy_names_configuration(self) -> None:
         """Its command can be copied, also from the page of another node."""
         node, save = self.node(), "run `e2d snapshot save -c CONFIG`"
