@@ -37,6 +37,7 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
+from e2d.shell import with_config
 from e2d.status.report import (
     EMPTY_DATA,
     ChildReport,
@@ -75,8 +76,8 @@ _REFUSED_SECONDS = 10.0
 """A step may lose a race, and etcd adds no member for 5 s after a voter connects."""
 
 
-def plan_report(plan: Plan) -> PlanReport:
-    """Report a plan."""
+def plan_report(plan: Plan, config: str = "") -> PlanReport:
+    """Report a plan, with this configuration file in its commands."""
     last = plan.steps[-1] if plan.steps else None
     match last:
         case None:
@@ -90,8 +91,8 @@ def plan_report(plan: Plan) -> PlanReport:
     return PlanReport(
         kind=kind,
         code=code,
-        reason=plan.reason,
-        remedy=remedy,
+        reason=with_config(plan.reason, config),
+        remedy=remedy and with_config(remedy, config),
         steps=tuple(describe(step) for step in plan.steps),
         look_again_seconds=plan.look_again,
         usual_seconds=_USUAL_SECONDS.get(last.code, 0.0)

@@ -11,7 +11,6 @@ from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
-from e2d.shell import with_config
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
 from e2d.status.warnings import display_order
@@ -54,8 +53,7 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
         lasted = inf
     is_news = plan.code != Code.PAUSED.value and lasted >= plan.usual_seconds
     if plan.code and plan.remedy is not None and is_news:
-        remedy = with_config(plan.remedy, report.node.config)
-        warnings.insert(0, NodeWarning(plan.code, plan.reason, remedy, is_plan=True))
+        warnings.append(NodeWarning(plan.code, plan.reason, plan.remedy, is_plan=True))
     # Only the first few are sent: one of each code, and the most urgent first.
     warnings.sort(key=display_order)
     firsts = {each.code: each for each in reversed(warnings)}

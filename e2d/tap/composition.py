@@ -162,7 +162,8 @@ class Composition:
         :raises CompositionError: the configuration can't be carried out.
         """
         reactor, configuration = self._reactor, self._loaded.configuration
-        loop = LoopState(reactor, wall_clock)
+        source = _absolute_source(self._loaded.source)
+        loop = LoopState(reactor, wall_clock, config=source)
         self._jobs.subscribe(loop.wake)
         ring = self._make_ring()
         gossip = None if ring is None else ring.gossip

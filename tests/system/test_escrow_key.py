@@ -65,6 +65,7 @@ class EscrowTests(LogCase):
         whole = f"e2d snapshot restore --key escrow.key --unsigned -c {node.config}"
         whole += " --gone n1"
         self.assertEqual(advised(node.e2d("status").out), whole)
+        self.assertIn(f"--unsigned -c {node.config}", node.log())
         self.assertEqual(advised(command(node, "recover", "--yes", code=1).err), whole)
         reader.type_next(shell)
         self.assert_restored(cluster, node)

@@ -10,7 +10,6 @@ from e2d.api.page.elements import Tone
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm, JobKind
-from e2d.shell import with_config
 from e2d.status.document import Status
 from e2d.status.headline import CHILD_WORDS, health, lacks_voters, voters_down
 from e2d.status.node_status import plan_in_force
@@ -90,9 +89,7 @@ def verdict_of(status: Status, notices: Sequence[Notice]) -> Verdict:
     return Verdict(
         tone=tone,
         sentence=sentence,
-        reason=with_config(
-            (plan.code is None and etcd.problem) or plan.reason, status.node.config
-        ),
+        reason=(plan.code is None and etcd.problem) or plan.reason,
         remedies=(*remedies, *outlook(status)),
         code=plan.code,
     )
