@@ -31,7 +31,6 @@ from functools import lru_cache
 from typing import Protocol
 
 from attrs import field, frozen
-from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP, PSS
@@ -380,6 +379,8 @@ def _load_private_key(content: bytes) -> object:
 
 
 def _load_certificate_key(content: bytes) -> object:
+    from cryptography import x509  # noqa: PLC0415 - 2 MB, and few keys need it
+
     return x509.load_pem_x509_certificate(content).public_key()
 
 

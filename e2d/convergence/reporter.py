@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from attrs import evolve, field, frozen
 
@@ -40,8 +41,10 @@ from e2d.status.restart_status import restart_report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.summary import SteadySummary, other_nodes
-from e2d.status.timeline import Timeline
 from e2d.status.warnings import STANDING, StatusWarning, WarningCode, coded
+
+if TYPE_CHECKING:
+    from e2d.status.timeline import Timeline
 
 
 @implementer(IDaemonView)

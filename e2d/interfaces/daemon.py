@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zope.interface import Attribute, Interface
 
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
-from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
 from e2d.cluster.restarts.preview import DefragPreview
 from e2d.cluster.situation import Situation
 from e2d.model import EtcdMember, Pause
 from e2d.model.trust import Stage
 from e2d.status.report import Decision, PlanReport, Report, RotationReport
-from e2d.status.timeline import Timeline
 from e2d.status.warnings import StatusWarning
+
+if TYPE_CHECKING:
+    from e2d.cluster.recovery.commands import RecoveryCommand, RecoveryPreview
+    from e2d.cluster.recovery.withdrawing import GivenOrder, Withdrawal
+    from e2d.status.timeline import Timeline
 
 
 class ClusterChangeRefused(Exception):

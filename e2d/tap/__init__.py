@@ -14,7 +14,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from types import FrameType, ModuleType
+from types import FrameType
 from typing import cast
 
 from attrs import evolve
@@ -43,7 +43,7 @@ from e2d.snapshots.plugins import has_plugin
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.composition import Composition, CompositionError, DaemonParts
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
-from e2d.tap.footprint import share_one_arena
+from e2d.tap.footprint import import_without, share_one_arena
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.reexec import Reexec, own_program
 
@@ -391,24 +391,6 @@ def _installed_reactor() -> IDaemonReactor:
     return cast("IDaemonReactor", reactor)
 
 
-def _reactor_without_openssl() -> IDaemonReactor:
-    """
-    Install the reactor without loading OpenSSL.
-
-    If OpenSSL is installed, Twisted loads it with any reactor, for ``listenSSL`` and
-    ``startTLS``. e2d uses neither, and this saves a tenth of the start and 10 MB. Code
-    that does use TLS imports it by itself later. None in ``sys.modules`` is Python's
-    documented way to make an import fail.
-    """
-    modules = cast("dict[str, ModuleType | None]", sys.modules)
-    modules.setdefault("OpenSSL", None)
-    try:
-        return _installed_reactor()
-    finally:
-        if modules["OpenSSL"] is None:
-            del modules["OpenSSL"]
-
-
 def _handle_signals(reactor: IDaemonReactor, reload: Callable[[], None]) -> None:
     """
     Stop cleanly on SIGTERM and SIGINT, and reload on SIGHUP.
@@ -456,7 +438,10 @@ def run_foreground(
     line = json_line if log_format == "json" else text_line
     observer = line_observer(sys.stderr, line, verbose=verbose)
     globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
-    reactor = _reactor_without_openssl()
+    # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
+    # and saves a tenth of the start and 10 MB.
+    import_without("twisted.internet.reactor", optional="OpenSSL")
+    reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())
     daemon.startService()
     reactor.addSystemEventTrigger("before", "shutdown", daemon.stopService)

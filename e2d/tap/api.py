@@ -3,27 +3,20 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from attrs import define, field, frozen
+from attrs import frozen
 
 from twisted.application.service import IService
 
 from e2d.api.listen_addresses import SocketLocation, link_directories, socket_location
 from e2d.config.configuration import Configuration
-from e2d.interfaces import (
-    IDaemonReactor,
-    IDaemonView,
-    IEtcdServer,
-    IFeature,
-)
+from e2d.interfaces import IDaemonReactor, IDaemonView, IFeature
 from e2d.status.warnings import StatusWarning, WarningCode, coded
-from e2d.support.services import DelayedStart
 from e2d.tap.feature import Feature
-from e2d.tap.footprint import clean_up_after_start
+from e2d.tap.footprint import clean_up_after_start, import_without
 
 if TYPE_CHECKING:
     from e2d.api.service import ApiService
@@ -41,77 +34,62 @@ def socket_of(configuration: Configuration) -> SocketLocation:
     )
 
 
-@define(eq=False)
-class _LateService:
-    """Holds the API's service, which is made after its frozen feature."""
-
-    service: ApiService | None = None
-
-
 @frozen
 class ApiParts(Feature):
-    """
-    The API. It serves the other features, so its services are made after them.
+    """The API."""
 
-    :param reload_if_changed: as for `e2d.api.systemd.SystemdNotifier`.
-    """
+    _api: ApiService
 
-    _reactor: IDaemonReactor
-    _configuration: Configuration
-    _reload_if_changed: Callable[[], None]
-    _api: _LateService = field(factory=_LateService, init=False)
-
-    def warnings(self) -> Iterator[StatusWarning]:
+    def warnings(self) -> Sequence[StatusWarning]:
         """Which listeners are not open."""
-        if self._api.service is not None:
-            yield from coded(WarningCode.API, *self._api.service.warnings)
+        return coded(WarningCode.API, *self._api.warnings)
 
-    def serving(
-        self, view: IDaemonView, features: Sequence[IFeature], server: IEtcdServer
-    ) -> Iterator[IService]:
-        """The services. That of the API is made once etcd has been started."""
-        make = partial(self._make_service, view, features)
-        yield DelayedStart(clock=self._reactor, server=server, make_service=make)
-        if os.environ.get("NOTIFY_SOCKET"):
-            yield self._make_notifier(view)
 
-    def _make_service(
-        self, view: IDaemonView, features: Sequence[IFeature]
-    ) -> IService:
-        clean_up_after_start()
-        # Imported here: these take a tenth of a second to load, and etcd starts first.
-        from e2d.api.control_commands import (
-            key_commands,
-            rotation_commands,
-            snapshot_commands,
-        )
-        from e2d.api.service import ApiService, ApiSettings
+def api_parts(
+    reactor: IDaemonReactor,
+    configuration: Configuration,
+    view: IDaemonView,
+    features: Sequence[IFeature],
+) -> ApiParts:
+    """Load and make the API. That takes a tenth of a second, so etcd starts first."""
+    clean_up_after_start()
+    if configuration.snapshot.file is None:
+        # The API speaks HTTP/1.1. Only backups use h2, and import it in a thread.
+        import_without("twisted.web.server", optional="h2")
+    from e2d.api.control_commands import (
+        key_commands,
+        rotation_commands,
+        snapshot_commands,
+    )
+    from e2d.api.service import ApiService, ApiSettings
 
-        # A reexec compares configurations, when the files are of the next version.
-        import_module("e2d.config.writing")
-        # The commands of a feature that is off say so.
-        commands = (
-            key_commands(None) | snapshot_commands(None) | rotation_commands(None)
-        )
-        for feature in features:
-            commands |= feature.commands()
-        runtime_directory = os.environ.get("XDG_RUNTIME_DIR")
-        settings = ApiSettings(
-            address=self._configuration.api.addr,
-            socket=socket_of(self._configuration),
-            link_directories=link_directories(os.geteuid(), runtime_directory),
-        )
-        self._api.service = ApiService(self._reactor, view, commands, settings)
-        return self._api.service
+    # A reexec compares configurations, when the files are of the next version.
+    import_module("e2d.config.writing")
+    # The commands of a feature that is off say so.
+    commands = key_commands(None) | snapshot_commands(None) | rotation_commands(None)
+    for feature in features:
+        commands |= feature.commands()
+    runtime_directory = os.environ.get("XDG_RUNTIME_DIR")
+    settings = ApiSettings(
+        address=configuration.api.addr,
+        socket=socket_of(configuration),
+        link_directories=link_directories(os.geteuid(), runtime_directory),
+    )
+    service = ApiService(reactor, view, commands, settings)
+    return ApiParts([service], service)
 
-    def _make_notifier(self, view: IDaemonView) -> IService:
-        from e2d.api.systemd import NotifySocket, SystemdNotifier
 
-        microseconds = os.environ.get("WATCHDOG_USEC", "")
-        return SystemdNotifier(
-            clock=self._reactor,
-            view=view,
-            notify=NotifySocket(),
-            watchdog=int(microseconds) / 1e6 if microseconds.isdigit() else None,
-            reload_if_changed=self._reload_if_changed,
-        )
+def make_notifier(
+    reactor: IDaemonReactor, view: IDaemonView, reload_if_changed: Callable[[], None]
+) -> IService:
+    """Make the `e2d.api.systemd.SystemdNotifier`."""
+    from e2d.api.systemd import NotifySocket, SystemdNotifier
+
+    microseconds = os.environ.get("WATCHDOG_USEC", "")
+    return SystemdNotifier(
+        clock=reactor,
+        view=view,
+        notify=NotifySocket(),
+        watchdog=int(microseconds) / 1e6 if microseconds.isdigit() else None,
+        reload_if_changed=reload_if_changed,
+    )

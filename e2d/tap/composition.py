@@ -27,6 +27,7 @@ from e2d.etcd.client.access import (
     password_file_warnings,
 )
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.defrag import Defragmenter
 from e2d.gossip.codec.errors import MetadataTooLong
 from e2d.interfaces import (
     Command,
@@ -39,15 +40,15 @@ from e2d.status.report import NodeReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.support.jobs import JobRunner
 from e2d.support.services import OrderedServices, ResourceService
-from e2d.tap.api import ApiParts, socket_of
-from e2d.tap.backups.restoring import LazyRestorer, make_restorer
+from e2d.tap.api import api_parts, make_notifier, socket_of
+from e2d.tap.backups.restoring import LazyRestorer, make_restorer, make_tools
 from e2d.tap.configuration import etcd_url, name_from_host, policy_of
 from e2d.tap.etcd import EtcdParts, etcd_parts, wall_clock
 from e2d.tap.events import EventParts, event_parts
-from e2d.tap.feature import Feature
+from e2d.tap.feature import Feature, LateFeature
 from e2d.tap.loop import loop_parts
-from e2d.tap.maintenance import MaintenanceParts, maintenance_parts
 from e2d.tap.reexec import Reexec
+from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.tap.backups.parts import BackupParts
@@ -170,13 +171,10 @@ class Composition:
         etcd = etcd_parts(reactor, configuration, gossip)
         backups = self._make_backups(etcd.client, loop)
         rotation = self._make_rotation(etcd, ring, loop)
-        maintenance = maintenance_parts(
-            reactor,
-            lambda: self._loaded.configuration,
-            etcd,
-            backups,
-            loop,
-            skipped_seconds=self._skipped_seconds,
+        defragmenter = self._make_defragmenter(etcd)
+        late = partial(LateFeature, reactor, etcd.server)
+        maintenance = late(
+            partial(self._make_maintenance, etcd, backups, loop, defragmenter)
         )
         restorer = make_restorer(reactor, configuration)
         recovery = RecoveryRunner(
@@ -188,7 +186,7 @@ class Composition:
             restorer=restorer,
             claims=None if backups is None else backups.claims,
         )
-        observer = self._make_observer(etcd, ring, backups, rotation, maintenance)
+        observer = self._make_observer(etcd, ring, backups, rotation, defragmenter)
         turns = loop_parts(
             reactor,
             configuration,
@@ -198,20 +196,20 @@ class Composition:
             jobs=self._jobs,
             observer=observer,
             recovery=recovery,
-            defragmenter=maintenance.defragmenter,
+            defragmenter=defragmenter,
             skipped_seconds=self._skipped_seconds,
             stop_with_failure=self._stop_with_failure,
             reload_configuration=self._reload_configuration,
         )
         process = _ProcessParts((), self.warnings, self._reexec, self._jobs)
-        api = ApiParts((), reactor, configuration, self._reload_if_changed)
+        api = late(lambda: api_parts(reactor, configuration, view, features))
         health = (lambda: None) if backups is None else backups.health
         events = event_parts(reactor, configuration, loop, health)
         # The ring stops after etcd, so that the other nodes hear of that first.
         first = (process, etcd, events, ring, turns)
         listed = (*first, rotation, backups, maintenance, api)
         features: list[IFeature] = [each for each in listed if each is not None]
-        view = Reporter(
+        view: Reporter = Reporter(
             clock=reactor,
             wall_clock=wall_clock,
             loop=loop,
@@ -228,7 +226,8 @@ class Composition:
         )
         loop.summarize_with(view.summary)
         services = [service for each in features for service in each.services]
-        services += api.serving(view, features, etcd.server)
+        if os.environ.get("NOTIFY_SOCKET"):
+            services.append(make_notifier(reactor, view, self._reload_if_changed))
         return DaemonParts(
             services, observer, recovery, etcd, restorer, backups, ring, events
         )
@@ -241,6 +240,44 @@ class Composition:
 
         return backup_parts(
             self._reactor, lambda: self._loaded.configuration, client, self._jobs, loop
+        )
+
+    def _make_defragmenter(self, etcd: EtcdParts) -> Defragmenter:
+        reactor, window = self._reactor, self._loaded.configuration.maintenance.window
+        return Defragmenter(
+            data_dir=etcd.directory.path,
+            server=etcd.server,
+            client=etcd.client,
+            # They start no etcd here, so their threads are never needed.
+            tools=lambda: make_tools(
+                reactor,
+                self._loaded.configuration,
+                SnapshotThreads(reactor),
+                run_in_pool=etcd.on_disk,
+            ),
+            run_in_pool=etcd.on_disk,
+            in_window=lambda: (
+                window is None or wall_clock().astimezone().time() in window
+            ),
+        )
+
+    def _make_maintenance(
+        self,
+        etcd: EtcdParts,
+        backups: BackupParts | None,
+        loop: ILoop,
+        defragmenter: Defragmenter,
+    ) -> Feature:
+        from e2d.tap.maintenance import maintenance_parts
+
+        return maintenance_parts(
+            self._reactor,
+            lambda: self._loaded.configuration,
+            etcd,
+            backups,
+            loop,
+            defragmenter=defragmenter,
+            skipped_seconds=self._skipped_seconds,
         )
 
     def _make_rotation(
@@ -274,7 +311,7 @@ class Composition:
         ring: RingParts | None,
         backups: BackupParts | None,
         rotation: RotationParts | None,
-        maintenance: MaintenanceParts,
+        defragmenter: Defragmenter,
     ) -> Observer:
         discovery = None if ring is None else ring.discovery
         configuration = self._loaded.configuration
@@ -302,7 +339,7 @@ class Composition:
             store_fails=bool if backups is None else backups.store_fails,
             change_log=(lambda: None) if backups is None else backups.change_log,
             jobs=self._jobs.jobs,
-            space=maintenance.defragmenter.space,
+            space=defragmenter.space,
         )
 
     def _node_report(self) -> NodeReport:

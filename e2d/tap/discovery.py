@@ -43,14 +43,12 @@ def discovery_parts(
     configuration: Configuration,
     directory: str,
     on_change: Callable[[], None],
-) -> tuple[tuple[IService, ...], DiscoveryService | None]:
+) -> tuple[tuple[IService, ...], DiscoveryService]:
     """
-    The services of discovery in order, and the one that asks; None without a provider.
+    The services of discovery in order, and the one that asks the provider.
 
     :param directory: where the last answer is kept.
     """
-    if not configuration.discovery.is_asked:
-        return (), None
     threads, context = provider_context(reactor, configuration)
     lookups = DiscoveryService(
         clock=reactor,

@@ -16,6 +16,10 @@ import ctypes
 import gc
 import linecache
 import os
+import sys
+from importlib import import_module
+from types import ModuleType
+from typing import cast
 
 _M_ARENA_MAX = -8
 """From ``<malloc.h>``; see ``man 3 mallopt``."""
@@ -26,6 +30,22 @@ def share_one_arena() -> None:
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)  # not every C library has it
     if mallopt is not None and "MALLOC_ARENA_MAX" not in os.environ:
         mallopt(_M_ARENA_MAX, 1)
+
+
+def import_without(name: str, *, optional: str) -> None:
+    """
+    Import a module as if a package that it can do without were not installed.
+
+    None in ``sys.modules`` is Python's documented way to make an import fail. Other
+    code can import that package afterwards, but no thread may try it meanwhile.
+    """
+    modules = cast("dict[str, ModuleType | None]", sys.modules)
+    modules.setdefault(optional, None)
+    try:
+        import_module(name)
+    finally:
+        if modules[optional] is None:
+            del modules[optional]
 
 
 def clean_up_after_start() -> None:

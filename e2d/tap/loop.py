@@ -14,10 +14,7 @@ from e2d.convergence.defrag_job import DefragJob
 from e2d.convergence.handover import Handover
 from e2d.convergence.loop_state import LoopState
 from e2d.convergence.membership_changes import MembershipChanger
-from e2d.convergence.node_control import NodeControl
 from e2d.convergence.observe import Observer
-from e2d.convergence.operator_requests import OperatorRequests
-from e2d.convergence.recovery_orders import RecoveryOrders
 from e2d.convergence.recovery_steps import RecoveryRunner
 from e2d.convergence.restarts import RestartOrders, RestartRunner, TrialReload
 from e2d.convergence.service import ConvergenceService
@@ -38,23 +35,11 @@ class LoopParts(Feature):
     """The loop. Its services also stop etcd and the jobs, once it has ended."""
 
     step_runner: StepRunner
-    _node: NodeControl
-    _members: OperatorRequests
-    _recovery: RecoveryOrders
-    _restarts: RestartOrders
-    _defrags: RestartOrders
+    _make_commands: Callable[[], Mapping[str, Command]]
 
     def commands(self) -> Mapping[str, Command]:
         """Those about this node, members, recoveries, restarts and defragmentation."""
-        from e2d.api import control_commands
-
-        return {
-            **control_commands.node_commands(self._node, wall_clock),
-            **control_commands.member_commands(self._members),
-            **control_commands.recovery_commands(self._recovery),
-            **control_commands.restart_commands(self._restarts),
-            **control_commands.defrag_commands(self._defrags),
-        }
+        return self._make_commands()
 
 
 def loop_parts(
@@ -113,17 +98,14 @@ def loop_parts(
         policy=policy,
         ring=ring,
     )
-    orders = partial(
-        RestartOrders,
-        client=etcd.client,
-        situation=loop.next_situation,
-        wake=loop.wake,
-        reported=observer.reported,
-    )
-    return LoopParts(
-        [released(etcd.server.stop), released(jobs.stop), service],
-        step_runner,
-        NodeControl(
+
+    def make_commands() -> Mapping[str, Command]:
+        from e2d.api import control_commands
+        from e2d.convergence.node_control import NodeControl
+        from e2d.convergence.operator_requests import OperatorRequests
+        from e2d.convergence.recovery_orders import RecoveryOrders
+
+        node = NodeControl(
             wall_clock=wall_clock,
             loop=loop,
             observer=observer,
@@ -131,15 +113,29 @@ def loop_parts(
             directory=etcd.directory,
             policy=policy,
             reload_configuration=reload_configuration,
-        ),
-        OperatorRequests(
+        )
+        members = OperatorRequests(
             client=etcd.client,
             loop=loop,
             configured_size=configuration.required_cluster_size,
-        ),
-        RecoveryOrders(
+        )
+        recoveries = RecoveryOrders(
             situation=loop.next_situation, recent=loop.recent_situation, runner=recovery
-        ),
-        orders(task=Task.RESTART),
-        orders(task=Task.DEFRAG),
-    )
+        )
+        orders = partial(
+            RestartOrders,
+            client=etcd.client,
+            situation=loop.next_situation,
+            wake=loop.wake,
+            reported=observer.reported,
+        )
+        return {
+            **control_commands.node_commands(node, wall_clock),
+            **control_commands.member_commands(members),
+            **control_commands.recovery_commands(recoveries),
+            **control_commands.restart_commands(orders(task=Task.RESTART)),
+            **control_commands.defrag_commands(orders(task=Task.DEFRAG)),
+        }
+
+    services = [released(etcd.server.stop), released(jobs.stop), service]
+    return LoopParts(services, step_runner, make_commands)

@@ -13,23 +13,20 @@ from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.defrag import defrag_warning
 from e2d.config.configuration import Configuration
 from e2d.config.sections.maintenance import OnNoSpace
-from e2d.etcd.compaction import no_log
 from e2d.etcd.defrag import Defragmenter
 from e2d.etcd.growth_watch import GrowthWatch
-from e2d.etcd.largest_prefixes import LargestPrefixes
 from e2d.etcd.recount import Recounts
-from e2d.etcd.repair import SpaceRepair
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.maintenance import DefragMode
 from e2d.status.report import Report
 from e2d.status.space_status import room_warnings, space_report, space_warning
 from e2d.status.warnings import StatusWarning, WarningCode, coded
-from e2d.tap.backups.restoring import make_tools
-from e2d.tap.etcd import EtcdParts, wall_clock
+from e2d.tap.etcd import EtcdParts
 from e2d.tap.feature import Feature
-from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
+    from e2d.etcd.largest_prefixes import LargestPrefixes
+    from e2d.etcd.repair import SpaceRepair
     from e2d.tap.backups.parts import BackupParts
 
 
@@ -41,7 +38,7 @@ class MaintenanceParts(Feature):
     :param repair: None if the alarm is only reported.
     """
 
-    defragmenter: Defragmenter
+    _defragmenter: Defragmenter
     _repair: SpaceRepair | None
     _loop: ILoop
     _watch: GrowthWatch
@@ -51,7 +48,7 @@ class MaintenanceParts(Feature):
         """Adds the sizes, the growth and the free disk."""
         if (situation := self._loop.last_situation()) is None:
             return report
-        space = space_report(situation, self._watch.growth, self.defragmenter.counts)
+        space = space_report(situation, self._watch.growth, self._defragmenter.counts)
         return evolve(report, space=space)
 
     def warnings(self) -> Iterator[StatusWarning]:
@@ -75,22 +72,11 @@ def maintenance_parts(
     backups: BackupParts | None,
     loop: ILoop,
     *,
+    defragmenter: Defragmenter,
     skipped_seconds: Callable[[], float],
 ) -> MaintenanceParts:
     """:param current: returns the configuration, which a reload may change."""
     settings = current().maintenance
-    window = settings.window
-    defragmenter = Defragmenter(
-        data_dir=etcd.directory.path,
-        server=etcd.server,
-        client=etcd.client,
-        # They start no etcd here, so their threads are never needed.
-        tools=lambda: make_tools(
-            reactor, current(), SnapshotThreads(reactor), run_in_pool=etcd.on_disk
-        ),
-        run_in_pool=etcd.on_disk,
-        in_window=lambda: window is None or wall_clock().astimezone().time() in window,
-    )
     watch = GrowthWatch(
         clock=reactor,
         loop=loop,
@@ -101,6 +87,10 @@ def maintenance_parts(
         services.append(Recounts(clock=reactor, loop=loop, client=etcd.client))
     if settings.on_no_space is OnNoSpace.REPORT:
         return MaintenanceParts(services, defragmenter, None, loop, watch)
+    from e2d.etcd.compaction import no_log
+    from e2d.etcd.largest_prefixes import LargestPrefixes
+    from e2d.etcd.repair import SpaceRepair
+
     repair = SpaceRepair(
         clock=reactor,
         loop=loop,

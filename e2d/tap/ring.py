@@ -8,9 +8,11 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
 from functools import partial
 from random import SystemRandom
+from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
+from twisted.application.service import IService
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import (
     FilteringLogObserver,
@@ -25,7 +27,6 @@ from e2d import __version__
 from e2d.config.configuration import Configuration
 from e2d.config.sections.gossip import GossipProfile
 from e2d.discovery.host import available_addresses
-from e2d.discovery.service import DiscoveryService
 from e2d.gossip.addresses import address_of, peer_address
 from e2d.gossip.keys.configured import RingKeyError, configured_keys
 from e2d.gossip.keys.derived import DerivedKeys
@@ -48,9 +49,11 @@ from e2d.support.services import ResourceService
 from e2d.swim.encryption import Keyring
 from e2d.swim.messages import PeerAddress
 from e2d.swim.settings import LAN, LOCAL, WAN
-from e2d.tap.discovery import discovery_parts
 from e2d.tap.etcd import wall_clock
 from e2d.tap.feature import Feature
+
+if TYPE_CHECKING:
+    from e2d.discovery.service import DiscoveryService
 
 MAX_THREADS = 2
 """They decode what arrives over TCP. More threads would only share the same cores."""
@@ -161,9 +164,14 @@ def ring_parts(
     log = _gossip_logger(configuration.memberlist_log_level)
     discovery = configuration.discovery
     own_directory = os.path.join(data_dir, "e2d")
-    discovery_services, lookups = discovery_parts(
-        reactor, configuration, own_directory, discovery_changed
-    )
+    discovery_services: tuple[IService, ...] = ()
+    lookups = None
+    if discovery.is_asked:
+        from e2d.tap.discovery import discovery_parts
+
+        discovery_services, lookups = discovery_parts(
+            reactor, configuration, own_directory, discovery_changed
+        )
     ring = GossipService(
         reactor=reactor,
         run_in_pool=in_pool,

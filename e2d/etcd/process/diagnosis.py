@@ -54,27 +54,19 @@ _CORRUPT_REMEDY = (
 )
 
 
-@frozen(kw_only=True)
+@frozen
 class _Rule:
     """
     A pattern in log lines, and the problem that it shows.
 
+    :param pattern: a regular expression, which is compiled at its first use.
     :param message: makes the message from the match.
     """
 
-    pattern: re.Pattern[str]
+    pattern: str
     kind: ProblemKind
     message: Callable[[re.Match[str]], str]
     remedy: str
-
-
-def _rule(
-    pattern: str,
-    kind: ProblemKind,
-    message: Callable[[re.Match[str]], str],
-    remedy: str,
-) -> _Rule:
-    return _Rule(pattern=re.compile(pattern), kind=kind, message=message, remedy=remedy)
 
 
 def _quote(text: str) -> str:
@@ -85,7 +77,7 @@ def _quoted(prefix: str) -> Callable[[re.Match[str]], str]:
     return lambda match: f"{prefix}: {_quote(match.string)}"
 
 
-_REMOVED = _rule(
+_REMOVED = _Rule(
     # At level error, 3.6 and 3.7 log only that the server stopped before it was ready.
     # Only a removal causes that line: an etcd that gets a signal does not log it.
     r"permanently removed|data-dir used by this member must be removed"
@@ -99,33 +91,33 @@ _REMOVED = _rule(
 )
 
 _RULES = (
-    _rule(
+    _Rule(
         r"listen \w+ (\S+): bind: address already in use",
         ProblemKind.PORT_IN_USE,
         lambda match: f"etcd can't listen on {match[1]}: the port is in use",
         "stop the process that listens there (`ss -ltnp` shows it), or choose another"
         " clientAddr, peerAddr or metrics.addr",
     ),
-    _rule(
+    _Rule(
         r"listen \w+ (\S+): bind: cannot assign requested address",
         ProblemKind.ADDRESS_UNAVAILABLE,
         lambda match: f"etcd can't listen on {match[1]}: this host has no such address",
         "correct clientAddr, peerAddr or metrics.addr, or add the address to this host",
     ),
-    _rule(
+    _Rule(
         r"listen \w+ (\S+): bind: permission denied",
         ProblemKind.PERMISSION_DENIED,
         lambda match: f"etcd is not permitted to listen on {match[1]}",
         "choose a port above 1023, or give e2d CAP_NET_BIND_SERVICE",
     ),
-    _rule(
+    _Rule(
         r"flocked by another process|file already locked|cannot lock",
         ProblemKind.DATA_LOCKED,
         _quoted("another process has the data directory open"),
         f"find it with `fuser -v {_DATA_DIR}/member/snap/db` and stop it",
     ),
     _REMOVED,
-    _rule(
+    _Rule(
         r"invalid downgrade|cannot be downgraded|lower than (?:the )?determined cluster"
         r"|(?:storage|cluster) version.*(?:newer|higher)"
         r"|error=version \"[\d.]+\" is not supported",
@@ -134,13 +126,13 @@ _RULES = (
         "install the etcd version that wrote it; etcd can be downgraded by one minor"
         " version at most, and only after `e2d etcdctl downgrade enable VERSION`",
     ),
-    _rule(
+    _Rule(
         r"disallowed (?:v2 WAL|custom content)|non-metadata legacy v2 request",
         ProblemKind.VERSION_UNFIT,
         lambda _: f"the data contains v2 API keys or requests, which {_ETCD} refuses",
         "install the previous etcd again, and see `e2d explain E2D-H22`",
     ),
-    _rule(
+    _Rule(
         r"incompatible with current running cluster",
         ProblemKind.VERSION_UNFIT,
         lambda _: (
@@ -148,7 +140,7 @@ _RULES = (
         ),
         "install the etcd version that the other members run",
     ),
-    _rule(
+    _Rule(
         r"cluster ID mismatch|error validating peerURLs|member count is unequal"
         r"|couldn't find local name|has not been bootstrapped|unmatched member",
         ProblemKind.CLUSTER_MISMATCH,
@@ -156,14 +148,14 @@ _RULES = (
         "compare the initial members and the data directory with the cluster's "
         "member list; don't delete data to make it start",
     ),
-    _rule(
+    _Rule(
         # From the corruption check at the start, which e2d turns on.
         r"found data inconsistency with peers",
         ProblemKind.DATA_CORRUPT,
         _quoted("the data differs from that of the other members"),
         _CORRUPT_REMEDY,
     ),
-    _rule(
+    _Rule(
         r"cannot fetch cluster info from peer urls",
         ProblemKind.NOT_READY,
         lambda _: (
@@ -171,32 +163,32 @@ _RULES = (
         ),
         "start the other members, or check that their peer addresses can be reached",
     ),
-    _rule(
+    _Rule(
         r"no space left on device|disk quota exceeded",
         ProblemKind.DISK_FULL,
         _quoted("the disk is full"),
         _FULL_REMEDY,
     ),
-    _rule(
+    _Rule(
         r"input/output error|read-only file system|structure needs cleaning",
         ProblemKind.DISK_FAILED,
         _quoted("the disk failed or is read-only"),
         "look at the kernel's log (dmesg); repair or replace the disk",
     ),
-    _rule(
+    _Rule(
         r"tls: |x509: |failed to find any PEM|could not load cert"
         r"|registerGateway failed",
         ProblemKind.CERTIFICATE,
         _quoted("a certificate or key can't be used"),
         _CERTIFICATE_REMEDY,
     ),
-    _rule(
+    _Rule(
         r"permission denied|operation not permitted",
         ProblemKind.PERMISSION_DENIED,
         _quoted("etcd is not permitted to access its files"),
         f"make e2d's user the owner of the data directory: `chown -R USER {_DATA_DIR}`",
     ),
-    _rule(
+    _Rule(
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"
         r"|checksum error|failed to recover v3 backend|failed to open database"
         r"|unexpected fault address|is out of range|CORRUPT|corrupt|unexpected EOF"
@@ -205,13 +197,13 @@ _RULES = (
         _quoted("the data is damaged"),
         _CORRUPT_REMEDY,
     ),
-    _rule(
+    _Rule(
         r"flag provided but not defined: -+(\S+)",
         ProblemKind.BAD_FLAG,
         lambda match: f"{_ETCD} has no flag --{match[1]}",
         "remove it from etcd.extraArgs, or install an etcd that has it",
     ),
-    _rule(
+    _Rule(
         r"invalid value .* for flag -+(\S+):",
         ProblemKind.BAD_FLAG,
         lambda match: (
@@ -219,7 +211,7 @@ _RULES = (
         ),
         "correct etcd.extraArgs",
     ),
-    _rule(
+    _Rule(
         r"failed to verify flags|conflicting environment variable|unknown level"
         r"|unrecognized level|[Uu]nrecognized feature gate|cannot specify both flags"
         r"|error setting (?:feature|flag)|unrecognized feature",
@@ -306,7 +298,7 @@ def _recognise(
     # The order of the rules counts, not that of the lines: the first are most certain.
     for rule in _RULES:
         for line in lines:
-            match = rule.pattern.search(line.text)
+            match = re.search(rule.pattern, line.text)
             if match is not None:
                 return _problem(rule, match)
     return None
@@ -321,7 +313,7 @@ def _exit_zero_problem(lines: Sequence[LogLine]) -> ChildProblem:
     # wrapper, or an etcd that is process 1 of a container, exits with 0 after SIGTERM.
     # Only a log line proves a removal, because e2d never starts a removed member again.
     for line in lines:
-        match = _REMOVED.pattern.search(line.text)
+        match = re.search(_REMOVED.pattern, line.text)
         if match is not None:
             return _problem(_REMOVED, match)
     return ChildProblem(

@@ -6,7 +6,9 @@ import os
 import secrets
 from collections.abc import Callable
 from functools import partial
+from importlib import import_module
 from math import ceil
+from typing import TYPE_CHECKING
 
 from attrs import evolve
 
@@ -24,7 +26,6 @@ from e2d.interfaces import (
 )
 from e2d.snapshots.changes.backlog import BacklogLimit
 from e2d.snapshots.changes.recording import Recorder
-from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.changes.waiting import LogWait
@@ -53,6 +54,9 @@ from e2d.tap.backups.stores import load_library, make_store
 from e2d.tap.etcd import wall_clock
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
+if TYPE_CHECKING:
+    from e2d.snapshots.changes.service import ChangeLogService
+
 
 def backup_parts(
     reactor: IDaemonReactor,
@@ -71,6 +75,9 @@ def backup_parts(
     url = configuration.snapshot.file
     assert url is not None
     load_library(url)
+    if configuration.snapshot.key_files:
+        # One may be a certificate, and be first read after an upgrade of the library.
+        import_module("cryptography.x509")
     duties = SnapshotDuties(loop)
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
     store = make_store(configuration, store_pool.run, for_ticks=True)
@@ -187,6 +194,8 @@ def make_change_log(
     duties: SnapshotDuties,
 ) -> ChangeLogService:
     """Make the part that stores the changes between snapshots."""
+    from e2d.snapshots.changes.service import ChangeLogService
+
     settings = configuration.snapshot.continuous
     spool = Spool(
         os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve, frozen
 
@@ -19,7 +20,6 @@ from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsa
 from e2d.cluster.situation import Situation
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState
-from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.waiting import LogWait
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
@@ -31,6 +31,9 @@ from e2d.status.events.facts import BackupHealth
 from e2d.status.report import ChangeLogReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.tap.feature import Feature
+
+if TYPE_CHECKING:
+    from e2d.snapshots.changes.service import ChangeLogService
 
 _CANNOT_RESTORE = (
     "snapshots are encrypted to public keys only, so this node cannot read them: a"

@@ -1,0 +1,98 @@
+"""Which modules a daemon loads, and which of them before it starts etcd."""
+
+from __future__ import annotations
+
+import sys
+
+from tests.harness.daemon import Daemon, DaemonTestCase
+from tests.harness.etcds import EtcdLine
+from tests.harness.lines import on_newest_line
+from tests.harness.ports import free_ports
+
+PROGRAM = """
+import atexit, os, sys
+
+def list_modules(path):
+    if not os.path.exists(path):
+        with open(path, "w") as file:
+            print(*sys.modules, file=file)
+
+def audit(event, arguments):
+    if event == "os.rename" and str(arguments[1]).endswith("launch.json"):
+        list_modules("early")
+
+sys.addaudithook(audit)
+atexit.register(list_modules, "all")
+import e2d.__main__
+"""
+
+AFTER_ETCD = {
+    "e2d.api.service",
+    "e2d.cluster.recovery.commands",
+    "e2d.convergence.node_control",
+    "e2d.convergence.operator_requests",
+    "e2d.etcd.largest_prefixes",
+    "e2d.etcd.repair",
+    "grpc",
+    "twisted.web",
+}
+"""They are loaded unasked: an upgrade may replace their files before an emergency."""
+
+NOT_CONFIGURED = {
+    "OpenSSL",
+    "boto3",
+    "cryptography.x509",
+    "e2d.api.systemd",
+    "e2d.discovery.service",
+    "e2d.etcd.certs",
+    "e2d.hooks.command",
+    "e2d.hooks.url",
+    "e2d.snapshots.changes.service",
+    "treq",
+}
+"""TLS, S3, systemd, discovery, hooks and the change log."""
+
+RING_AND_BACKUPS = {
+    "cryptography",
+    "e2d.snapshots.service",
+    "e2d.status.timeline",
+    "e2d.swim",
+    "zstandard",
+}
+
+
+def modules_of(node: Daemon) -> tuple[set[str], set[str]]:
+    """Run a daemon until it serves: its modules at etcd's start, and at the end."""
+    node.start(program=(sys.executable, "-c", PROGRAM, "run"))
+    node.wait_ready()
+    node.stop()
+    early, loaded = (node.root.joinpath(each).read_text() for each in ("early", "all"))
+    return set(early.split()), set(loaded.split())
+
+
+@on_newest_line
+class LoadingTests(DaemonTestCase):
+    """Each module costs time at the start, and memory for good."""
+
+    def test_defaults(self, etcd: EtcdLine) -> None:
+        """The API and maintenance follow etcd; features that are off never load."""
+        early, loaded = modules_of(self.daemon(etcd))
+        self.assertEqual(AFTER_ETCD & (loaded - early), AFTER_ETCD)
+        self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS, "h2"}, set())
+
+    def test_ring_and_snapshots(self, etcd: EtcdLine) -> None:
+        """They bring no other feature with them."""
+        node = self.daemon(etcd)
+        node.root.joinpath("store").mkdir()
+        node.configure(
+            gossipAddr=f"127.0.0.1:{free_ports(1)[0]}",
+            gossip={"insecure": True},
+            snapshot={
+                "file": f"file://{node.root}/store/",
+                "continuous": {"enabled": False},
+            },
+            maintenance={"onNoSpace": "report"},
+        )
+        _, loaded = modules_of(node)
+        self.assertEqual(loaded & RING_AND_BACKUPS, RING_AND_BACKUPS)
+        self.assertEqual(loaded & {*NOT_CONFIGURED, "e2d.etcd.repair"}, set())
