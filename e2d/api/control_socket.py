@@ -80,7 +80,7 @@ class SocketPort(Port):
         StreamPort.connectionLost(self, reason)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ControlSocket:
     """
     Opens the control socket, again if need be.
@@ -202,7 +202,7 @@ LINK_CHECK_SECONDS = 60.0
 """How often to restore the link: logouts remove a user's runtime directory."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SocketLink:
     """
     Keeps a link to the control socket while the daemon runs.

@@ -53,7 +53,7 @@ This is e2d, which runs an etcd member on this machine. Its pages:
 """
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ReadHandlers:
     """
     Answers GET requests from the daemon's current state.

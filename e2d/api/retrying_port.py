@@ -29,7 +29,7 @@ class CannotListen(Exception):
         self.message = message
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RetryingPort:
     """
     Opens a port, and retries in the background until that succeeds.

@@ -31,7 +31,7 @@ def status_line(report: Report) -> str:
     return line if len(line) <= MAX_STATUS_LENGTH else line[:MAX_STATUS_LENGTH] + "…"
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class NotifySocket:
     """Sends notifications to ``NOTIFY_SOCKET`` without blocking."""
 
@@ -61,7 +61,7 @@ class NotifySocket:
             raise
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class SystemdNotifier(Service):
     """
     Notifies systemd as sd_notify(3) describes, if ``NOTIFY_SOCKET`` is set.

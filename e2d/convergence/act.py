@@ -95,7 +95,7 @@ class StepFailed(Exception):
         self.step = step
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class StepRunner:
     """
     Carries out steps. Nothing else in the loop changes etcd, the disk or the cluster.

@@ -113,7 +113,7 @@ _NOTHING_YET = PlanReport(
 _RESTARTING = evolve(_NOTHING_YET, reason="etcd was stopped for a restart")
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DecisionLog:
     """
     Keeps the current plan and the last decisions.
@@ -175,7 +175,7 @@ def _comparable(report: PlanReport) -> tuple[object, ...]:
     return (report.kind, steps, cause_of(report))
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Allowance:
     """`LINES_AT_ONCE`, and one more line every `REFILL_SECONDS`."""
 
@@ -192,7 +192,7 @@ class _Allowance:
         return True
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Outage:
     """
     The time from the first reason to wait until the log says that etcd serves.
@@ -251,7 +251,7 @@ class _Outage:
         )
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class PlanLog:
     """
     Writes plans to the daemon's log; see Note [Few lines].

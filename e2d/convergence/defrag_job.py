@@ -22,7 +22,7 @@ from e2d.model.maintenance import DefragRequest
 from e2d.support.jobs import JobRunner
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DefragJob:
     """The loop does nothing else until the job has ended, and then starts etcd."""
 

@@ -76,7 +76,7 @@ class Answers:
     others: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class EtcdQueries:
     """
     Queries this node's own etcd and the other members.

@@ -39,7 +39,7 @@ _SECONDS = 3.0
 """For both together. The whole daemon has fifteen seconds to stop."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Handover:
     """
     Tells the cluster that this node's member stops.

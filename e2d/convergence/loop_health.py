@@ -38,7 +38,7 @@ LONGEST_ERROR = 240
 """Characters of an error: it is shown in one line."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LoopHealth:
     """
     Counts and times turns. See Note [Stuck and failing].
@@ -127,7 +127,7 @@ def describe_error(error: BaseException) -> str:
 MONITOR_INTERVAL_SECONDS = 10.0
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class LoopMonitor:
     """
     Reports a loop that is stuck, which can't report that itself.

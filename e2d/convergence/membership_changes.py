@@ -110,7 +110,7 @@ the new member would get the old id, and etcd refuses ids of removed members for
 _SIZE_CHANGED = "the cluster's target size was changed after this step was planned"
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class MembershipChanger:
     """
     Changes etcd's membership; see Note [One change at a time].

@@ -25,7 +25,7 @@ from e2d.model import Pause
 
 
 @implementer(IDaemonControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class NodeControl:
     """Records a pause or stops etcd, and leaves the rest to the loop."""
 

@@ -92,7 +92,7 @@ it was removed. It may be waiting for a cluster that has moved to other addresse
 """
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Observer:
     """
     Observes this node, its cluster and its gossip ring, and remembers what decisions

@@ -45,7 +45,7 @@ _T = TypeVar("_T")
 
 
 @implementer(IClusterControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class OperatorRequests:
     """
     Writes requests to etcd.

@@ -24,7 +24,7 @@ _ATTEMPTS = 8
 
 
 @implementer(IRecoveryControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RecoveryOrders:
     """
     Previews commands, and records their orders for the loop.

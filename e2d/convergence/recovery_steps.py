@@ -53,7 +53,7 @@ from e2d.support.jobs import JobRunner
 from e2d.support.services import for_each
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RecoveryRunner:
     """
     Carries out the steps of a recovery.

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 
 @implementer(IDaemonView)
-@frozen(kw_only=True)
+@frozen(eq=False, repr=False, kw_only=True)
 class Reporter:
     """
     Reports the loop, etcd and the ring, and has each feature add its part.

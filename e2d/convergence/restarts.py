@@ -72,7 +72,7 @@ need a restart of e2d itself. If the block raises, etcd's previous settings are 
 """
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RestartRunner:
     """
     Carries out the steps; see Note [Two keys for a restart].
@@ -217,7 +217,7 @@ async def restart_refusal(server: IEtcdServer) -> str | None:
 
 
 @implementer(IDefragControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RestartOrders:
     """
     Writes orders to etcd.

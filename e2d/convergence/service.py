@@ -55,7 +55,7 @@ COLLECT_SECONDS = 0.02
 """Seconds to wait after a change of the ring, since changes often come together."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class ConvergenceService(Service):
     """
     Takes a turn of the loop at once when something changes, and every few seconds.

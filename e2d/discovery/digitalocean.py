@@ -58,7 +58,7 @@ _MALFORMED = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
 
 
 @implementer(IDiscovery)
-@define(eq=False)
+@define(eq=False, repr=False)
 class TaggedDroplets:
     """The droplets with the first tag of ``discovery.matches``."""
 

@@ -72,7 +72,7 @@ _ERRORS = {
 }
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Query:
     """:ivar answered: fires with the first answer to this very question."""
 
@@ -114,7 +114,7 @@ class _Query:
             self.answered.errback(ConnectionError(reason))
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _OverUDP(DatagramProtocol):
     _query: _Query
     noisy = False
@@ -124,7 +124,7 @@ class _OverUDP(DatagramProtocol):
         self._query.receive(datagram)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _OverTCP(Int16StringReceiver):
     _query: _Query
 
@@ -137,7 +137,7 @@ class _OverTCP(Int16StringReceiver):
         self._query.receive(string)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _TCPFactory(ClientFactory):
     _query: _Query
     noisy = False
@@ -154,7 +154,7 @@ class _TCPFactory(ClientFactory):
 
 
 @implementer(IDiscovery)
-@define(eq=False)
+@define(eq=False, repr=False)
 class DNSRecords:
     """Looks up ``discovery.name``."""
 

@@ -85,7 +85,7 @@ async def look_up(
     return instances
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DiscoveryService(RepeatingService):
     """
     Looks up the instances again and again.

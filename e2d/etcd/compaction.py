@@ -75,7 +75,7 @@ async def compact(
     return revision if await compact_up_to(client, revision) else None
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class EarlyCompaction:
     """
     Keeps history from filling the quota.

@@ -26,7 +26,7 @@ _TEMPORARY = "db.tmp"
 
 
 @implementer(IDefragmenter)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Defragmenter:
     """
     Defragments through etcd's API, or with etcd's own tool.

@@ -12,7 +12,7 @@ from e2d.interfaces import ILoop
 from e2d.support.services import RepeatingService
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class GrowthWatch(RepeatingService):
     """
     Samples the loop's last situation, and so asks etcd nothing.

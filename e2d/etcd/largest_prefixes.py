@@ -44,7 +44,7 @@ NAMED = 3
 _MEBIBYTE = 1024 * 1024
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class LargestPrefixes(RepeatingService):
     """
     Counts the keys beside the repair, which does not wait for it.

@@ -49,7 +49,7 @@ async def recount_when_full(clock: IReactorTime, client: IEtcdClient) -> None:
     await deferLater(clock, COMMIT_SECONDS)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Recounts(RepeatingService):
     """
     Lets the members of an idle cluster see that a defragmentation pays.

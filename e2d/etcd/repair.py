@@ -67,7 +67,7 @@ SAVE_SECONDS = 30.0
 """How long a compaction waits for a snapshot. A slower one goes on meanwhile."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class SpaceRepair(RepeatingService):
     """
     Works beside the loop, since a compaction and a defragmentation may take minutes.

@@ -59,7 +59,7 @@ ExchangeCallback = Callable[[PeerAddress, str | None], None]
 """Called after each push/pull with the address, and with the reason if it failed."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Driver:
     """
     One peer of a ring, on a port that is already open.

@@ -43,7 +43,7 @@ _REMEDIES: dict[str, str] = {
 }
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RateLimitedWarnings:
     """
     Warns about addresses with which communication fails.

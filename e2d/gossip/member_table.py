@@ -63,7 +63,7 @@ def name_of(peer: bytes) -> NodeName:
     return NodeName(peer.decode("utf-8", "backslashreplace"))
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class MemberTable:
     """
     Combines the ring's member list with the metadata and reports of the nodes.

@@ -135,7 +135,7 @@ class StreamServer(ServerFactory):
         )
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RingPort:
     """
     Opens the UDP and the TCP port, or neither.

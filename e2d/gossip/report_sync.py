@@ -57,7 +57,7 @@ class ReportTarget:
     node_id: NodeID
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class ReportSync:
     """
     Sends the newest report to each target, one message at a time to each.
@@ -160,7 +160,7 @@ def _version_of(report: PeerReport) -> ReportVersion:
     return (report.incarnation, report.sequence)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _ReportSender:
     """
     Sends reports to one target, and again if necessary.

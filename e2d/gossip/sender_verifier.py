@@ -39,7 +39,7 @@ each node, half of the connections stay free for everything else.
 """
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _NodeRequests:
     """
     The requests to one node.
@@ -74,7 +74,7 @@ class _NodeRequests:
         return over and self.waiting_source is None and self.current_source is None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SenderVerifier:
     """
     Asks nodes at once, within limits; see Note [Hints].

@@ -69,7 +69,7 @@ class UnreachedPeers:
 
 
 @implementer(IGossipRing)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class GossipService(Service):
     """
     Takes part in a gossip ring.

@@ -115,7 +115,7 @@ _PEER_EVENTS = (
 )
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RingSession:
     """
     This node as a member of the ring.

@@ -311,7 +311,7 @@ Enough for a round of joins, and for pings by stream while half of a ring is cut
 """
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class StreamClient:
     """
     Opens a connection for each message that needs one.

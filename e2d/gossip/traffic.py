@@ -9,7 +9,7 @@ from attrs import define, field
 from e2d.model import RingTraffic
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Traffic:
     """
     Counters that only rise.

@@ -63,7 +63,7 @@ class _Queued:
         return self.event.event == EventKind.ENDPOINTS_CHANGED
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Delivery(RepeatingService):
     """
     Passes events to one hook, one at a time and in order.

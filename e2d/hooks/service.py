@@ -18,7 +18,7 @@ from e2d.status.events import Event
 from e2d.status.warnings import StatusWarning
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class HookService(Service):
     """
     Gives each hook a queue of its own, so that none waits for another.

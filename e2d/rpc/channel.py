@@ -66,7 +66,7 @@ OnReply = Callable[[str | None, str, Reply], None]
 """Gets the name of the status (None for success), its text, and the reply."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class GrpcStream:
     """The messages with which etcd answers one request, read one at a time."""
 
@@ -107,7 +107,7 @@ class GrpcStream:
                 take_event()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class GrpcChannel:
     """A channel to one member."""
 

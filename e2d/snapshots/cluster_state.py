@@ -94,7 +94,7 @@ class ClusterState:
         return last.revision < self.revision - own_writes
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class UsersWatch:
     """
     Reads the state of users and roles.

@@ -14,7 +14,7 @@ from e2d.interfaces import EtcdError, IByteSource, IEtcdClient, IUpload
 from e2d.support.files import RunInPool
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class StreamCopy:
     """
     One attempt to copy a snapshot.

@@ -22,7 +22,7 @@ from e2d.model import MemberRef
 from e2d.snapshots.cluster_state import folder_of
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SnapshotDuties:
     """Applies `e2d.cluster.backups.snapshots` to the last situation, if any."""
 

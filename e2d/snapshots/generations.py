@@ -60,7 +60,7 @@ The original of a clone writes behind that end until its next heartbeat, if that
 """
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class GenerationCheck:
     """
     Its methods raise `EtcdError` and `StoreError`.

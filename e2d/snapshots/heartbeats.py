@@ -52,7 +52,7 @@ def heartbeat_interval(snapshot_interval: float) -> float:
     return min(snapshot_interval, HEARTBEAT_SECONDS)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class HeartbeatWriter:
     """
     Writes one heartbeat.
@@ -147,7 +147,7 @@ class HeartbeatWriter:
             raise SnapshotFailed(str(error)) from None
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class HeartbeatService(Service):
     """
     Writes a heartbeat at each interval, and when its content has changed.

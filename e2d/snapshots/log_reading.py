@@ -89,7 +89,7 @@ def name_of(first: Header, last: Header) -> LogName:
     )
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LogReader:
     """
     Reads objects, and checks all that can be checked.

@@ -33,7 +33,7 @@ _MAX_COMMAND_FAILURES = 9
 """A command gives up after more failures than these."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Pruning:
     """
     What one attempt to remove backups has done.
@@ -59,7 +59,7 @@ class Pruning:
         return str(errors[0]) if errors else None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class PruningTrouble:
     """
     Sums attempts up. Each sees a part, so only a whole pass without errors ends it.
@@ -88,7 +88,7 @@ class PruningTrouble:
             self._pass_has_failed = False
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Sweep:
     """
     How far a pass through a cluster's backups is: see Note [A page at a time].
@@ -103,7 +103,7 @@ class _Sweep:
     stopped_at: SnapshotName | None = None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Pruner:
     """
     Removes backups that the retention policy does not keep.
@@ -233,7 +233,7 @@ async def remove_unfinished(store: ISnapshotStore, name: SnapshotName) -> None:
         await store.remove(name.snapshot)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Spared:
     """
     Finds the backups that stay although they have expired; asked from new to old.

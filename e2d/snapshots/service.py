@@ -59,7 +59,7 @@ _STOPPED = "e2d is shutting down"
 
 
 @implementer(ISnapshotControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class SnapshotService(Service):
     """
     Takes snapshots when they are due, and on request.

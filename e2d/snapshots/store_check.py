@@ -33,7 +33,7 @@ async def _no_keys() -> SnapshotKeys:
     return SnapshotKeys()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Watch:
     """
     The heartbeats over time, on this node's own clock.
@@ -69,7 +69,7 @@ class _Watch:
         self._last, self._last_asked_at = beats, asked_at
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class StoreCheck:
     """
     Checks the store in the background, so that the loop never waits for it.

@@ -134,7 +134,7 @@ class TakenSnapshot:
     is_newest: bool = False
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Unrecorded:
     """
     A snapshot that etcd has no record of yet: see Note [Recorded when found].
@@ -150,7 +150,7 @@ class _Unrecorded:
     )
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class SnapshotTaker:
     """
     Takes snapshots from one member.

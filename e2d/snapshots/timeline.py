@@ -40,7 +40,7 @@ HANG_SECONDS = 30.0
 """A listing that lasts so long is reported. No other one is begun beside it."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class TimelineReader:
     """Keeps the last listing. It needs neither etcd nor quorum."""
 

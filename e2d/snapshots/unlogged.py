@@ -38,7 +38,7 @@ _LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
 """After a snapshot with new keys: see Note [Other keys] of the change log's service."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class UnloggedChanges:
     """
     Changes of users, authentication and the keys for backups, and downgrades.

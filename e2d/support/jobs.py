@@ -28,7 +28,7 @@ STOP_SECONDS = 5.0
 """How long cancelled jobs may take to end when e2d stops: a store may hang."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Run:
     """:ivar progress: apart from the job, since threads write it."""
 
@@ -41,7 +41,7 @@ class _Run:
         self.progress = progress
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class JobRunner:
     """Starts and cancels jobs, and tells how far they are."""
 

@@ -42,7 +42,7 @@ class Outcome:
     errors: str = ""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ClosesPipes(ProcessProtocol):
     """Gets ``processEnded`` also if a child of the process keeps its pipes open."""
 
@@ -68,7 +68,7 @@ class ClosesPipes(ProcessProtocol):
             pipe.loseConnection()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ProgramRun(ClosesPipes):
     """
     :param whole_output: whether to wait for children that may still add to it.

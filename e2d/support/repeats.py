@@ -16,7 +16,7 @@ def problem_kind(problem: str) -> str:
     return " ".join(each for each in problem.split() if not re.search(r"\d", each))
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RepeatFilter:
     """Lets each kind of problem pass once an hour."""
 

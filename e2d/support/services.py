@@ -104,7 +104,7 @@ class Backoff:
         return whole * (1 - self.jitter * random.random())
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Repeater:
     """
     Calls a function again and again: after the time that it asks for, or when woken.
@@ -203,7 +203,7 @@ class Repeater:
             self._schedule(0.0 if self._woken else delay)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RepeatingService(Service):
     """
     A service that takes turns, by a `Repeater`. To stop it cancels the turn under way.
@@ -244,7 +244,7 @@ class RepeatingService(Service):
             return self.retry_seconds
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ResourceService(Service):
     """
     Holds a resource, such as a lock, while the services after it run.
@@ -272,7 +272,7 @@ class ResourceService(Service):
             await released
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DelayedStart(Service):
     """
     Starts a service after etcd, or after a second if etcd isn't started.

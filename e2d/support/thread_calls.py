@@ -15,7 +15,7 @@ from e2d.support.files import RunInPool
 _T = TypeVar("_T")
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ThreadCalls:
     """Counts the calls that one job runs in a pool."""
 

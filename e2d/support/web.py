@@ -67,7 +67,7 @@ class Reply:
     body: bytes = field(repr=False)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Servers:
     """
     Access to servers.

@@ -34,7 +34,7 @@ def socket_of(configuration: Configuration) -> SocketLocation:
     )
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class ApiParts(Feature):
     """The API."""
 

@@ -34,7 +34,7 @@ def boottime() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RunningTimeClock:
     """
     Counts seconds, without those in which this process did not run.

@@ -60,7 +60,7 @@ class CompositionError(Exception):
     """The configuration can't be carried out. The message says why, in one line."""
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class DaemonParts:
     """
     The complete daemon.
@@ -107,7 +107,7 @@ class DaemonParts:
             self._backups.reconnect()
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class _ProcessParts(Feature):
     """What concerns e2d's own process: its configuration, and ``e2d reexec``."""
 
@@ -126,7 +126,7 @@ class _ProcessParts(Feature):
         return reexec_commands(partial(self._reexec.request, self._jobs.jobs))
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Composition:
     """
     Makes the daemon's parts from a configuration.

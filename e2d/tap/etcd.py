@@ -62,7 +62,7 @@ def released(release: Callable[[], Awaitable[None]]) -> IService:
     return ResourceService(lambda: None, release)
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class EtcdParts(Feature):
     """
     This node's etcd. Its services are the lock, the threads and the connections.

@@ -32,7 +32,7 @@ from e2d.tap.threads import DaemonThreadPool
 _T = TypeVar("_T")
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class EventParts(Feature):
     """The events and the hooks. Without hooks they have no timer and no thread."""
 
@@ -85,7 +85,7 @@ def event_parts(
     return parts
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class _OneThread:
     """A hook's share of the pool. A call that was cancelled keeps it until it ends."""
 

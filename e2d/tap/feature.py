@@ -17,7 +17,7 @@ from e2d.support.services import DelayedStart, OrderedServices
 
 
 @implementer(IFeature)
-@frozen
+@frozen(eq=False, repr=False)
 class Feature:
     """
     A feature that only has services. Subclasses add what else they have.

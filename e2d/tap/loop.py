@@ -30,7 +30,7 @@ from e2d.tap.etcd import EtcdParts, released, wall_clock
 from e2d.tap.feature import Feature
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class LoopParts(Feature):
     """The loop. Its services also stop etcd and the jobs, once it has ended."""
 

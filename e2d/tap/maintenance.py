@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from e2d.tap.backups.parts import BackupParts
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class MaintenanceParts(Feature):
     """
     The defragmentation, which the loop decides on, and the repair of NOSPACE.

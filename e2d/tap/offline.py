@@ -72,7 +72,7 @@ async def offline_node(
         await maybeDeferred(resources.stopService)
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class OfflineNode:
     """A node whose loop is turned by a command."""
 

@@ -49,7 +49,7 @@ def own_program() -> Callable[[], None]:
     return execute
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Reexec:
     """
     Re-executes the daemon when no job runs, such as a restore.

@@ -83,7 +83,7 @@ _LEVELS = {
 _LOOPBACK = "127.0.0.1"
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class RingParts(Feature):
     """
     The parts of a daemon that take part in a ring.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from e2d.tap.ring import RingParts
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class RotationParts(Feature):
     """The rotation of the CA."""
 

@@ -27,7 +27,7 @@ from e2d.support.services import Repeater
 MAX_INTERVAL_SECONDS = 60.0
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class CertificateRenewer(Service):
     """
     Issues what is missing, expires soon or cannot serve its purpose.

@@ -45,7 +45,7 @@ _UNKNOWN_CAS = (
 
 
 @implementer(IRotationControl)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class CARotator(Service):
     """
     Works beside the loop, since the files may be on a share that hangs.

@@ -19,7 +19,7 @@ EXAMINATION_INTERVAL = timedelta(minutes=1)
 """Certificates expire without a change of their files."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class CertificateMonitor:
     """
     Examines the certificates when a file has changed, and every minute.

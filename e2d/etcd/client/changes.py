@@ -105,7 +105,7 @@ def _request(**fields: object) -> bytes:
     return bytes(message_class("WatchRequest")(**fields).SerializeToString())
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Watch:
     """Reads the first answer of a watch. It has whole revisions."""
 

@@ -93,7 +93,7 @@ class Timeouts:
     stall: float = 60.0
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Connection:
     """
     Calls and streams to one member.

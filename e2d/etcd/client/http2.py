@@ -180,7 +180,7 @@ class Http2Channel(Protocol):
             stream.wake()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Http2Stream:
     """One call. A read raises `EtcdError` if the call has ended."""
 

@@ -71,7 +71,7 @@ class SearchResult:
     errors: dict[Address, EtcdError]
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class MemberSearch:
     """
     One search, which asks the machines in parallel.

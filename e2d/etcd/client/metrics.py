@@ -105,7 +105,7 @@ async def _fetch(
         raise EtcdUnavailable(str(address), str(error)) from error
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class MetricsParser:
     """Parses metrics piece by piece. Subclasses pick the lines that they need."""
 
@@ -145,7 +145,7 @@ class MetricsParser:
         raise NotImplementedError
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ReceivedBytes(MetricsParser):
     """
     ``etcd_network_peer_received_bytes_total``.
@@ -172,7 +172,7 @@ class ReceivedBytes(MetricsParser):
             raise UnreadableMetrics("etcd's metrics list too many peers")
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class AuthRevision(MetricsParser):
     """
     ``etcd_debugging_auth_revision``: see Note [Revision of users and roles].

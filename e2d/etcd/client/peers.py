@@ -67,7 +67,7 @@ class OwnEtcd:
 
 
 @implementer(IEtcdPeers)
-@define(eq=False)
+@define(eq=False, repr=False)
 class EtcdPeers:
     """
     Makes clients of other members, and keeps them for the next time.

@@ -100,7 +100,7 @@ class ClusterSessions(WeakSet["Session"]):
             each.forget()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Session:
     """
     The login to one member.
@@ -248,7 +248,7 @@ class _NoToken(Exception):
 _TOKEN_REQUEST_ERRORS = (EtcdError, _NoToken, defer.TimeoutError, CancelledError)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SingleFlight(Generic[_T]):
     """
     Runs one attempt at a time, and gives its outcome to all callers.

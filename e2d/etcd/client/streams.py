@@ -32,7 +32,7 @@ _PIECE_BYTES = 1024 * 1024
 """A piece of a snapshot has at least this many bytes, except the last one."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class PullStream:
     """
     Reads a stream in the thread pool, one message for each call of `receive`.
@@ -120,7 +120,7 @@ class PullStream:
 
 
 @implementer(IByteSource)
-@define(eq=False)
+@define(eq=False, repr=False)
 class SnapshotStream:
     """
     A snapshot of etcd's database.

@@ -178,7 +178,7 @@ def read_v2_content(path: str, *, read_log: bool) -> V2Content:
     return V2Content(keys=keys, client_requests=clients, member_requests=members)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _MembershipState:
     """The members as of the last entry that was applied."""
 
@@ -288,7 +288,7 @@ class _Entry:
     data: bytes
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _MembershipEntries:
     """
     Collects the entries that concern members.

@@ -105,7 +105,7 @@ def remove_record(directory: str, name: str) -> None:
         raise disk_error(error, path, "remove e2d's record") from error
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RecordStore:
     """
     The records of one directory, read and written in a thread pool.

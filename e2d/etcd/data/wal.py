@@ -396,7 +396,7 @@ def crc32c(checksum: int, data: bytes) -> int:
     return remainder ^ 0xFFFFFFFF
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class CachedLogReader(Generic[_T]):
     """
     Caches what a function reads from a log, until the log changes.

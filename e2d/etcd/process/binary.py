@@ -47,7 +47,7 @@ class Binary:
     version: EtcdVersion
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class BinaryFinder:
     """
     Finds the binary and runs ``etcd --version``, again only after the file changed.

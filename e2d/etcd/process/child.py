@@ -154,7 +154,7 @@ def adopt(
     return child
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SpawnedChild(ProcessProtocol):
     """
     A child process of this e2d. Made by `spawn`.
@@ -236,7 +236,7 @@ def _exit_of(reason: Failure) -> Exit:
     return Exit(code=ended.exitCode, signal=ended.signal)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 @implementer(IReadDescriptor)
 class AdoptedChild:
     """
@@ -335,7 +335,7 @@ class AdoptedChild:
             on_exit(Exit())
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class ProcessGroup:
     """
     The process group that a start of etcd made; see Note [Wrappers].

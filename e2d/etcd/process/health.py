@@ -33,7 +33,7 @@ _SLOW_SECONDS = 1.0
 """The interval after those, until etcd is ready."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class HealthChecker:
     """
     Probes one etcd from `start` to `stop`.

@@ -149,7 +149,7 @@ class AdoptedEtcd:
     address_drift: AddressDrift | None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Launcher:
     """
     Starts the etcd process, or finds it.

@@ -95,7 +95,7 @@ class SupervisionLimits:
     maximum_failures: int = 10
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SupervisedProcess:
     """
     The etcd process and all that is known about it: the data of the state machine.

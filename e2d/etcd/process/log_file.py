@@ -97,7 +97,7 @@ class LogBatch:
     more: bool = False
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LogFile:
     """
     Reads the lines that another process adds to a log. Every method blocks.
@@ -231,7 +231,7 @@ _SEVERITIES = {
 }
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LogFollower:
     """
     Copies etcd's log into e2d's own, line by line.

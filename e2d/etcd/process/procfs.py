@@ -62,7 +62,7 @@ class RunningProcess:
         return f"{self.name} (pid {self.pid})"
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Processes:
     """
     The processes of this machine.

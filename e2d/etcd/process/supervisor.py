@@ -419,7 +419,7 @@ def _stop_timeout(limits: SupervisionLimits, settings: EtcdSettings) -> float:
     )
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _StartAttempt:
     """
     One start or adoption: reports its outcome to the lifecycle, whatever happens.

@@ -35,7 +35,7 @@ _FATAL_WORDS = ("Error: ", "panic: ", "flag provided but not", "invalid value ")
 _KILLED = 128 + signal.SIGKILL
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Program(ClosesPipes):
     """
     One process.

@@ -50,7 +50,7 @@ bump").
 
 
 @implementer(IEtcdTools)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class EtcdTools:
     """
     The configured etcd and its restore tool.

@@ -93,7 +93,7 @@ def is_newer(report: PeerReport, other: PeerReport) -> bool:
     return (report.incarnation, report.sequence) > (other.incarnation, other.sequence)
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LatestReports:
     """The newest report of each node, whatever order they arrive in."""
 

@@ -14,7 +14,7 @@ from e2d.interfaces import KeyChangeRefused
 from e2d.support.files import RunInPool
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DerivedKeys:
     """
     Each node derives the keys from its own files, so none is sent.

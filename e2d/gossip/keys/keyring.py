@@ -249,7 +249,7 @@ LOCK_TIMEOUT_SECONDS = 600.0
 """Locks normally end with their command. This is for a node that died during one."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class KeyringStore:
     """
     Performs operations on this node's keys, and stores the result before it answers.

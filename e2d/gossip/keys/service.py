@@ -67,7 +67,7 @@ EXPIRY_SECONDS = 60.0
 
 
 @implementer(IRingKeys)
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RingKeysService(Service):
     """
     Sends requests to all nodes, and performs those of others.

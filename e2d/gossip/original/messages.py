@@ -235,7 +235,7 @@ class _KnownStatus:
     status: OriginalStatus
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class OriginalStatusTracker:
     """
     Finds the newest status of each original, although the original's messages have no

@@ -82,7 +82,7 @@ class CachedPeer:
     unanswered_seconds: float = 0.0
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class PeerCache:
     """
     The addresses at which peers with one label answered.
@@ -273,7 +273,7 @@ REGULAR_WRITE_SECONDS = 600.0
 """How often the counted time is written. A crash loses this much of 24 hours."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class PeerCacheFile:
     """
     Stores a `PeerCache` on disk, as far as the disk allows it.

@@ -89,7 +89,7 @@ class _Hosts:
     hosts: Sequence[str]
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class NameResolver:
     """
     Looks names up, with a limit of `LOOKUP_TIMEOUT_SECONDS` for each.
@@ -182,7 +182,7 @@ class NameResolver:
 
 
 @implementer(IResolutionReceiver)
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Receiver:
     """Collects the addresses of a name."""
 

@@ -114,7 +114,7 @@ class RejoinRound:
     unconfirmed: tuple[Address, ...] = ()
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class RejoinScheduler:
     """
     Plans the rounds, and remembers the result of each attempt.

@@ -42,7 +42,7 @@ from e2d.gossip.rejoin.resolver import Resolution, ResolvedName, UnresolvedName
 from e2d.model import Address
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class JoinAttempt:
     """
     The attempts to reach one address. Times are seconds of the reactor's clock.
@@ -127,7 +127,7 @@ class SeedChange:
     problem: str | None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class SeedTracker:
     """
     All seeds and discovered addresses, with their lookups.

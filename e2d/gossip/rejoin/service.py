@@ -51,7 +51,7 @@ start a little apart. Those that still don't are logged in the next round.
 """
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class RejoinService(Service):
     """
     Contacts seeds, discovered addresses, remembered peers and dead members, round by

@@ -63,7 +63,7 @@ class Diverged(Exception):
     """The cluster has another history than the log: it was restored by hand."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Run:
     """
     One call of `Recorder.record`.
@@ -101,7 +101,7 @@ class _Run:
         return Position(revision=self.reached, hash=known, mark=mark)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class Recorder:
     """
     Reads changes from this node's member, and writes segments to the spool.

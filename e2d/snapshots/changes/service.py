@@ -93,7 +93,7 @@ _SILENT = "the snapshot store does not answer"
 _FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class ChangeLogService(Service):
     """
     Records, uploads and merges segments.

@@ -22,7 +22,7 @@ _TIDYINGS = 2
 """After an upload, of which the second finds its minute ended. Then the store rests."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class LogTidier:
     """:param folder: returns the cluster's folder if this node is responsible."""
 

@@ -47,7 +47,7 @@ _PIECE_BYTES = 1024 * 1024
 _AT_ONCE = 20_000
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class LogUpkeep:
     """
     Looks after a log in the store. Its methods raise `StoreError` if that fails.

@@ -42,7 +42,7 @@ def _follows(before: Spooled, segment: Spooled) -> bool:
     return is_next and other.start.hash is not None and not segment.has_new_keys
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Uploader:
     """Copies segments from the spool to the store."""
 

@@ -26,7 +26,7 @@ REST_SECONDS = 30.0
 """After a wait in vain there is none: a database that fills up cannot afford many."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class LogWait:
     """
     Lists the store until the log has come far enough.

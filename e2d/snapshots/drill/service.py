@@ -63,7 +63,7 @@ _MAX_REASON_CHARACTERS = 600
 """Two reasons must fit into a value of `e2d.cluster.etcd_keys`."""
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class DrillService(Service):
     """
     Drills on the node that takes the snapshots, unless that leads other members.

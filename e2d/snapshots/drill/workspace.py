@@ -19,7 +19,7 @@ from e2d.snapshots.drill.room import DrillSkipped
 from e2d.support.files import explain_error, make_directory
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Workspace:
     """
     One use of the directory.

@@ -28,7 +28,7 @@ LOG_BYTES = 128 * _MEBIBYTE
 """Etcd allocates two files of its log in advance (``SegmentSizeBytes``, 64 MB)."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class WorkDirectory:
     """
     ``<dataDir>/e2d/restoring``. The methods block, and may raise ``OSError``.

@@ -235,7 +235,7 @@ class _FileReader:
 
 
 @implementer(IUpload)
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Upload:
     _store: DirectoryStore
     _names: DirectoryNames

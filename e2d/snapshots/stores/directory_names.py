@@ -43,7 +43,7 @@ _MIN_WRITES = 100
 _Stamp = tuple[int, int, int, int]
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _Run:
     """
     The names that follow one, in order and without a gap.
@@ -71,7 +71,7 @@ class _Run:
             self.names.insert(index, name)
 
 
-@define(eq=False, kw_only=True)
+@define(eq=False, repr=False, kw_only=True)
 class _Pass:
     """
     What is kept of one pass through a directory.
@@ -100,7 +100,7 @@ class _Pass:
         return None
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class DirectoryNames:
     """
     See Note [Large directories]. Several threads may use it.

@@ -46,7 +46,7 @@ _REVISIONS = 2**63
 """etcd's revisions are less than this."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class Outline:
     """
     The claims and folders of a store, and the first objects of each folder.

@@ -227,7 +227,7 @@ def open_s3_store(
 
 
 @implementer(ISnapshotStore)
-@define(eq=False)
+@define(eq=False, repr=False)
 class S3Store:
     """
     Keeps objects in a bucket, below a prefix.

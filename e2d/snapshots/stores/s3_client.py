@@ -196,7 +196,7 @@ class _Part(BytesIO):
 
 
 @implementer(IUpload)
-@define(eq=False)
+@define(eq=False, repr=False)
 class MultipartUpload:
     """
     Uploads an object in parts. It only exists once the upload is completed.

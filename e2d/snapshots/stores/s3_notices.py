@@ -10,7 +10,7 @@ from attrs import define, field
 from twisted.logger import Logger
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class BucketNotices:
     """
     Warns once of each property of a bucket that costs money or safety.

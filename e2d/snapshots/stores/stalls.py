@@ -44,7 +44,7 @@ _MAX_GAP_SECONDS = 120.0
 """Stalled calls count as one hang up to this gap: twice the wait after a failure."""
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class StallWatch:
     """
     Times the calls of a store. See Note [Streams and a store that hangs].

@@ -13,7 +13,7 @@ from e2d.support.files import RunInPool
 _T = TypeVar("_T")
 
 
-@define(eq=False)
+@define(eq=False, repr=False)
 class _CancellableReader:
     """A reader that another thread can cancel."""
 

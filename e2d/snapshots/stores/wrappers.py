@@ -26,7 +26,7 @@ _T = TypeVar("_T")
 
 
 @implementer(ISnapshotStore)
-@define(eq=False)
+@define(eq=False, repr=False)
 class LazyStore:
     """
     Opens a store in a thread when it is first used, and passes all calls on to it.
@@ -108,7 +108,7 @@ _MIN_DELAY_SECONDS = 0.05
 
 
 @implementer(IUpload)
-@define(eq=False)
+@define(eq=False, repr=False)
 class RateLimitedUpload:
     """
     Limits the average rate of an upload, to leave some of the network to others.

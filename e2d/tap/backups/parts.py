@@ -49,7 +49,7 @@ _SAVE = (
 )
 
 
-@frozen
+@frozen(eq=False, repr=False)
 class BackupParts(Feature):
     """
     Snapshots, heartbeats, retention and drills.

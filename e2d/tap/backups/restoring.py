@@ -37,7 +37,7 @@ def make_restorer(
 
 
 @implementer(IRestorer)
-@define(eq=False)
+@define(eq=False, repr=False)
 class LazyRestorer:
     """
     Makes a restorer and its threads for each call.
