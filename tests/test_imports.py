@@ -4,10 +4,12 @@ import ast
 from collections import Counter
 from graphlib import TopologicalSorter
 from pathlib import Path
+from pkgutil import resolve_name
 
 from twisted.trial.unittest import SynchronousTestCase
 
 import e2d
+from e2d import model
 
 ROOT = Path(e2d.__file__).parents[1]
 SOURCES = [*ROOT.glob("e2d/**/*.py"), *ROOT.glob("simulation/**/*.py")]
@@ -37,6 +39,16 @@ class ImportTests(SynchronousTestCase):
         graph = {name: imported(path) & set(modules) for name, path in modules.items()}
         self.assertIn("e2d.cluster.situation", graph["e2d.cluster.planning"])
         self.assertEqual(set(TopologicalSorter(graph).static_order()), set(modules))
+
+    def test_names_of_the_model(self) -> None:
+        """Each is loaded from the module that type checkers are told, and no others."""
+        declared = {
+            each.rpartition(".")[2]: resolve_name(each)
+            for each in imported(Path(model.__file__))
+            if each.count(".") == 3
+        }
+        self.assertEqual({e: getattr(model, e) for e in model.__all__}, declared)
+        self.assertFalse(hasattr(model, "frozen"))
 
     def test_no_crowded_folder(self) -> None:
         """A folder has about twenty modules at most."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import secrets
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -265,7 +264,7 @@ def snapshot_warnings(loaded: Loaded) -> tuple[Problem, ...]:
     from e2d.snapshots.encryption_keys import load_keys
 
     try:
-        found = load_keys(loaded.configuration, secrets.token_bytes, only_to_open=True)
+        found = load_keys(loaded.configuration, os.urandom, only_to_open=True)
         problems = found.missing
     except StoreError as error:
         problems = (str(error),)

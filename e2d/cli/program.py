@@ -1,8 +1,8 @@
 """
 The list of all commands.
 
-Each command's module is imported when the command is called, and loads Twisted, YAML
-and HTTP only if it needs them. So ``e2d --help`` and ``e2d version`` answer at once.
+Each command's module is imported when the command is called, and loads Twisted and
+YAML only if it needs them. So ``e2d --help`` and ``e2d version`` answer at once.
 """
 
 from __future__ import annotations

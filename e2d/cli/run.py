@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Callable
 from typing import Any
 
@@ -55,9 +54,6 @@ def run(
     SIGTERM and SIGINT stop it cleanly, with exit code 0. Flags and E2D_* variables of
     Go e2d are used for settings that the configuration leaves out.
     """
-    # Collecting garbage would take a tenth of the start, and find nothing, since loaded
-    # modules stay. `e2d.tap.api` enables it when etcd has started.
-    gc.disable()
     from e2d.tap import run_foreground
 
     flags = {

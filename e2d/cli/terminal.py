@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import signal
@@ -172,6 +173,7 @@ def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:
     from twisted.internet.defer import CancelledError
     from twisted.internet.task import react
 
+    gc.enable()
     outcomes: list[T] = []
     errors: list[Exception] = []
 

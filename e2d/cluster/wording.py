@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from e2d.model import DataKind, GossipMember
-
 if TYPE_CHECKING:
     from e2d.cluster.peers import Peer
+    from e2d.model import DataKind, GossipMember
 
 MAX_NAMES = 8
 """Names in one message: a line that a person can read."""
@@ -32,18 +31,19 @@ def list_with_states(members: Iterable[GossipMember | Peer]) -> str:
 
 
 _DATA_TEXTS = {
-    DataKind.EMPTY: "disk empty",
-    DataKind.NEVER_WRITTEN: "no data yet",
-    DataKind.HOLDS: "has data",
-    DataKind.LONG_MISSING: "data long missing",
+    "EMPTY": "disk empty",
+    "NEVER_WRITTEN": "no data yet",
+    "HOLDS": "has data",
+    "LONG_MISSING": "data long missing",
 }
+"""By the names in `DataKind`, whose module commands do not load."""
 
 
 def data_text(kind: DataKind | None) -> str:
     """What is on a node's disk: ``has data``, ``data lost``."""
-    return (
-        "data unknown" if kind is None else _DATA_TEXTS.get(kind, f"data {kind.value}")
-    )
+    if kind is None:
+        return "data unknown"
+    return _DATA_TEXTS.get(kind.name, f"data {kind.value}")
 
 
 _UNITS = (("d", 86400), ("h", 3600), ("m", 60), ("s", 1))

@@ -4,118 +4,119 @@ disk, and the gossip ring.
 
 They are frozen, and do nothing but format themselves. "Not known" is ``None`` or a
 variant of its own, never ``0``, ``""`` or ``()``.
+
+A module is loaded at the first use of one of its names, because commands need only few.
 """
 
 from __future__ import annotations
 
-from e2d.model.bootstrap import (
-    MAX_INITIAL_MEMBERS,
-    MAX_WITHDRAWN,
-    BootstrapPhase,
-    BootstrapProposal,
-    BootstrapRecord,
-    InitialMember,
-    Invitation,
-    Joining,
-    is_initial_peer,
-    is_lineage,
-    is_proposal_id,
-    proposal_problem,
-)
-from e2d.model.certificates import CertificateExpiry, CertificateFinding
-from e2d.model.child import (
-    Absent,
-    AddressDrift,
-    ChildFailed,
-    ChildProblem,
-    ChildState,
-    ProblemKind,
-    Serving,
-    Starting,
-    Stopping,
-)
-from e2d.model.disk import (
-    DataState,
-    Empty,
-    HoldsMember,
-    Lost,
-    Missing,
-    NeverWritten,
-    Pause,
-    Swapping,
-    Unreadable,
-)
-from e2d.model.etcd import (
-    Alarm,
-    EtcdMember,
-    EtcdRole,
-    EtcdStart,
-    EtcdStatus,
-    EtcdVersion,
-    InitialState,
-    LogPosition,
-)
-from e2d.model.gossip import (
-    ClusterMark,
-    GossipMember,
-    GossipState,
-    MemberRef,
-    NodeMeta,
-    NodeStatus,
-    OriginalMeta,
-    UndecodableMeta,
-    mark_cluster,
-)
-from e2d.model.identities import (
-    Address,
-    ClusterID,
-    LeaseID,
-    MemberID,
-    NodeID,
-    NodeName,
-    Revision,
-    format_id,
-)
-from e2d.model.instances import Instance, InstanceState
-from e2d.model.jobs import Job, JobKind, JobProgress
-from e2d.model.peer_state import (
-    ChangeLogState,
-    DataKind,
-    PeerReport,
-    PeerState,
-    SeenPosition,
-    Voter,
-    VoterList,
-)
-from e2d.model.recovery import (
-    GIVEN_FILE,
-    OrderKind,
-    RecoveryOrder,
-    RecoveryRecord,
-    RecoveryState,
-    RestoredData,
-    RestorePhase,
-    RestoreProposal,
-    RestoreRequest,
-    SnapshotSource,
-    SurvivorSource,
-)
-from e2d.model.ring import Announcement, NameClash, RingTraffic, RingView
-from e2d.model.ring_keys import (
-    KeyChange,
-    KeyName,
-    KeySurvey,
-    NodeKeys,
-    name_key,
-)
-from e2d.model.store import (
-    FoundingClaim,
-    NewestBackup,
-    RestoreClaim,
-    StoreAnswer,
-    StoredCluster,
-    StoreState,
-)
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from e2d.model.bootstrap import (
+        MAX_INITIAL_MEMBERS,
+        MAX_WITHDRAWN,
+        BootstrapPhase,
+        BootstrapProposal,
+        BootstrapRecord,
+        InitialMember,
+        Invitation,
+        Joining,
+        is_initial_peer,
+        is_lineage,
+        is_proposal_id,
+        proposal_problem,
+    )
+    from e2d.model.certificates import CertificateExpiry, CertificateFinding
+    from e2d.model.child import (
+        Absent,
+        AddressDrift,
+        ChildFailed,
+        ChildProblem,
+        ChildState,
+        ProblemKind,
+        Serving,
+        Starting,
+        Stopping,
+    )
+    from e2d.model.disk import (
+        DataState,
+        Empty,
+        HoldsMember,
+        Lost,
+        Missing,
+        NeverWritten,
+        Pause,
+        Swapping,
+        Unreadable,
+    )
+    from e2d.model.etcd import (
+        Alarm,
+        EtcdMember,
+        EtcdRole,
+        EtcdStart,
+        EtcdStatus,
+        EtcdVersion,
+        InitialState,
+        LogPosition,
+    )
+    from e2d.model.gossip import (
+        ClusterMark,
+        GossipMember,
+        GossipState,
+        MemberRef,
+        NodeMeta,
+        NodeStatus,
+        OriginalMeta,
+        UndecodableMeta,
+        mark_cluster,
+    )
+    from e2d.model.identities import (
+        Address,
+        ClusterID,
+        LeaseID,
+        MemberID,
+        NodeID,
+        NodeName,
+        Revision,
+        format_id,
+    )
+    from e2d.model.instances import Instance, InstanceState
+    from e2d.model.jobs import Job, JobKind, JobProgress
+    from e2d.model.peer_state import (
+        ChangeLogState,
+        DataKind,
+        PeerReport,
+        PeerState,
+        SeenPosition,
+        Voter,
+        VoterList,
+    )
+    from e2d.model.recovery import (
+        GIVEN_FILE,
+        OrderKind,
+        RecoveryOrder,
+        RecoveryRecord,
+        RecoveryState,
+        RestoredData,
+        RestorePhase,
+        RestoreProposal,
+        RestoreRequest,
+        SnapshotSource,
+        SurvivorSource,
+    )
+    from e2d.model.ring import Announcement, NameClash, RingView
+    from e2d.model.ring_keys import KeyChange, KeyName, KeySurvey, NodeKeys, name_key
+    from e2d.model.store import (
+        FoundingClaim,
+        NewestBackup,
+        RestoreClaim,
+        StoreAnswer,
+        StoredCluster,
+        StoreState,
+    )
+    from e2d.model.summary import RingTraffic
 
 __all__ = [
     "GIVEN_FILE",
@@ -214,3 +215,31 @@ __all__ = [
     "name_key",
     "proposal_problem",
 ]
+
+_MODULES = (
+    "identities",
+    "etcd",
+    "summary",
+    "bootstrap",
+    "certificates",
+    "child",
+    "disk",
+    "gossip",
+    "instances",
+    "jobs",
+    "peer_state",
+    "recovery",
+    "ring",
+    "ring_keys",
+    "store",
+)
+"""Where names are looked for, in this order. ``e2d status`` needs the first three."""
+
+if not TYPE_CHECKING:  # mypy would accept any name
+
+    def __getattr__(name: str) -> object:
+        for each in _MODULES if name in __all__ else ():
+            module = import_module(f"{__name__}.{each}")
+            if hasattr(module, name):
+                return globals().setdefault(name, getattr(module, name))
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

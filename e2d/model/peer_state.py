@@ -80,28 +80,6 @@ class VoterList:
     voters: tuple[Voter, ...]
 
 
-@frozen(kw_only=True)
-class LossCost:
-    """
-    What the loss of all machines would cost. A figure that is not known is None.
-
-    :param loss_seconds: at most how many seconds of changes it would cost.
-    :param users_unsaved_seconds: for how long a change of users, roles or
-        authentication may have been without a snapshot; None if there is none.
-    :param restore_seconds: about how long the restore would take, with its waits.
-    :param restore_elsewhere_seconds: the same if the new machines have other addresses.
-    :param unrestorable: why the configured keys do not open the newest backup.
-    :param no_promise: why there would be no automatic restore of the newest state.
-    """
-
-    loss_seconds: float | None = None
-    users_unsaved_seconds: float | None = None
-    restore_seconds: float | None = None
-    restore_elsewhere_seconds: float | None = None
-    unrestorable: str | None = None
-    no_promise: str | None = None
-
-
 @frozen
 class ChangeLogState:
     """
@@ -109,7 +87,7 @@ class ChangeLogState:
 
     :param lag_seconds: at most how far the log is behind, rounded up so that it changes
         rarely; None unless this node writes it.
-    :param users_seconds: as in `LossCost`; likewise ``unrestorable``.
+    :param users_seconds: as in `e2d.model.summary.LossCost`; likewise ``unrestorable``.
     :param is_on: False if the log is switched off. An older e2d ignores such a state.
     """
 

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from attrs import frozen
 
 from e2d.model.etcd import EtcdVersion
 from e2d.model.gossip import GossipMember, MemberRef, NodeStatus
 from e2d.model.identities import Address, NodeID, NodeName
 from e2d.model.peer_state import PeerReport, PeerState
+from e2d.model.summary import RingTraffic
 
 
 @frozen(kw_only=True)
@@ -49,31 +48,6 @@ class NameClash:
     claimed: Address
     ours: bool
     last: float
-
-
-@frozen(kw_only=True)
-class RingTraffic:
-    """
-    Counters of gossip since this e2d started.
-
-    :param packets_dropped: packets that were received and ignored, by reason.
-    :param streams_in: connections that other nodes opened.
-    :param streams_out: connections that this node opened.
-    :param streams_failed: failures of both, by reason.
-    :param suspicions: how often a peer became suspect.
-    :param refutations: how often this node refuted a suspicion of itself.
-    """
-
-    packets_in: int
-    packets_out: int
-    bytes_in: int
-    bytes_out: int
-    packets_dropped: Mapping[str, int]
-    streams_in: int
-    streams_out: int
-    streams_failed: Mapping[str, int]
-    suspicions: int
-    refutations: int
 
 
 @frozen(kw_only=True)

@@ -1,8 +1,9 @@
-"""What a node tells the other nodes only so that their status can show it."""
+"""What a node reports, also to other nodes, only so that a status can show it."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from datetime import UTC, datetime
 
 from attrs import field, frozen
@@ -161,3 +162,50 @@ def _cut(text: str, limit: int = MAX_TEXT_BYTES) -> str:
         return encoded.decode()
     fitting = encoded[: limit - 3].decode(errors="ignore")
     return shell.cut(encoded.decode(), len(fitting)) + "..."
+
+
+@frozen(kw_only=True)
+class LossCost:
+    """
+    What the loss of all machines would cost. A figure that is not known is None.
+
+    :param loss_seconds: at most how many seconds of changes it would cost.
+    :param users_unsaved_seconds: for how long a change of users, roles or
+        authentication may have been without a snapshot; None if there is none.
+    :param restore_seconds: about how long the restore would take, with its waits.
+    :param restore_elsewhere_seconds: the same if the new machines have other addresses.
+    :param unrestorable: why the configured keys do not open the newest backup.
+    :param no_promise: why there would be no automatic restore of the newest state.
+    """
+
+    loss_seconds: float | None = None
+    users_unsaved_seconds: float | None = None
+    restore_seconds: float | None = None
+    restore_elsewhere_seconds: float | None = None
+    unrestorable: str | None = None
+    no_promise: str | None = None
+
+
+@frozen(kw_only=True)
+class RingTraffic:
+    """
+    Counters of gossip since this e2d started.
+
+    :param packets_dropped: packets that were received and ignored, by reason.
+    :param streams_in: connections that other nodes opened.
+    :param streams_out: connections that this node opened.
+    :param streams_failed: failures of both, by reason.
+    :param suspicions: how often a peer became suspect.
+    :param refutations: how often this node refuted a suspicion of itself.
+    """
+
+    packets_in: int
+    packets_out: int
+    bytes_in: int
+    bytes_out: int
+    packets_dropped: Mapping[str, int]
+    streams_in: int
+    streams_out: int
+    streams_failed: Mapping[str, int]
+    suspicions: int
+    refutations: int

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve, field, frozen
 
-from e2d.model import EtcdMember, EtcdStatus, Pause, format_id
+from e2d.model import EtcdMember, EtcdStatus, format_id
 from e2d.model.summary import NodeWarning
 from e2d.status.json_form import Document
 from e2d.status.report import (
@@ -44,6 +44,7 @@ from e2d.status.warnings import display_order
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import LastSnapshot
     from e2d.cluster.membership.members import MemberReport
+    from e2d.model import Pause
 
 
 @frozen(kw_only=True)

@@ -18,23 +18,15 @@ from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
-from e2d.model import (
-    Alarm,
-    CertificateExpiry,
-    EtcdMember,
-    EtcdStatus,
-    MemberID,
-    Pause,
-    Voter,
-)
-from e2d.model.peer_state import LossCost
-from e2d.model.summary import NodeSummary
+from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
+from e2d.model.summary import LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
 from e2d.status.warnings import StatusWarning
 
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
     from e2d.cluster.membership.members import MemberReport
+    from e2d.model import CertificateExpiry, Pause, Voter
     from e2d.status.events import Event
 
 EMPTY_DATA = "empty"

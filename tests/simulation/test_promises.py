@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups import change_log
-from e2d.model.peer_state import LossCost
+from e2d.model.summary import LossCost
 from simulation.cluster.backups import TICK_SECONDS
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.simulation import WALL_ERROR

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 import time
 from contextlib import suppress
@@ -49,6 +50,7 @@ def status(where: DaemonLocation, *, watch: bool, verbose: bool, as_json: bool) 
 
 def _watch(candidates: list[SocketCandidate], *, as_json: bool, verbose: bool) -> None:
     """Show the status until interrupted, also across restarts of the daemon."""
+    gc.enable()
     while True:
         try:
             _path, document = find_daemon(candidates)

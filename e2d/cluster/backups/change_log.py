@@ -30,7 +30,7 @@ from e2d.cluster.recovery.restoring import CLAIM_SECONDS
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
 from e2d.cluster.situation import Situation
 from e2d.model import GossipState, Serving, StoreState
-from e2d.model.peer_state import LossCost
+from e2d.model.summary import LossCost
 
 RARE_INTERVAL = 3600.0
 """Seconds between two snapshots while the change log works."""

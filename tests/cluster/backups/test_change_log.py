@@ -25,7 +25,7 @@ from e2d.model import (
     StoredCluster,
     StoreState,
 )
-from e2d.model.peer_state import LossCost
+from e2d.model.summary import LossCost
 from tests.cluster.backups.test_snapshots import saved_before, with_stores
 from tests.cluster.builders import (
     HOLDS,

@@ -45,6 +45,32 @@ from simulation.fake_daemon import (
 ROOT = os.path.dirname(os.path.dirname(e2d.__file__))
 FIRST_LINE = "serving: healthy; n1 is the leader; 1 of 1 voter up"
 
+QUESTION_PACKAGES = {"e2d", "attr", "attrs", "click", "yaml", "ifaddr"}
+"""All that a question to the daemon may load beyond the standard library."""
+
+LIST_MODULES = """
+import atexit, sys
+before = set(sys.modules)
+@atexit.register
+def list_modules():
+    files = {name for name, each in sys.modules.items() if hasattr(each, "__file__")}
+    print(*files - before, file=sys.stderr)
+from e2d.cli import main
+main()
+"""
+
+FULL_FILE = """\
+apiVersion: e2d.crit.sh/v1beta1
+api: {socket: e2d.sock}
+clientAddr: 127.0.0.1:1
+peerAddr: 127.0.0.1:2
+gossipAddr: 127.0.0.1:3
+caCert: ca.crt
+caKey: ca.key
+discovery: {type: file, file: peers.txt}
+snapshot: {file: "s3://backups/", s3: {endpoint: "https://127.0.0.1:4"}}
+"""
+
 
 @frozen
 class Ended:
@@ -444,3 +470,28 @@ class CommandTests(TestCase):
         )
         self.assertEqual(code, 0, err)
         self.assertEqual(out.decode().splitlines()[-1], "[]")
+
+    async def test_light_questions(self) -> None:
+        """A command that only reads loads few packages, and none of the decisions."""
+        path, report = self.directory / "e2d.yaml", self.daemon.current
+        path.write_text(FULL_FILE)
+        self.daemon.current = evolve(report, node=evolve(report.node, config=str(path)))
+        for command in (
+            "status --socket e2d.sock",
+            "status -c e2d.yaml",
+            "why --json -c e2d.yaml",
+            "endpoints -c e2d.yaml",
+        ):
+            _out, err, code = await getProcessOutputAndValue(
+                sys.executable,
+                ["-c", LIST_MODULES, *command.split()],
+                env={**os.environ, "PYTHONPATH": ROOT},
+                path=str(self.directory),
+            )
+            self.assertEqual(code, 0, err)
+            modules = set(err.decode().split())
+            packages = {e.partition(".")[0] for e in modules} - sys.stdlib_module_names
+            self.assertEqual(packages - QUESTION_PACKAGES, set(), command)
+            self.assertIn("e2d.status.document", modules)
+            self.assertNotIn("e2d.cluster.observation", modules)
+            self.assertNotIn("e2d.model.bootstrap", modules)
