@@ -15,7 +15,8 @@ Note [Small pages]
 ------------------
 A request can limit the number of keys, but not their bytes, and etcd loads the values
 even for ``keys_only`` (``rangeKeys`` in ``mvcc/kvstore_txn.go``). Large values may
-follow small ones, so a page never has more keys than fit if all values are large.
+follow small ones, so a page never has more keys than fit if all values are large,
+unless a `PageLimit` allows more. Then etcd reads the next page while this one is used.
 
 Note [No fixed revision]
 ------------------------
@@ -29,11 +30,13 @@ from collections.abc import Callable
 
 from attrs import frozen
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from e2d.cluster.maintenance.prefixes import PrefixCounter, Top
-from e2d.interfaces import EtcdRefused, EtcdUnavailable, IEtcdClient, Page
+from e2d.etcd.page_limit import PageLimit
+from e2d.interfaces import EtcdError, EtcdRefused, EtcdUnavailable, IEtcdClient, Page
 from e2d.model import Revision
 
 PAGE_KEYS = 32
@@ -117,6 +120,7 @@ class KeyScan:
     :param revision: to read; None: see Note [No fixed revision].
     :param most_keys: of a page of small values. More than `PAGE_KEYS` are faster, but
         cost etcd memory where large values begin.
+    :ivar total: how many keys the prefix had at the first page.
     """
 
     def __init__(
@@ -126,10 +130,12 @@ class KeyScan:
         prefix: bytes,
         revision: Revision | None = None,
         most_keys: int = PAGE_KEYS,
+        limit: PageLimit | None = None,
     ) -> None:
         self._revision, self._most_keys = revision, most_keys
-        self._clock = clock
-        self._client = client
+        self._clock, self._client, self._limit = clock, client, limit
+        self._ahead: Deferred[Page | None] | None = None
+        self.total = 0
         self._ranges = _Ranges(prefix)
         self._page_keys = 2
         self._retries = 0  # a member that is down from the start is reported at once
@@ -144,14 +150,25 @@ class KeyScan:
         start = self._ranges.start
         if start is None:
             return None
-        page = await self._read_patiently(start)
+        ahead, self._ahead = self._ahead, None
+        page = (await ahead if ahead else None) or await self._read_patiently(start)
         self._ranges.advance(page)
+        self.total = self.total or page.count
+        allowed = await self._limit.keys(self.total) if self._limit else 0
         if page.items:
             largest = max(len(each.key) + len(each.value) for each in page.items)
-            most = min(self._most_keys, 2 * self._page_keys)
-            self._page_keys = max(2, min(most, PAGE_BYTES // largest))
+            self._page_keys = max(2, min(2 * self._page_keys, PAGE_BYTES // largest))
+        self._page_keys = min(self._page_keys, max(self._most_keys, allowed))
+        if self._page_keys <= allowed and self._ranges.start is not None:
+            self._ahead = Deferred.fromCoroutine(self._try(self._ranges.start))
         self._retries = RETRIES
         return page
+
+    async def _try(self, start: bytes) -> Page | None:
+        try:
+            return await self._read(start)
+        except EtcdError:
+            return None  # it is read again, if it is still wanted
 
     async def _read_patiently(self, start: bytes) -> Page:
         for _ in range(self._retries):

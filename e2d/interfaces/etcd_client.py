@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
+from typing import NamedTuple
 
 from attrs import frozen
 
@@ -59,10 +60,9 @@ class EtcdDenied(EtcdRefused):
     """
 
 
-@frozen(kw_only=True)
-class KeyValue:
+class KeyValue(NamedTuple):
     """
-    A key with its value, as of some revision.
+    A key with its value, as of some revision. A tuple, since there may be millions.
 
     :param lease: the lease that deletes the key when it ends, None for none.
     """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -81,6 +81,7 @@ class Comparison:
 
     def __init__(self) -> None:
         self._database = scratch_database(_SCHEMA)
+        self._has_unchanged = False
 
     def add_past(self, rows: Iterable[PastRow]) -> None:
         """Take keys as they were. The last row of a key counts."""
@@ -92,16 +93,22 @@ class Comparison:
     def has_past(self) -> bool:
         """Whether any key existed then."""
         query = "SELECT 1 FROM past WHERE value NOT NULL LIMIT 1"
-        return self._database.execute(query).fetchone() is not None
+        return self._has_unchanged or any(self._database.execute(query))
 
-    def forget_past(self) -> None:
+    def forget(self) -> None:
         """Begin again, from another source."""
-        self._database.execute("DELETE FROM past")
+        self._database.executescript("DELETE FROM past; DELETE FROM present")
+        self._has_unchanged = False
 
-    def add_present(self, items: Iterable[KeyValue]) -> None:
-        """Take keys as they are now."""
-        require_space(0)
-        rows = ((e.key, e.lease or 0, e.mod_revision, e.value) for e in items)
+    def add_range(self, then: Sequence[KeyValue], now: Sequence[KeyValue]) -> None:
+        """Take keys as they were, and as they are. Unchanged ones need no room."""
+        if then and then == now:
+            self._has_unchanged = True
+            return
+        same = set(then).intersection(now) if then and now else set()
+        self._has_unchanged |= bool(same)
+        self.add_past(_rows(then, same))
+        rows = _rows(now, same)
         self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
 
     def leases(self) -> Iterator[int]:
@@ -131,3 +138,8 @@ class Comparison:
             f" NOT NULL AND (revision IS NULL OR {_DIFFERS}) ORDER BY written"
         )
         return map(Difference._make, rows)
+
+
+def _rows(items: Iterable[KeyValue], same: set[KeyValue]) -> list[PastRow]:
+    kept = (each for each in items if each not in same) if same else items
+    return [(e.key, e.lease or 0, e.mod_revision, e.value) for e in kept]

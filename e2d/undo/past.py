@@ -67,7 +67,7 @@ class Comparer:
         self, wanted: int | datetime, generation: int | None = None
     ) -> Past:
         """
-        Read the past, and then the present.
+        Read the past and the present.
 
         :raises UndoError: that past is not known; and what the two sources raise.
         """
@@ -75,10 +75,10 @@ class Comparer:
             past = await self._at_revision(wanted, generation)
         else:
             past = await self._at_time(wanted, generation)
-        # A fetch takes long, and a member that was cut off meanwhile would not say so.
-        await self._cluster.client.revision()
-        async for items in self._cluster.keys(self._selection, None):
-            self._comparison.add_present(items)
+        if past.backup is not None:
+            # A fetch takes long, and a member that was cut off since would not say so.
+            await self._cluster.client.revision()
+            await self._cluster.read(self._selection, None, self._comparison.add_range)
         await for_each(self._comparison.leases(), self._check_lease, _LEASES_AT_ONCE)
         return evolve(past, is_own=past.generation == self._cluster.generation)
 
@@ -139,13 +139,10 @@ class Comparer:
         await self._read(self._backups, backup, point.revision)
         return evolve(past, backup=backup)
 
-    async def _from_cluster(self, revision: int) -> bool:
-        """False if it is compacted, which may happen between two pages."""
+    async def _from_cluster(self, at: int) -> bool:
+        """False if that revision is compacted, which may happen between two pages."""
         try:
-            async for items in self._cluster.keys(self._selection, revision):
-                self._comparison.add_past(
-                    (e.key, e.lease or 0, e.mod_revision, e.value) for e in items
-                )
+            await self._cluster.read(self._selection, at, self._comparison.add_range)
         except EtcdRefused as error:
             if not is_compacted(error.message):
                 raise
@@ -180,7 +177,7 @@ class Comparer:
                 if at <= revision and self._selection.has(key):
                     yield key, lease, at, None if is_delete else value
 
-        self._comparison.forget_past()
+        self._comparison.forget()
         return await backups.read(
             backup, self._selection, lambda some: self._comparison.add_past(rows(some))
         )

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
+from operator import attrgetter
 from typing import TypeVar
 
 from attrs import define, field, frozen
@@ -22,6 +24,7 @@ from e2d.cluster.etcd_keys import LINEAGE, read_keys
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import is_own_folder
 from e2d.etcd.key_scan import KeyScan
+from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import ISnapshotStore, KeyValue
 from e2d.model import ClusterID, Revision
 from e2d.model.changes import Change
@@ -36,10 +39,14 @@ _T = TypeVar("_T")
 ShowProgress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
 """Shows a bar, given its label, the total, and the unit: empty for bytes."""
 
+TakeKeys = Callable[[Sequence[KeyValue], Sequence[KeyValue]], None]
+"""Gets the past and the present keys of one range."""
+
 PAGE_KEYS = 64
 """Each may have a megabyte, and etcd and gRPC 1.51 hold even a refused page whole."""
 
 _BYTES_AT_ONCE = 1024 * 1024
+_KEY = attrgetter("key")
 
 
 @frozen(kw_only=True)
@@ -57,30 +64,45 @@ class ServingCluster:
     raft_term: int
     cluster_id: ClusterID
     folder: ClusterFolder | None
+    limit: PageLimit | None
 
     @property
     def generation(self) -> int:
         """The first, unless it is known to be another."""
         return 1 if self.folder is None else self.folder.generation
 
-    async def keys(
-        self, selection: Selection, revision: int | None
-    ) -> AsyncIterator[Sequence[KeyValue]]:
-        """Pages of keys as they were at a revision, or else as they are."""
-        at = None if revision is None else Revision(revision)
+    async def read(
+        self, selection: Selection, revision: int | None, take: TakeKeys
+    ) -> None:
+        """Pass on what the keys were at a revision, if any, and what they are."""
+        key, at = selection.key, None if revision is None else Revision(revision)
         if not selection.is_prefix:
-            yield (await self.client.page(selection.key, b"", 1, at)).items
+            then = () if at is None else (await self.client.page(key, b"", 1, at)).items
+            take(then, (await self.client.page(key, b"", 1, None)).items)
             return
-        scan = KeyScan(self.clock, self.client, selection.key, at, PAGE_KEYS)
-        page = await scan.next_page()
-        done = 0
-        label = "reading" if at is None else f"reading revision {at}"
-        with self.progress(label, page.count if page else 0, "keys") as show:
-            while page is not None:
-                yield page.items
-                done += len(page.items)
+        past = KeyScan(self.clock, self.client, key, at, PAGE_KEYS, self.limit)
+        present = KeyScan(self.clock, self.client, key, None, PAGE_KEYS, self.limit)
+        # The past comes first: it is read linearizably.
+        then = () if at is None else await _next_keys(past)
+        now, done = await _next_keys(present), 0
+        with self.progress("reading", past.total + present.total, "keys") as show:
+            while then or now:
+                last = min(items[-1].key for items in (then, now) if items)
+                old, new = (bisect_right(each, last, key=_KEY) for each in (then, now))
+                take(then[:old], now[:new])
+                done += old + new
                 show(done)
-                page = await scan.next_page()
+                if then:
+                    then = then[old:] or await _next_keys(past)
+                now = now[new:] or await _next_keys(present)
+
+
+async def _next_keys(scan: KeyScan) -> tuple[KeyValue, ...]:
+    """Those of the next page that has any; none after the last."""
+    while page := await scan.next_page():
+        if page.items:
+            return page.items
+    return ()
 
 
 async def look_at_cluster(
@@ -88,6 +110,7 @@ async def look_at_cluster(
     client: EtcdClient,
     progress: ShowProgress,
     on_disk: ClusterFolder | None = None,
+    limit: PageLimit | None = None,
 ) -> ServingCluster:
     """
     Read linearizably, so that the member has all that was written before.
@@ -108,6 +131,7 @@ async def look_at_cluster(
         raft_term=status.raft_term,
         cluster_id=status.cluster_id,
         folder=folder if is_own_folder(on_disk, folder or unnamed) else on_disk,
+        limit=limit,
     )
 
 

@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.archive.rows import Selection
-from e2d.interfaces import EtcdRefused
+from e2d.interfaces import EtcdRefused, KeyValue
 from e2d.model import SnapshotSource
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -219,11 +219,11 @@ class _Comparison:
     def add_past(self, rows: Iterable[PastRow]) -> None:
         self.past |= {key: value for key, _, _, value in rows}
 
-    def forget_past(self) -> None:
+    def forget(self) -> None:
         self.past.clear()
 
-    def add_present(self, items: object) -> None:
-        """The truth knows it."""
+    def add_range(self, then: Iterable[KeyValue], _now: object) -> None:
+        self.past |= {each.key: each.value for each in then}
 
     def leases(self) -> list[int]:
         return []

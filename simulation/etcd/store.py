@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from attrs import define, evolve, field, frozen
+from attrs import define, field, frozen
 
 from e2d.interfaces import (
     Compare,
@@ -440,8 +440,7 @@ def _row_bytes(item: KeyValue) -> int:
 
 
 def _tombstone(item: KeyValue, revision: Revision) -> KeyValue:
-    return evolve(
-        item,
+    return item._replace(
         value=b"",
         create_revision=Revision(0),
         mod_revision=revision,

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from random import Random
 
-from attrs import define, evolve, field
+from attrs import define, field
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -86,8 +86,8 @@ class Side:
     def plain(self, answer: object) -> object:
         """An answer without what is this side's own."""
         match answer:
-            case KeyValue(lease=lease) if lease is not None:
-                return evolve(answer, lease=self.leases.index(lease))
+            case KeyValue(lease=lease):
+                return answer._replace(lease=lease and self.leases.index(lease))
             case EtcdMember():
                 urls = {url: name for name, url in self.urls.items()}
                 where = tuple(urls[url] for url in answer.peer_urls)

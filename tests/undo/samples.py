@@ -31,16 +31,19 @@ def compared(past, present, gone=(), together=1):
         (key, _with_lease(each)[1], place // together, _with_lease(each)[0])
         for place, (key, each) in enumerate(past.items())
     )
-    comparison.add_present(
-        KeyValue(
-            key=key,
-            value=_with_lease(each)[0],
-            lease=_with_lease(each)[1] or None,
-            create_revision=2,
-            mod_revision=REVISION,
-            version=1,
-        )
-        for key, each in present.items()
+    comparison.add_range(
+        (),
+        [
+            KeyValue(
+                key=key,
+                value=_with_lease(each)[0],
+                lease=_with_lease(each)[1] or None,
+                create_revision=2,
+                mod_revision=REVISION,
+                version=1,
+            )
+            for key, each in present.items()
+        ],
     )
     for lease in gone:
         comparison.note_gone(lease)

@@ -5,7 +5,8 @@ from hypothesis import strategies as st
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.undo.comparison import Kind
+from e2d.interfaces import KeyValue
+from e2d.undo.comparison import Comparison, Kind
 from tests.undo.samples import REVISION, compared
 
 KEYS = st.dictionaries(
@@ -59,11 +60,25 @@ class ComparisonTests(SynchronousTestCase):
         self.assertEqual(found(comparison), [[b"again"], [], [b"back"]])
         self.assertEqual(next(comparison.differences(Kind.DELETED)).was, b"2")
 
+    @given(KEYS, KEYS)
+    def test_ranges(self, past, present) -> None:
+        """It makes no difference that unchanged keys are not stored."""
+        then, now = (
+            [KeyValue(key, value, 2, 2, 1) for key, value in sorted(each.items())]
+            for each in (past, present)
+        )
+        comparison = Comparison()
+        comparison.add_range(then, now)
+        self.assertEqual(found(comparison), found(compared(past, present)))
+        self.assertEqual(comparison.has_past(), bool(past))
+        comparison.forget()
+        self.assertFalse(comparison.has_past())
+
     def test_forget(self) -> None:
         """Nothing stays of a source that has failed midway."""
         comparison = compared({b"a": b"1", b"b": b"1"}, {b"b": b"1"})
-        comparison.forget_past()
-        self.assertEqual(found(comparison), [[], [], [b"b"]])
+        comparison.forget()
+        self.assertEqual(found(comparison), [[], [], []])
 
     def test_leases(self) -> None:
         """Another lease is a change. Only the leases of keys that differ matter."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from attrs import define, frozen
+from attrs import define
 
 from e2d.archive.bbolt.layout import (
     BRANCH_ELEMENT,
@@ -55,13 +55,8 @@ class BboltError(Exception):
     """The file is damaged, or is not a bbolt file; the message is one line."""
 
 
-@frozen
-class _Pair:
-    """A key and its value. The value of a bucket is the root of its own tree."""
-
-    key: bytes
-    value: bytes
-    is_bucket: bool
+_Pair = tuple[bytes, bytes, int]
+"""A key, its value, and whether that is a bucket: the root of its own tree."""
 
 
 @define(eq=False)
@@ -80,7 +75,7 @@ class Database:
         :raises BboltError: a page that was read is damaged.
         """
         pairs = self._walk(self._page(self.meta.root), 0, None)
-        return {each.key: each.value for each in pairs if each.is_bucket}
+        return {key: value for key, value, is_bucket in pairs if is_bucket}
 
     def right_edge(self, bucket: bytes) -> list[list[Entry]]:
         """
@@ -116,11 +111,10 @@ class Database:
         :return: nothing if there is no such bucket.
         :raises BboltError: a page that was read is damaged.
         """
-        value = self._find_bucket(bucket)
-        if value is not None:
-            for item in self._walk(self._bucket(value), 0, None, containing):
-                if not item.is_bucket:
-                    yield item.key, item.value
+        root = self._find_bucket(bucket)
+        if root is not None:
+            pairs = self._walk(self._bucket(root), 0, None, containing)
+            yield from ((key, value) for key, value, nested in pairs if not nested)
 
     def last_key(self, bucket: bytes) -> bytes | None:
         """
@@ -135,6 +129,12 @@ class Database:
     def last_pair(self, bucket: bytes) -> tuple[bytes, bytes] | None:
         """As `last_key`, with the value."""
         return self._last(bucket, self._part)
+
+    def leaf_bytes(self, number: int) -> int:
+        """The size of the leaf that begins at a page, even a freed one; else 0."""
+        own_number, flags, _, overflow = PAGE.unpack(self._part(number, 0, PAGE.size))
+        is_leaf = own_number == number and flags == LEAF_PAGE
+        return (overflow + 1) * self.meta.page_size if is_leaf else 0
 
     def _last(
         self, bucket: bytes, read_value: Callable[[int, int, int], bytes]
@@ -158,14 +158,12 @@ class Database:
                 at += position
                 key = self._part(number, at, key_size)
                 return key, read_value(number, at + key_size, value_size)
-            number = _children(self._page(number), count, None)[-1]
+            _key, number = list(_entries(self._page(number), count))[-1]
         raise BboltError("the database's tree of pages is too deep")
 
     def _find_bucket(self, name: bytes) -> bytes | None:
-        for pair in self._walk(self._page(self.meta.root), 0, name):
-            if pair.is_bucket and pair.key == name:
-                return pair.value
-        return None
+        pairs = self._walk(self._page(self.meta.root), 0, name)
+        return next((top for key, top, nested in pairs if nested and key == name), None)
 
     def _part(self, number: int, at: int, size: int) -> bytes:
         """Read some bytes of a page or of its overflow pages."""
@@ -220,7 +218,10 @@ class Database:
             if containing in page:
                 yield from _leaf(page, count, containing)
         elif flags & BRANCH_PAGE:
-            for child in _children(page, count, wanted):
+            entries = list(_entries(page, count))
+            if wanted is not None:
+                entries = [(key, child) for key, child in entries if key <= wanted][-1:]
+            for _key, child in entries:
                 yield from self._walk(self._page(child), depth + 1, wanted, containing)
         else:
             raise BboltError("a database page is neither a leaf nor a branch")
@@ -266,19 +267,8 @@ def _leaf(page: bytes, count: int, containing: bytes) -> Iterator[_Pair]:
         if (end := start + value_size) > size:
             raise BboltError("an element extends beyond its database page")
         if page.find(containing, start, end) >= 0:
-            key = page[start - key_size : start]
-            yield _Pair(key, page[start:end], bool(flags & BUCKET_VALUE))
+            yield page[start - key_size : start], page[start:end], flags & BUCKET_VALUE
         at += step
-
-
-def _children(page: bytes, count: int, wanted: bytes | None) -> list[int]:
-    """The child pages of a branch, or only the one that may have the wanted key."""
-    children: list[int] = []
-    for key, child in _entries(page, count):
-        if wanted is not None and key > wanted:
-            break
-        children.append(child)
-    return children if wanted is None else children[-1:]
 
 
 def _entries(page: bytes, count: int) -> Iterator[Entry]:

@@ -23,6 +23,7 @@ from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.config import needs
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
+from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import EtcdUnavailable
 from e2d.status.text import printable
 from e2d.tap.backups.stores import make_store
@@ -102,8 +103,10 @@ def with_session(
 
     async def run(pool: SnapshotThreads, client: EtcdClient) -> None:
         cluster = backups = None
+        clock = pool.reactor
+        limit = PageLimit(clock, client, configuration.data_dir)
         try:
-            cluster = await look_at_cluster(pool.reactor, client, progress, on_disk)
+            cluster = await look_at_cluster(clock, client, progress, on_disk, limit)
         except EtcdUnavailable as error:
             if needs_cluster or not has_store:
                 raise

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -60,35 +61,30 @@ def top(prefix: str, depth: int | None, path: str | None, *, as_json: bool) -> N
     created in the last tenth of all revisions. This reads every key from this node's
     etcd in small requests. It works without quorum, and when the database is full.
     """
+    from e2d.cli.backups.output import progress_bar
+    from e2d.etcd.key_scan import KeyScan, count_keys
+    from e2d.etcd.page_limit import PageLimit
+
     below = key_of("--prefix", prefix)
-    counted = with_etcd(
-        load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration,
-        lambda pool, client: _count(pool.reactor, client, below, depth),
-    )
+    configuration = load_or_refuse(file_or_packaged(path), needs.OWN_ETCD).configuration
+    stack = ExitStack()
+
+    @cache  # it begins when the first page has told the total
+    def bar(total: int) -> Callable[[int], None]:
+        return stack.enter_context(progress_bar("reading", total, "{:,} keys".format))
+
+    async def count(clock: IDaemonReactor, client: IEtcdClient) -> Counted:
+        limit = PageLimit(clock, client, configuration.data_dir)
+        scan = KeyScan(clock, client, below, limit=limit)
+        counter = PrefixCounter(below, depth)
+        with stack:
+            return await count_keys(scan, counter, lambda done, total: bar(total)(done))
+
+    counted = with_etcd(configuration, lambda pool, client: count(pool.reactor, client))
     if as_json:
         print_json(top_document(below, counted))
     else:
         click.echo("\n".join(top_lines(below, counted)))
-
-
-async def _count(
-    reactor: IDaemonReactor, client: IEtcdClient, prefix: bytes, depth: int | None
-) -> Counted:
-    from e2d.cli.backups.output import progress_bar
-    from e2d.etcd.key_scan import KeyScan, count_keys
-
-    show: Callable[[int], None] | None = None
-    with ExitStack() as stack:
-
-        def progress(done: int, total: int) -> None:
-            nonlocal show
-            if show is None:
-                bar = progress_bar("reading", total, "{:,} keys".format)
-                show = stack.enter_context(bar)
-            show(done)
-
-        scan = KeyScan(reactor, client, prefix)
-        return await count_keys(scan, PrefixCounter(prefix, depth), progress)
 
 
 def top_document(prefix: bytes, counted: Counted) -> dict[str, Any]:

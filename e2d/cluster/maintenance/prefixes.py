@@ -11,6 +11,7 @@ from __future__ import annotations
 import heapq
 import re
 from itertools import pairwise
+from operator import sub
 
 from attrs import define, field, frozen
 
@@ -56,7 +57,7 @@ def unescape_key(text: bytes) -> bytes:
     return _ESCAPE.sub(byte, text)
 
 
-@define
+@frozen
 class Usage:
     """
     How much some keys take.
@@ -70,14 +71,6 @@ class Usage:
     size_bytes: int = 0
     new_keys: int = 0
     new_bytes: int = 0
-
-    def add(self, size_bytes: int, *, new: bool) -> None:
-        """Count a key."""
-        self.keys += 1
-        self.size_bytes += size_bytes
-        if new:
-            self.new_keys += 1
-            self.new_bytes += size_bytes
 
 
 @frozen(kw_only=True)
@@ -106,33 +99,38 @@ class Top:
         )
 
 
+_Sums = tuple[int, int, int, int]
+"""The fields of `Usage` for all keys so far. A prefix has the difference of two."""
+
+
 @define(eq=False)
 class _Level:
     """The prefixes at one depth. Of two with the same size, the first one is kept."""
 
     depth: int
-    _heap: list[tuple[int, int, bytes, Usage]] = field(factory=list)
-    _name: bytes | None = None
-    _usage: Usage = field(factory=Usage)
+    name: bytes = b""
+    _heap: list[tuple[int, int, bytes, _Sums, _Sums]] = field(factory=list)
+    _before: _Sums = (0, 0, 0, 0)
     _count: int = 0
 
-    def usage_of(self, name: bytes) -> Usage:
-        if name != self._name:
-            keep = heapq.heappush if len(self._heap) < KEPT else heapq.heappushpop
-            for entry in self._current():
-                keep(self._heap, entry)
-            self._name, self._usage, self._count = name, Usage(), self._count + 1
-        return self._usage
+    def begin(self, name: bytes, sums: _Sums) -> None:
+        """End the current prefix, if there is one."""
+        if self.name:
+            self._count += 1
+            size_bytes, heap = sums[1] - self._before[1], self._heap
+            if len(heap) < KEPT or size_bytes > heap[0][0]:
+                keep = heapq.heappush if len(heap) < KEPT else heapq.heappushpop
+                keep(heap, (size_bytes, -self._count, self.name, self._before, sums))
+        self.name, self._before = name, sums
 
-    def top(self, total: Usage) -> Top:
-        entries = heapq.nlargest(KEPT, self._heap + self._current())
-        largest = tuple((name, usage) for _, _, name, usage in entries)
+    def top(self, sums: _Sums) -> Top:
+        self.begin(b"", sums)
+        largest = tuple(
+            (name, Usage(*map(sub, after, before)))
+            for _, _, name, before, after in sorted(self._heap, reverse=True)
+        )
+        total = Usage(*sums)
         return Top(depth=self.depth, largest=largest, prefixes=self._count, total=total)
-
-    def _current(self) -> list[tuple[int, int, bytes, Usage]]:
-        if self._name is None:
-            return []
-        return [(self._usage.size_bytes, -self._count, self._name, self._usage)]
 
 
 class PrefixCounter:
@@ -148,17 +146,19 @@ class PrefixCounter:
         self._start = len(prefix)
         depths = AUTOMATIC_DEPTHS if depth is None else (depth,)
         self._levels = [_Level(each) for each in depths]
-        self._total = Usage()
+        self._total: _Sums = (0, 0, 0, 0)
 
     def add(self, key: bytes, value_bytes: int, *, new: bool) -> None:
         """Count the next key."""
-        size_bytes = len(key) + value_bytes
-        self._total.add(size_bytes, new=new)
+        size = len(key) + value_bytes
+        keys, all_bytes, new_keys, new_bytes = before = self._total
+        self._total = keys + 1, all_bytes + size, new_keys + new, new_bytes + new * size
         head, end, parts = key[: self._start + MAX_NAME_BYTES], self._start, 0
         for level in self._levels:
             while parts < level.depth and end < len(head):
                 end, parts = head.find(b"/", end + 1) + 1 or len(head), parts + 1
-            level.usage_of(head[:end]).add(size_bytes, new=new)
+            if (name := head[:end]) != level.name:
+                level.begin(name, before)
 
     def top(self) -> Top:
         """The result, after the last key."""

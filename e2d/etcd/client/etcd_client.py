@@ -360,7 +360,7 @@ class EtcdClient:
         assert 1 <= limit <= _MAX_PAGE
         fields = {"key": key, "range_end": end, "limit": limit, **how}
         reply = await self._call(methods.RANGE, fields)
-        items = tuple(key_value_of(item) for item in reply.kvs)
+        items = tuple(map(key_value_of, reply.kvs))
         return Page(
             items=items,
             revision=Revision(how.get("revision") or reply.header.revision),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from e2d.interfaces import (
     Compare,
-    CompareResult,
     CompareTarget,
     Delete,
     KeyValue,
@@ -15,7 +14,6 @@ from e2d.model import (
     EtcdMember,
     EtcdRole,
     EtcdStatus,
-    LeaseID,
     MemberID,
     Revision,
 )
@@ -24,12 +22,6 @@ from e2d.rpc.methods import Fields, Reply
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 """Etcd's alarms by their numbers. ``etcd3`` has a name only for the first."""
 
-_RESULTS = {
-    CompareResult.EQUAL: "EQUAL",
-    CompareResult.GREATER: "GREATER",
-    CompareResult.LESS: "LESS",
-    CompareResult.NOT_EQUAL: "NOT_EQUAL",
-}
 _TARGETS = {
     CompareTarget.VERSION: ("VERSION", "version"),
     CompareTarget.CREATE_REVISION: ("CREATE", "create_revision"),
@@ -41,12 +33,12 @@ _TARGETS = {
 def key_value_of(reply: Reply) -> KeyValue:
     """Convert etcd's ``KeyValue``."""
     return KeyValue(
-        key=reply.key,
-        value=reply.value,
-        create_revision=Revision(reply.create_revision),
-        mod_revision=Revision(reply.mod_revision),
-        version=reply.version,
-        lease=LeaseID(reply.lease) if reply.lease else None,
+        reply.key,
+        reply.value,
+        reply.create_revision,
+        reply.mod_revision,
+        reply.version,
+        reply.lease or None,
     )
 
 
@@ -85,7 +77,7 @@ def compare_fields(compare: Compare) -> Fields:
     return {
         "key": compare.key,
         "target": target,
-        "result": _RESULTS[compare.result],
+        "result": compare.result.name,
         name: compare.operand,
     }
 

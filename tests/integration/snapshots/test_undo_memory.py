@@ -58,15 +58,15 @@ class MemoryTests(UndoCase):
         with contextlib.suppress(GatewayError):
             return self.gateway.put("after", "x")
 
-    def large_values(self, etcd, count) -> None:
+    def large_values(self, etcd, count, small=600) -> None:
         """They follow small ones, and so come as a surprise."""
         self.begin_without_log(etcd)
-        self.write(numbered(600))
+        self.write(numbered(small))
         for number in range(count):
             self.write({b"/k/large/%03d" % number: os.urandom(1_000_000)})
         at = f"--revision={self.gateway.put('kept', 'x')}"
         self.assertLess(self.peak("diff", at), MEGABYTES)
-        self.undo(600 + count)
+        self.undo(small + count)
 
     def test_large_values(self, etcd) -> None:
         """300 values of 1 MB are more than one answer of etcd may have."""
@@ -75,6 +75,14 @@ class MemoryTests(UndoCase):
     def test_largest_answer(self, etcd) -> None:
         """65 such values fit into 64 MiB."""
         self.large_values(etcd, 65)
+
+    def test_large_pages(self, etcd) -> None:
+        """So few of them allow large pages, of which one has them all."""
+        self.large_values(etcd, 22, small=10_000)
+
+    def test_many_of_both(self, etcd) -> None:
+        """Many small keys alone allow no large page."""
+        self.large_values(etcd, 300, small=20_000)
 
     def test_many_keys(self, etcd) -> None:
         """Two million keys."""

@@ -35,6 +35,21 @@ class SourceTests(UndoCase):
         self.assertEqual(self.content(b"/k/"), PAST)
 
     @long
+    def test_many_pages(self, etcd) -> None:
+        """The pages of the past and of the present end at different keys."""
+        self.begin_without_store(etcd)
+        past = numbered(12_000)
+        at = f"--revision={self.write(past)}"
+        self.write(dict.fromkeys(list(past)[:9000:9], b"changed"))
+        self.write({b"/k/05000/%d" % number: b"" for number in range(5000)})
+        self.delete(b"/k/1")
+        counts = {"deleted": 2000, "changed": 1000, "added": 5000, "own": 0}
+        self.assertEqual(self.told("diff", PREFIX, at)["counts"], counts)
+        self.assertEqual(self.told("top", PREFIX)["total"]["keys"], 15_000)
+        self.keys("restore", PREFIX, at, "--overwrite", "--yes")
+        self.assertEqual(self.content(b"/k/"), past)
+
+    @long
     def test_no_store(self, etcd) -> None:
         """The cluster's history is all there is, and it has no times."""
         self.begin_without_store(etcd)

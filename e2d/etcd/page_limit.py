@@ -1,0 +1,77 @@
+"""
+Finds out how many keys one request may ask for, whichever keys they are.
+
+etcd's API does not tell the size of a value without loading it. But each value lies in
+one leaf of the database file, so N values are no larger than its N largest leaves. Only
+page headers are read, without a lock: a wrong one changes the limit, and never a key.
+
+A snapshot would tell as much, but it needs the root role, and a member that begins a
+defragmentation serves nobody until its snapshots have ended.
+"""
+
+from __future__ import annotations
+
+import os
+from bisect import bisect_right
+from heapq import nlargest
+from itertools import accumulate
+
+from attrs import define, field
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from e2d.archive.bbolt.reader import BboltError, open_database
+from e2d.interfaces import EtcdError, IEtcdClient
+
+MOST_KEYS = 2000
+"""More are no faster."""
+
+LEAF_BYTES, CHANGED_BYTES = 32 << 20, 16 << 20
+"""A reply may have so much of the file as it was, and so much of later writes."""
+
+_BYTES_PER_KEY = 32 * 1024
+"""The headers in so much of the file take the time that is saved on one key."""
+
+_HEADERS_AT_ONCE = 10_000
+
+
+@define(eq=False)
+class PageLimit:
+    """:param data_directory: of the client's member. It need not be readable."""
+
+    _clock: IReactorTime
+    _client: IEtcdClient
+    _data_directory: str
+    _keys: int | None = field(default=None, init=False)
+    _file_bytes: int = field(default=0, init=False)
+    _used_bytes: int = field(default=0, init=False)
+
+    async def keys(self, total: int) -> int:
+        """For the next request of a scan of so many keys; 0 if it is not known."""
+        if self._keys == 0 or total < MOST_KEYS:
+            return 0
+        try:
+            status = await self._client.status()
+            size, used = status.db_size_bytes, status.db_size_in_use_bytes or 0
+            change = max(abs(size - self._file_bytes), abs(used - self._used_bytes))
+            if self._keys is None and size <= total * _BYTES_PER_KEY:
+                self._keys, self._used_bytes = await self._measure(), used
+                return 0  # the status is old by now
+            if self._keys is None or change > CHANGED_BYTES:
+                self._keys = 0
+        except (EtcdError, OSError, BboltError):
+            self._keys = 0
+        return self._keys
+
+    async def _measure(self) -> int:
+        largest = [0] * MOST_KEYS
+        with open(f"{self._data_directory}/member/snap/db", "rb") as file:
+            database = open_database(lambda at, size: os.pread(file.fileno(), size, at))
+            pages = range(database.meta.page_count)
+            for first in pages[::_HEADERS_AT_ONCE]:
+                some = map(database.leaf_bytes, pages[first : first + _HEADERS_AT_ONCE])
+                largest = nlargest(MOST_KEYS, [*largest, *some])
+                await deferLater(self._clock, 0)  # for Ctrl-C
+        self._file_bytes = len(pages) * database.meta.page_size
+        return bisect_right(list(accumulate(largest)), LEAF_BYTES)
