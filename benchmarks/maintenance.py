@@ -150,13 +150,11 @@ def fragmented(megabytes: int) -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def client(path: Path, flags: Sequence[str]) -> Iterator[None]:
+def client(path: Path, words: Sequence[str]) -> Iterator[None]:
     """Send requests meanwhile. At the end all have succeeded, and are in a file."""
     with (
         path.open("wb") as file,
-        subprocess.Popen(
-            [LOAD, *flags, *ENDPOINTS], stdin=subprocess.PIPE, stdout=file
-        ) as process,
+        subprocess.Popen([LOAD, *words], stdin=subprocess.PIPE, stdout=file) as process,
     ):
         try:
             yield
@@ -181,7 +179,7 @@ def measure(side: str, options: argparse.Namespace) -> tuple[Noticed, Noticed]:
     flags = [f"-timeout={options.timeout}s", f"-watch={options.watch}"]
     with fragmented(options.megabytes) as directory:
         path = directory / "requests"
-        with client(path, flags):
+        with client(path, [*flags, *ENDPOINTS]):
             rested = now()
             time.sleep(BASELINE_SECONDS)
             size, in_use = sizes()[0]

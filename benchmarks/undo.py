@@ -11,7 +11,7 @@ does not look at the present keys, and its writes have no conditions.
 
 Aims: half the script's time, and 150 MB.
 
-``python benchmarks/undo.py [--keys 1000000] [--bytes 200] [--rounds 1]``. The last line
+``python benchmarks/undo.py [--keys 1000000] [--bytes 200] [--rounds 3]``. The last line
 is JSON.
 """
 
@@ -26,7 +26,7 @@ import subprocess
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -41,7 +41,7 @@ from start import PORTS, configuration, scratch, started
 
 KEYS = 1_000_000
 VALUE_BYTES = 200
-ROUNDS = 1
+ROUNDS = 3
 AIM = 0.5
 AIM_MEGABYTES = 150
 
@@ -175,9 +175,10 @@ def by_e2d(config: Path, revision: int) -> tuple[float, float]:
     return seconds, memory
 
 
-def measure(keys: int, size: int, rounds: int) -> tuple[dict[str, float], float, int]:
-    """The median seconds, the most megabytes, and the number of deleted keys."""
-    taken, memory, logged = [], 0.0, keys - keys // 100
+@contextmanager
+def filled(keys: int, size: int) -> Iterator[tuple[Path, int]]:
+    """A node that has the keys and their backups: its configuration and revision."""
+    logged = keys - keys // 100
     with scratch() as directory:
         config = configuration(directory)
         daemon = [*E2D, "run", "-c", str(config)]
@@ -189,37 +190,49 @@ def measure(keys: int, size: int, rounds: int) -> tuple[dict[str, float], float,
         config.write_text(config.read_text() + store)
         with started(daemon, directory):
             until(lambda: any(directory.glob("store/*/*/head.json")), directory, 0.2)
-            revision = fill(range(logged, keys), size)
-            wanted = content()
+            yield config, fill(range(logged, keys), size)
 
-            def check(way: str) -> None:
-                if (found := content()) != wanted:
-                    raise SystemExit(f"{way} has brought back {found}, not {wanted}")
 
-            for _ in range(rounds):
-                make_the_mistake(directory)
-                parts = by_hand(directory, config, revision)
-                check("the script")
-                make_the_mistake(directory)
-                seconds, most = by_e2d(config, revision)
-                check("e2d")
-                taken.append({**parts, "e2d": seconds})
-                memory = max(memory, most)
+def measure(keys: int, size: int, rounds: int) -> tuple[dict[str, float], float, int]:
+    """The median seconds, the most megabytes, and the number of deleted keys."""
+    taken, memory = [], 0.0
+    with filled(keys, size) as (config, revision):
+        directory, wanted = config.parent, content()
+
+        def check(way: str) -> None:
+            if (found := content()) != wanted:
+                raise SystemExit(f"{way} has brought back {found}, not {wanted}")
+
+        for _ in range(rounds):
+            make_the_mistake(directory)
+            parts = by_hand(directory, config, revision)
+            check("the script")
+            make_the_mistake(directory)
+            seconds, most = by_e2d(config, revision)
+            check("e2d")
+            taken.append({**parts, "e2d": seconds})
+            memory = max(memory, most)
     medians = {part: round(median(e[part] for e in taken), 2) for part in taken[0]}
     return medians, memory, wanted[0]
 
 
-def main() -> None:
-    """Measure, and print."""
+def options(about: str | None, keys: int) -> argparse.Namespace:
+    """Read the command line, given the help text and the usual number of keys."""
     parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+        description=about, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--keys", type=int, default=KEYS, help="a tenth is deleted")
+    parser.add_argument("--keys", type=int, default=keys, help="a tenth is deleted")
     parser.add_argument("--bytes", type=int, default=VALUE_BYTES, help="of a value")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     given = parser.parse_args()
     if given.keys < OPERATIONS or given.rounds < 1 or not 0 <= given.bytes <= 10_000:  # noqa: PLR2004 - 128 fit into a request
         parser.error("--keys is at least 128, --rounds 1, and --bytes 0 to 10000")
+    return given
+
+
+def main() -> None:
+    """Measure, and print."""
+    given = options(__doc__, KEYS)
     seconds, memory, deleted = measure(given.keys, given.bytes, given.rounds)
     ratio = round(seconds["e2d"] / seconds["by hand"], 2)
     print(f"{deleted:,} of {given.keys:,} keys came back in both ways")
