@@ -98,14 +98,14 @@ def until_all(served: Callable[[Ports], bool], began: float) -> float:
 # -- e2d -----------------------------------------------------------------------
 
 
-def served_by_e2d(node: Ports) -> bool:
+def served_by_e2d(node: Ports, size: int = SIZE) -> bool:
     """Whether it is ready, and lists as many voters as there should be."""
     if ask(node.api, "/readyz")[0] != http.HTTPStatus.OK:
         return False
     _, status = ask(node.api, "/status")
     members = (status["cluster"]["members"] if status else None) or ()
     voters = [each for each in members if each["started"] and each["role"] == "voter"]
-    return len(voters) == SIZE
+    return len(voters) == size
 
 
 def configurations(directory: Path) -> list[Path]:
@@ -156,13 +156,13 @@ def measure_e2d() -> tuple[float, list[list[str]]]:
     return seconds, [[w.replace(str(directory), "{}") for w in etcd] for etcd in etcds]
 
 
-def is_one_cluster() -> None:
+def is_one_cluster(nodes: Sequence[Ports] = NODES) -> None:
     """
     Whether all nodes serve the same one.
 
     :raises Unformed: they do not.
     """
-    answers = [ask(node.client, "/v3/cluster/member/list", "{}")[1] for node in NODES]
+    answers = [ask(node.client, "/v3/cluster/member/list", "{}")[1] for node in nodes]
     if len({each["header"]["cluster_id"] for each in answers}) > 1:
         raise Unformed("there is more than one cluster")
 
@@ -190,7 +190,7 @@ def etcd_of(data_directory: Path) -> list[str]:
 # -- bare etcd -----------------------------------------------------------------
 
 
-def served_by_etcd(node: Ports) -> bool:
+def served_by_etcd(node: Ports, size: int = SIZE) -> bool:
     """Whether it is healthy, and lists as many voters as there should be."""
     code, health = ask(node.client, "/health")
     if code != http.HTTPStatus.OK or health.get("health") != "true":
@@ -198,7 +198,7 @@ def served_by_etcd(node: Ports) -> bool:
     _, answer = ask(node.client, "/v3/cluster/member/list", "{}")
     members = answer.get("members", ())
     voters = [each for each in members if "name" in each and not each.get("isLearner")]
-    return len(voters) == SIZE
+    return len(voters) == size
 
 
 def measure_bare(commands: Sequence[Sequence[str]]) -> float:

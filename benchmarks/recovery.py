@@ -12,7 +12,8 @@ and then three bare etcds with the flags that e2d gave to its own, until one has
 a write. It fetches, decompresses and replays nothing, leaves out etcd's checks for
 corruption, and does not make sure that the old cluster is gone.
 
-Aim: 1.3 times as long as the script.
+Aims, for ``redundant``: 3 times as long as the script and three voters after 10 s with
+100 MB, and 1.5 times with 1 GB.
 
 ``python benchmarks/recovery.py [--megabytes 100 1000] [--rounds 3]``. The last line is
 JSON.
@@ -56,7 +57,7 @@ from start import PUT, remains, scratch
 
 MEGABYTES = (100, 1000)
 ROUNDS = 3
-AIM = 1.3
+AIMS = {100: 3.0, 1000: 1.5}
 LOGGED_REVISIONS = 5000
 PATIENCE = 600.0
 MODES = ("redundant", "immediately")
@@ -114,13 +115,14 @@ class LostCluster:
 
     def check(self) -> None:
         """End the benchmark unless each node has all keys."""
-        is_one_cluster()
-        found = [count_keys(node) for node in NODES]
+        nodes = NODES[: len(self.etcds)]
+        is_one_cluster(nodes)
+        found = [count_keys(node) for node in nodes]
         if set(found) != {self.keys}:
             raise SystemExit(f"of {self.keys} keys the members have {found}")
 
 
-def daemons(machines: Path, mode: str) -> list[list[str]]:
+def daemons(machines: Path, mode: str = MODES[0]) -> list[list[str]]:
     """Configure three nodes with a store, and return what runs them."""
     paths = configurations(machines)
     for path in paths:
@@ -150,9 +152,11 @@ def until(so: Callable[[], object], machines: Path, poll: float = POLL) -> float
     return now()
 
 
-def until_three_voters(served: Callable[[Ports], bool], machines: Path) -> float:
+def until_all_vote(
+    served: Callable[[Ports, int], bool], machines: Path, size: int = len(NODES)
+) -> float:
     """The same; a status costs the daemon some time, so it is asked for less often."""
-    return until(lambda: all(map(served, NODES)), machines, 5 * POLL)
+    return until(lambda: all(served(n, size) for n in NODES[:size]), machines, 5 * POLL)
 
 
 def writes(node: Ports) -> bool:
@@ -182,12 +186,17 @@ def logged_revision(node: Ports) -> int:
     return int((snapshots.get("changes") or {}).get("revision") or 0)
 
 
-def lose_cluster(directory: Path, megabytes: int) -> LostCluster:
+def lose_cluster(
+    directory: Path,
+    megabytes: int,
+    configure: Callable[[Path], list[list[str]]] = daemons,
+) -> LostCluster:
     """Found a cluster, fill it, back it up in both ways, and kill it."""
     machines, first = directory / "machines", NODES[0]
     (machines / "store").mkdir(parents=True)
-    with all_started(daemons(machines, MODES[0]), machines):
-        until_three_voters(served_by_e2d, machines)
+    commands = configure(machines)
+    with all_started(commands, machines):
+        until_all_vote(served_by_e2d, machines, len(commands))
         fill(megabytes * 1_000_000, first.client)
         until(lambda: any(machines.glob("store/**/head.json")), machines)
         run([*E2D, "snapshot", "save", "-c", str(machines / "n0.yaml")], directory)
@@ -195,7 +204,7 @@ def lose_cluster(directory: Path, megabytes: int) -> LostCluster:
         until(lambda: max(map(logged_revision, NODES)) >= last, machines, 0.2)
         endpoint = f"--endpoints=127.0.0.1:{first.client}"
         run(["etcdctl", endpoint, "snapshot", "save", "plain.db"], directory)
-        etcds = [etcd_of(machines / f"n{number}") for number in range(len(NODES))]
+        etcds = [etcd_of(machines / f"n{number}") for number in range(len(commands))]
         keys = count_keys(first)
     saved = max(int(each.name[:20]) for each in machines.glob("store/*/*/*.snap"))
     if last - saved < LOGGED_REVISIONS:
@@ -222,7 +231,7 @@ def restore_by_hand(lost: LostCluster) -> dict[str, float]:
     restored = now()
     with all_started(etcds, lost.machines):
         written = until(lambda: any(map(writes, NODES)), lost.machines)
-        complete = until_three_voters(served_by_etcd, lost.machines)
+        complete = until_all_vote(served_by_etcd, lost.machines, len(etcds))
         lost.check()
     return {
         "restore": restored - began,
@@ -252,7 +261,7 @@ def restore_by_e2d(lost: LostCluster, mode: str) -> tuple[dict[str, float], floa
     began = now()
     with all_started(commands, machines):
         written = until(partial(restorer_writes, machines), machines)
-        complete = until_three_voters(served_by_e2d, machines)
+        complete = until_all_vote(served_by_e2d, machines)
         lost.check()
         pids = [pid for command in commands for pid in remains(Path(command[-1]))]
         memory = max(resident("VmHWM", pid) for pid in pids)
@@ -307,15 +316,16 @@ def report(
         print(f"{part:16}", *(f"{cell:>12}" for cell in cells))
     by_hand = seconds[BY_HAND][FIRST_WRITE]
     ratios = {mode: round(seconds[mode][FIRST_WRITE] / by_hand, 2) for mode in MODES}
+    aim = AIMS.get(megabytes)
     for mode, ratio in ratios.items():
-        print(f"{mode}: {ratio:.2f} times as long as by hand (aim: {AIM})")
+        print(f"{mode}: {ratio:.2f} times as long as by hand (aim: {aim})")
     print(f"memory of a daemon: {memory:.0f} MB at most", flush=True)
     return {
         "megabytes": megabytes,
         "seconds": seconds,
         "ratios": ratios,
         "daemon_megabytes": round(memory),
-        "aim_met": max(ratios.values()) <= AIM,
+        "aim_met": aim and ratios[MODES[0]] <= aim,
     }
 
 

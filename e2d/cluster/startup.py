@@ -29,7 +29,7 @@ from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, missing_voters
 from e2d.cluster.maintenance.defrag import just_defragmented
 from e2d.cluster.membership.joining import WHY_NOT_INVITED, acceptable_offer
 from e2d.cluster.observation import Observation
-from e2d.cluster.recovery.quarantine import needs_quarantine
+from e2d.cluster.recovery.quarantine import is_compared, needs_quarantine
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import (
     EndDaemon,
@@ -219,7 +219,9 @@ def restart_member(situation: Situation) -> RestartMember | None:
         name=situation.observation.local_name,
         member_id=data.member_id,
         quarantined=needs_quarantine(situation),
-        checked=not just_defragmented(situation.observation),
+        checked=not (
+            just_defragmented(situation.observation) or is_compared(situation)
+        ),
     )
 
 

@@ -57,6 +57,7 @@ class StoredCluster:
     :param raft_term: at its last heartbeat; 0 if that is not known.
     :param cluster_name: None if it is not known.
     :param interval: seconds between two heartbeats; None if it is not known.
+    :param is_logged: whether its change log was up to date at its last heartbeat.
     :param moved: whether this e2d has seen the heartbeat change.
     :param still_for: for how many seconds it has seen it unchanged, with no failure of
         the store in between.
@@ -78,6 +79,7 @@ class StoredCluster:
     raft_term: int = 0
     cluster_name: str | None = None
     interval: float | None = None
+    is_logged: bool = False
     moved: bool = False
     still_for: float = field(default=0.0, eq=False)
     written_after: float | None = field(default=None, eq=False)

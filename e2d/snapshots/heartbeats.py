@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import ClusterHeartbeat, encode_heartbeat, heartbeat_path
 from e2d.archive.names import ClusterFolder
-from e2d.cluster.backups.change_log import HEARTBEAT_SECONDS
+from e2d.cluster.recovery.fencing import HEARTBEAT_SECONDS
 from e2d.interfaces import (
     EtcdError,
     EtcdUnavailable,

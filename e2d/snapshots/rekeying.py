@@ -24,10 +24,11 @@ from e2d.archive.manifest import (
 from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
 from e2d.archive.sealing import WrappedKey
 from e2d.archive.segments import Segment
+from e2d.cluster.recovery.fencing import LONG_INTERVAL
 from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
-from e2d.snapshots.heartbeats import STALL_SECONDS, heartbeat_interval
+from e2d.snapshots.heartbeats import STALL_SECONDS
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import all_catalogues, outline_of
 from e2d.snapshots.stores.objects import completing, read_document
@@ -123,7 +124,7 @@ class Rekeyer:
                 if name in records:
                     beat = decode_heartbeat(content, records[name], ())
                     age = max(0, (now - beat.written_at).total_seconds())
-                    overdue = heartbeat_interval(beat.interval or inf) + STALL_SECONDS
+                    overdue = min(beat.interval or inf, LONG_INTERVAL) + STALL_SECONDS
                     if age < overdue:
                         await wait(overdue - age)
                 if await read_document(self._store, name) == content:

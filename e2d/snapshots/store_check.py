@@ -28,6 +28,9 @@ that waits to join a cluster."""
 EMPTY_VALID_SECONDS = 30.0
 """How long a store counts as empty, since another node may write to it meanwhile."""
 
+_STALLED_SECONDS = 5.0
+"""The most that one check adds to the time for which a heartbeat has stood still."""
+
 
 async def _no_keys() -> SnapshotKeys:
     return SnapshotKeys()
@@ -49,6 +52,12 @@ class _Watch:
     written_after: dict[ClusterFolder, float | None] = field(factory=dict)
     _last: Mapping[ClusterFolder, object] = field(factory=dict)
     _last_asked_at: float | None = None
+
+    def leave_out(self, seconds: float) -> None:
+        """Do not count a time in which the store hung, perhaps for its writers too."""
+        if self.since is not None and seconds > 0:
+            self.since += seconds
+            self.changed_at = {f: at + seconds for f, at in self.changed_at.items()}
 
     def update(self, stored: Heartbeats, asked_at: float, now: float) -> None:
         """Take in the heartbeats as they are now."""
@@ -147,7 +156,9 @@ class StoreCheck:
             watch.since = None
             # A claim stops an old member, whatever became of the rest of the look.
             return _with_claims(_unclear(str(error), self._answer), claims)
-        watch.update(beats, asked_at, self._clock.seconds())
+        now = self._clock.seconds()
+        watch.leave_out(now - asked_at - _STALLED_SECONDS)
+        watch.update(beats, asked_at, now)
         assert watch.since is not None
         clusters = (
             evolve(

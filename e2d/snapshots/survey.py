@@ -13,7 +13,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 
 from attrs import evolve, frozen
@@ -44,6 +44,9 @@ from e2d.snapshots.stores.objects import read_document
 
 Heartbeats = Mapping[ClusterFolder, bytes | None]
 """Each cluster's heartbeat as it is stored; None if it has none."""
+
+_LOG_LAG = timedelta(seconds=5)
+"""A change log that is no further behind counts as up to date."""
 
 
 @frozen
@@ -245,6 +248,7 @@ def _cluster(history: History) -> StoredCluster:
     logged_at = last.ended_at if last else None
     times = (_last_write_at(beat, newest), logged_at)
     saved_times = (newest.taken_at if newest else None, logged_at)
+    backup_at = max(filter(None, saved_times), default=None)
     return StoredCluster(
         lineage=folder.lineage,
         generation=folder.generation,
@@ -254,12 +258,21 @@ def _cluster(history: History) -> StoredCluster:
         size=min(beat.size, MAX_SIZE) if beat and beat.size else None,
         revision=max(beat.revision if beat else 0, saved),
         backup_revision=saved,
-        backup_at=max(filter(None, saved_times), default=None),
+        backup_at=backup_at,
         raft_term=0 if beat is None else beat.raft_term,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
+        is_logged=_is_logged(beat, saved, backup_at),
         last_write_at=max(filter(None, times), default=None),
     )
+
+
+def _is_logged(
+    beat: ClusterHeartbeat | None, saved: int, saved_at: datetime | None
+) -> bool:
+    if beat is None or beat.logged is None or saved_at is None:
+        return False
+    return saved >= beat.revision or beat.written_at - saved_at <= _LOG_LAG
 
 
 def _last_write_at(

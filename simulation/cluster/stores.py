@@ -62,6 +62,7 @@ class SimulatedStore:
     :ivar truth: what it really holds.
     :ivar fault: None while it works.
     :ivar cut_off: the machines that do not reach it.
+    :ivar delays: by machine, the seconds for which a call that begins now stalls.
     :ivar page_size: the most objects that it lists at once.
     """
 
@@ -69,6 +70,7 @@ class SimulatedStore:
     truth: MemorySnapshotStore = field(factory=MemorySnapshotStore, init=False)
     fault: StoreFault | None = field(default=None, init=False)
     cut_off: set[str] = field(factory=set, init=False)
+    delays: dict[str, float] = field(factory=dict, init=False)
     page_size: int = field(default=1000, init=False)
     _earlier: tuple[str, ...] = field(default=(), init=False)
 
@@ -170,6 +172,8 @@ class StoreAccess:
 
     async def _reach(self) -> MemorySnapshotStore:
         store = self._store
+        if delay := store.delays.get(self._machine):
+            await deferLater(self._clock, delay)
         if store.fault is StoreFault.HANG:
             await deferLater(self._clock, HANG_SECONDS)
             raise StoreError(f"{self.url}: timed out")

@@ -24,7 +24,7 @@ from e2d.cluster.conditions import BackupInDoubt, Condition
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.observation import Observation
-from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
+from e2d.cluster.recovery.fencing import WATCHED_INTERVALS, watched_interval
 from e2d.cluster.recovery.quarantine import is_quarantined
 from e2d.cluster.recovery.restoring import CLAIM_SECONDS
 from e2d.cluster.recovery.two_clusters import RESTING_SECONDS, other_generation
@@ -43,9 +43,6 @@ ELECTION_SECONDS = 15.0
 
 NEWS_SECONDS = 10.0
 """How long it may take to hear that another node has fallen behind, or has died."""
-
-HEARTBEAT_SECONDS = 60.0
-"""At most, between two heartbeats: rare snapshots must not delay a restore."""
 
 RESTORE_START_SECONDS = 3.0
 _RESTORE_BYTES_PER_SECOND = 60e6
@@ -233,7 +230,8 @@ def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
     work = expected_restore_seconds(status.db_size_bytes, max(0, revisions))
     work *= ((keys.drill and keys.drill.time_percent) or 100) / 100
     # These waits run side by side: see `e2d.cluster.recovery.fencing`.
-    watch = WATCHED_INTERVALS * min(policy.snapshot_interval, HEARTBEAT_SECONDS)
+    stored = next(reversed(situation.recovery.stored), None)
+    watch = WATCHED_INTERVALS * watched_interval(policy, stored)
     listening = policy.listen_patience if policy.discovery_keys else 0.0
     silence = 0.0 if seen.instances.placements else policy.recovery_after or 0.0
     here = listening if seen.unreached_seeds else 0.0

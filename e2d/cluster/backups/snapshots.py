@@ -117,7 +117,11 @@ def _has_store(view: MemberView) -> bool:
 
 
 def _keeps_up(view: MemberView, membership: Membership) -> bool:
-    """Whether a member has applied nearly as much as the most advanced one."""
+    """Whether a member has a quorum, and is not far behind the most advanced one."""
+    state = None if view.peer is None else view.peer.state
+    has_leader = view.answer is not None and view.answer.leader is not None
+    if (view.asked and not has_leader) or (state and state.voter_list):
+        return False
     applied = [_applied(each) for each in membership.voters]
     return max(applied) - _applied(view) <= membership.policy.promote_gap
 

@@ -14,6 +14,14 @@ A list with fewer voters than the cluster's size may have grown since it was wri
 The seats that were free count as voters, too. Just after a restore they went to the
 nodes that took part in it. Otherwise nobody knows to whom, and only time or a person
 can account for them.
+
+Note [The short watch]
+
+Three heartbeats of ten seconds leave a living cluster time to change its writer. The
+watch takes three minutes instead in two cases. If the change log was not up to date, a
+data volume that attaches late has more than a second of writes that the store lacks.
+And a cluster that was seen to write after it seemed lost is probably only cut off: the
+new nodes may watch it for days, and a short outage must not replace it.
 """
 
 from __future__ import annotations
@@ -25,6 +33,7 @@ from functools import partial
 from attrs import frozen
 
 from e2d.cluster.conditions import Condition, QuorumUnheard, VoterUnheard
+from e2d.cluster.policy import Policy
 from e2d.cluster.recovery.view import RecoveryNode
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import list_names
@@ -49,7 +58,12 @@ WATCHED_INTERVALS = 3.0
 HURRIED_INTERVALS = 1.5
 """For a heartbeat that has outlived the quorum, even with ``--now``."""
 
-_FIRST_HEARTBEAT_SECONDS = 60.0
+HEARTBEAT_SECONDS = 10.0
+"""At most, between two heartbeats."""
+
+LONG_INTERVAL = 60.0
+"""The same for e2d 1.0, and the unit of the long watch: see Note [The short watch]."""
+
 _ANSWER_SECONDS = 10.0
 _LAST_SEGMENT_SECONDS = 5.0
 
@@ -135,6 +149,15 @@ class Fence:
 def is_assumed(found: Sequence[Fence]) -> bool:
     """Whether an old cluster only counts as gone, and could serve again."""
     return not found or any(f.is_one_address or not f.holds(PROVED) for f in found)
+
+
+def may_return(found: Sequence[Fence]) -> bool:
+    """Whether the machines of an assumed fence could be switched on at any moment."""
+    ended = {*PROVED, Account.GONE}
+    return not found or any(
+        each.is_one_address or not ended.issuperset(v.account for v in each.voters)
+        for each in found
+    )
 
 
 def fences(situation: Situation) -> tuple[Fence, ...]:
@@ -357,6 +380,21 @@ def seconds_to_watch(situation: Situation, found: Sequence[Fence]) -> float | No
     return max((0.0, *filter(None, silences), *_heartbeats_left(situation, found)))
 
 
+def long_interval(policy: Policy, stored: StoredCluster | None = None) -> float:
+    """The interval by which a heartbeat is judged if there is no reason to hurry."""
+    least = min(policy.snapshot_interval, LONG_INTERVAL)
+    if stored is None:
+        return least
+    return max(least, stored.interval or policy.snapshot_interval)
+
+
+def watched_interval(policy: Policy, stored: StoredCluster | None) -> float:
+    """The same for a cluster that fell silent: see Note [The short watch]."""
+    if stored is not None and stored.interval and stored.is_logged:
+        return stored.interval
+    return long_interval(policy, stored)
+
+
 def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[float]:
     view, policy = situation.recovery, situation.policy
     if policy.store is None:
@@ -372,17 +410,18 @@ def _heartbeats_left(situation: Situation, found: Sequence[Fence]) -> Iterator[f
     last = view.committed
     ended = last.replaces if last is not None and not last.assumed else ()
     for each in (c for c in view.stored if (c.cluster_id, c.generation) != own):
-        interval = each.interval or policy.snapshot_interval
+        outlives = _outlives_quorum(situation, each)
+        may_outlive = outlives or (each.moved and each.written_after is None)
+        interval = (long_interval if may_outlive else watched_interval)(policy, each)
         is_known = each.cluster_id in ended or view.holders(each.cluster_id)
         suspect = each.cluster_id in doubted or not is_known
-        if suspect and hurried and _outlives_quorum(situation, each):
+        if suspect and hurried and outlives:
             yield HURRIED_INTERVALS * interval - each.still_for - max(0.0, store_down)
         elif not hurried and (each.cluster_id in doubted or (each.moved and suspect)):
             yield WATCHED_INTERVALS * interval - each.still_for
     if not hurried and doubted - {each.cluster_id for each in view.stored}:
         # Its first heartbeat may still come.
-        interval = min(policy.snapshot_interval, _FIRST_HEARTBEAT_SECONDS)
-        yield WATCHED_INTERVALS * interval - view.store.watched_for
+        yield WATCHED_INTERVALS * long_interval(policy) - view.store.watched_for
 
 
 def _outlives_quorum(situation: Situation, stored: StoredCluster) -> bool:

@@ -16,11 +16,17 @@ from attrs import evolve
 
 from e2d import shell
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
-from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.peers import UNCLEAR
 from e2d.cluster.recovery.documents import MAX_TEXT, as_text
-from e2d.cluster.recovery.fencing import Account, fence_by_data, fences, unaccounted
+from e2d.cluster.recovery.fencing import (
+    PROVED,
+    Account,
+    fence_by_data,
+    fences,
+    unaccounted,
+)
 from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
@@ -234,11 +240,17 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
     cluster_id = view.local.holds
     if not policy.restores_from_survivors or cluster_id is None:
         return None
-    if seconds_without_quorum(situation.observation) < policy.replaced_after:
+    seconds = seconds_without_quorum(situation.observation)
+    if seconds < min(REPORTED_AFTER, policy.replaced_after):
         return None
     found = fences(situation)
+    # Voters that have moved or are only said to be gone may still find each other.
+    is_proved = all(
+        v.account in PROVED and not v.moved for f in found for v in f.voters
+    )
     if (
-        any(each.has_quorum for each in view.nodes)
+        (seconds < policy.replaced_after and not is_proved)
+        or any(each.has_quorum for each in view.nodes)
         or recovery_forbidden(situation) is not None
         or {*view.held, *(each.cluster_id for each in found)} != {cluster_id}
         or not _is_quorum_lost_for_good(situation, cluster_id)
@@ -253,7 +265,8 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         "restoring the cluster from its surviving members: the old voters can never"
         " regain quorum"
     )
-    return _record(situation, order, what)
+    # Another turn would wait five seconds for the answers of this etcd.
+    return evolve(_record(situation, order, what), stops_etcd=True)
 
 
 def _is_quorum_lost_for_good(

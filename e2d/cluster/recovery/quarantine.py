@@ -57,6 +57,15 @@ def needs_quarantine(situation: Situation) -> bool:
     return situation.recovery.record.phase is RestorePhase.QUARANTINE
 
 
+def is_compared(situation: Situation) -> bool:
+    """Whether the restorer will compare this member's keys, so that etcd need not."""
+    view = situation.recovery
+    return view.record.phase is not None or any(
+        each.state.record.phase is RestorePhase.QUARANTINE
+        for each in view.holders(view.local.holds)
+    )
+
+
 def end_quarantine(situation: Situation) -> StopEtcd | None:
     """Stop etcd, so that the next turn starts it open to clients."""
     if not is_quarantined(situation) or needs_quarantine(situation):

@@ -30,11 +30,13 @@ from e2d.cluster.recovery.choosing import (
 )
 from e2d.cluster.recovery.documents import MAX_ITEMS
 from e2d.cluster.recovery.fencing import (
+    HURRIED_INTERVALS,
     PROVED,
     Fence,
     describe_fences,
     fences,
     is_assumed,
+    may_return,
     seconds_to_watch,
     unaccounted,
 )
@@ -58,13 +60,14 @@ from e2d.model import (
     RestorePhase,
     RestoreProposal,
     RestoreRequest,
+    StoredCluster,
     StoreState,
 )
 from e2d.model.recovery import FailureCause, RestoreFailure
 
 CLAIM_SECONDS = 8.0
 """
-Between claim and commit, if old voters only count as gone. One that came back just
+Between claim and commit, if old voters may be switched on. One that came back just
 before the claim has by then seen the claim, or its cluster has written a heartbeat.
 """
 
@@ -73,6 +76,9 @@ PROMISE_SECONDS = 45.0
 
 STORE_PATIENCE = 30.0
 """Seconds after which a person's order goes on without a store that hangs."""
+
+_LAST_SECONDS = 2.0
+"""Of a watch, with quick turns: an unchanged store does not wake the loop."""
 
 
 def restore(situation: Situation) -> Step | None:
@@ -111,12 +117,17 @@ def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
     )
     if choice.restorer is not view.local:
         return waits or _another_restores(situation, choice)
-    if waits and not view.has_work and any(each.moved for each in view.stored):
+    if waits and not view.has_work and any(map(_still_writes, view.stored)):
         return waits  # each new backup would be fetched, for nothing
     data = _prepare(situation, choice)
     if not isinstance(data, RestoredData):
         return (waits or data) if isinstance(data, Wait) else data
     return waits or _proposal(situation, choice, data, found)
+
+
+def _still_writes(stored: StoredCluster) -> bool:
+    is_late = stored.interval and stored.still_for > HURRIED_INTERVALS * stored.interval
+    return stored.moved and not is_late
 
 
 # -- what it waits for ------------------------------------------------------------
@@ -219,6 +230,7 @@ def _countdown(
         f" {describe_fences(found)}",
         remedy="wait, or run `e2d recover --now` to restore at once, or `e2d recover"
         " --stop` to prevent the restore",
+        due=0.0 if seconds <= _LAST_SECONDS else None,
     )
 
 
@@ -427,7 +439,8 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
         " snapshot store"
     )
     if job is not None and job.result is True:
-        seconds = CLAIM_SECONDS if proposal.assumed else 0.0
+        in_doubt = view.far_rivals or may_return(fences(situation))
+        seconds = CLAIM_SECONDS if proposal.assumed and in_doubt else 0.0
         if hurried or view.store.asked_at >= job.since + seconds:
             return None
     elif job is not None and job.result is False:

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from e2d.cluster.conditions import Condition, PromisesAwaited
 from e2d.cluster.guards import forbidden
-from e2d.cluster.recovery.fencing import fencing_conditions
+from e2d.cluster.recovery.fencing import fences, fencing_conditions, seconds_to_watch
 from e2d.cluster.recovery.old_members import (
     old_member_conditions,
     set_aside_replaced,
@@ -119,7 +119,9 @@ def store_check_seconds(situation: Situation) -> float:
         return 0.1  # the commit waits for an answer from after the claim
     child = observation.child
     is_new = isinstance(child, Serving) and observation.now - child.since < _NEW_SECONDS
-    if view.has_work or is_new or not any(each.has_quorum for each in view.nodes):
+    if not any(each.has_quorum for each in view.nodes):
+        return min(1.0, seconds_to_watch(situation, fences(situation)) or 1.0)
+    if view.has_work or is_new:
         return 1.0
     if other_generation(situation) is not None:
         return _WATCHFUL_SECONDS

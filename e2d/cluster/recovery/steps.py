@@ -50,7 +50,7 @@ class RecordRecovery:
     Expects, right before it acts: the record on disk is the one before.
 
     :param what: the change, for people.
-    :param stops_etcd: whether the change is a promise, for which etcd is stopped first.
+    :param stops_etcd: whether etcd is stopped first, as for a promise.
     """
 
     record: RecoveryRecord

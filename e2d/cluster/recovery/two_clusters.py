@@ -21,7 +21,7 @@ from e2d import shell
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
-from e2d.cluster.recovery.fencing import WATCHED_INTERVALS
+from e2d.cluster.recovery.fencing import WATCHED_INTERVALS, long_interval
 from e2d.cluster.recovery.generations import (
     Generation,
     generation_of,
@@ -84,7 +84,7 @@ def _goes_on(situation: Situation, other: StoredCluster) -> bool:
     child, after = situation.observation.child, other.written_after
     if after is None or not isinstance(child, Serving):
         return False
-    interval = other.interval or situation.policy.snapshot_interval
+    interval = long_interval(situation.policy, other)
     lately = WATCHED_INTERVALS * interval + RESTING_SECONDS
     asked_at = situation.recovery.store.asked_at
     return after > child.since + LATE_SECONDS and asked_at - after < lately

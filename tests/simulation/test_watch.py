@@ -1,0 +1,220 @@
+"""
+The watch of the heartbeat before a restore, with the default intervals.
+
+See Note [The short watch] in `e2d.cluster.recovery.fencing`.
+"""
+
+from functools import partial
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.archive.names import RESTORE_CLAIM
+from e2d.model import InstanceState
+from e2d.snapshots import heartbeats
+from simulation.cluster.gossip_ring import gossip_ring
+from simulation.cluster.stores import StoreFault
+from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
+from simulation.swim.simulation import PropertyViolated
+from tests.simulation.recovery_mutants import changed_parts
+from tests.simulation.test_gone import in_cloud, terminate
+from tests.simulation.trying import LONG, failing_seeds
+
+SHORT, SINGLE, THREE_MINUTES = (30, 35), (38, 42), (180, 185)
+"""Seconds from the start of the new nodes to the commit."""
+
+
+def start_at_once(run, hosts):
+    """Without the random delay of a machine."""
+    for host in hosts:
+        host.gone = False
+        run.simulation.start(host)
+
+
+def expect_commit(run, earliest, latest):
+    """The restore is committed within these seconds."""
+    run.expect_no_restore(earliest - 2)
+    if not run.within(latest - earliest + 2, lambda: run.checks.committed, 0.5):
+        run.checks.violated("slow", f"no restore after {latest} s")
+
+
+def form(run):
+    """A cluster whose heartbeat tells of its change log."""
+    hosts = run.form()
+    run.simulation.run(15.0)
+    return hosts
+
+
+def fleet(bounds, run, cloud):
+    """All instances end, and new ones come at other addresses."""
+    terminate(run, cloud, form(run))
+    start_at_once(run, run.add(3))
+    expect_commit(run, *bounds)
+
+
+def in_place(count, bounds, run, _cloud):
+    """Empty machines take the addresses of some."""
+    hosts = run.random.sample(form(run), count)
+    run.switch_off(hosts)
+    for host in hosts:
+        run.simulation.world.replace_machine(host.name)
+    start_at_once(run, hosts)
+    expect_commit(run, *bounds)
+
+
+def alive(trouble, run, cloud):
+    """
+    Only the heartbeat shows that the old cluster serves. The watch begins right after
+    one, and the trouble right before the next.
+    """
+    old, new, content = form(run), run.add(3), run.store.truth.content
+    for host in old:
+        cloud.say(host, InstanceState.GONE)
+    run.split(old, new)
+    (path,) = (name for name in content if name.endswith("head.json"))
+    last = content[path]
+    run.until(lambda: content[path] != last, None)
+    start_at_once(run, new)
+    run.simulation.run(9.5)
+    trouble(run, old)
+    if run.within(60.0, lambda: any(map(RESTORE_CLAIM.fullmatch, content))):
+        run.checks.violated("unwanted", "a restore has stopped the living cluster")
+    run.switch_off(new)
+    run.store.delays.clear()
+    run.simulation.heal()
+    run.switch_on([each for each in old if each.daemon is None])
+
+
+def writer_of(hosts):
+    """The node that writes the change log writes the heartbeat too."""
+    (host,) = (h for h in hosts if h.daemon.change_log.report().revision)
+    return host
+
+
+def writer_dies(run, old):
+    """Its machine, or only its e2d."""
+    if run.simulation.seed % 2:
+        run.simulation.kill(writer_of(old))
+    else:
+        run.switch_off([writer_of(old)])
+
+
+def leader_dies(run, old):
+    """The election may also make another node the writer."""
+    leader = run.simulation.world.leader_of(run.checks.opened[0])
+    run.switch_off([each for each in old if each.name == leader])
+
+
+def writer_freezes(run, old):
+    """Its etcd hangs, and its e2d goes on."""
+    world, name = run.simulation.world, writer_of(old).name
+    world.pause(name)
+    run.simulation.after(55.0, partial(world.resume, name))
+
+
+def writer_cut_off(run, old):
+    """Its etcd reaches no other member, and its e2d still gossips."""
+    writer = writer_of(old)
+    run.simulation.world.split([writer.name], [h.name for h in old if h is not writer])
+
+
+def writer_stalls(run, old):
+    """The store hangs for that node alone."""
+    run.store.delays[writer_of(old).name] = 60.0
+
+
+def store_stalls(run, old):
+    """It hangs for all without an error, and answers the new nodes first."""
+    for host in run.hosts:
+        run.store.delays[host.name] = 48.0 if host in old else 40.0
+    run.simulation.run(39.0)
+    run.store.delays.clear()
+
+
+def later_outage(run, old):
+    """The new nodes see a heartbeat. Then the old ones lose the store for a while."""
+    run.simulation.run(15.0)
+    run.store.cut_off.update(each.name for each in old)
+    if run.simulation.seed % 2:
+        run.store.set_fault(StoreFault.OUTAGE)
+        run.simulation.after(5.0, partial(run.store.set_fault, None))
+    run.simulation.after(50.0, run.store.cut_off.clear)
+
+
+def logged(story, *arguments, policy=HOURLY, **changes):
+    """A scenario with a change log."""
+    scenario = in_cloud(partial(story, *arguments), policy)
+    return evolve(scenario, **{"logs": True, **changes})
+
+
+SCENARIOS = {
+    "fleet": logged(fleet, SHORT),
+    "no_log": logged(fleet, THREE_MINUTES, logs=False),
+    "single": logged(in_place, 1, SINGLE, size=1),
+    "majority": logged(in_place, 2, (2, 28), policy=HOURLY_SURVIVOR),
+    "writer_dies": logged(alive, writer_dies, make_ring=gossip_ring),
+    "leader_dies": logged(alive, leader_dies),
+    "writer_freezes": logged(alive, writer_freezes),
+    "writer_cut_off": logged(alive, writer_cut_off),
+    "writer_stalls": logged(alive, writer_stalls, make_ring=gossip_ring),
+    "store_stalls": logged(alive, store_stalls),
+    "later_outage": logged(alive, later_outage),
+}
+
+
+class WatchTests(SynchronousTestCase):
+    """A lost cluster is restored soon, and a living one is noticed."""
+
+    timeout = 3600.0
+
+    def test_scenarios(self):
+        """Each ends with one cluster."""
+        failed = [
+            f"{name}, {story}"
+            for name, scenario in SCENARIOS.items()
+            for story in failing_seeds(scenario, range(20 if LONG else 1))
+        ]
+        self.assertEqual(failed, [])
+
+    def test_older_release(self):
+        """Its heartbeat says that the next one takes a minute."""
+        self.patch(heartbeats, "HEARTBEAT_SECONDS", 60.0)
+        self.assertEqual(logged(fleet, THREE_MINUTES).run(0), 1)
+
+
+class MutantTests(SynchronousTestCase):
+    """The scenarios notice wrong rules."""
+
+    if not LONG:
+        skip = "each compiles all rules; set E2D_LONG"
+
+    def assert_caught(self, name, old, new, module="cluster.recovery.fencing"):
+        """One of the first seeds restores when it must not."""
+        parts = changed_parts(name, ((module, old, new),))
+        with self.assertRaises(PropertyViolated) as caught:
+            list(map(evolve(SCENARIOS[name], parts=parts).run, range(12)))
+        self.assertEqual(caught.exception.property, "unwanted")
+
+    def test_too_short(self):
+        """The watch leaves no time for another writer."""
+        self.assert_caught("writer_stalls", "INTERVALS = 3.0", "INTERVALS = 1.8")
+
+    def test_no_log(self):
+        """It is short without a change log."""
+        self.assert_caught("no_log", " and stored.is_logged", "")
+
+    def test_seen_alive(self):
+        """It is short for a cluster that has just been seen to write."""
+        self.assert_caught("later_outage", "if may_outlive", "if False")
+
+    def test_frozen_writer(self):
+        """A node stays the writer although its etcd has no quorum."""
+        old = "(view.asked and not has_leader) or (state and state.voter_list)"
+        self.assert_caught("writer_freezes", old, "False", "cluster.backups.snapshots")
+
+    def test_stall_counts(self):
+        """A store that hangs shows that the heartbeat stands still."""
+        self.assert_caught(
+            "store_stalls", "watch.leave_out(", "float(", "snapshots.store_check"
+        )
