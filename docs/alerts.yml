@@ -184,7 +184,7 @@ groups:
           manual: runbook/E2D-W38
       - alert: E2dRestoreSlow
         # Set this to the time for which your service may be down. The estimate includes
-        # e2d's own waits, which are three minutes for a single voter. New machines at
+        # e2d's own waits, which are about 40 seconds for a single voter. New machines at
         # other addresses wait as long, on top of the estimate.
         expr: max by (job) (e2d_restore_estimate_seconds) > 900
         for: 6h

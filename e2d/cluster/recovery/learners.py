@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
-from e2d.model import RestorePhase, Serving, Starting
+from e2d.model import Serving, Starting
 
 WATCH_SECONDS = 5.0
 """Later a restart gains nothing: by default etcd publishes again after 7 seconds."""
 
 PROMOTION_SECONDS = 30.0
-"""For how long a restorer looks often at its learner: later a second matters little."""
+"""For how long a member looks often at those that join."""
 
 
 def awaits_learner(situation: Situation) -> bool:
@@ -24,13 +24,14 @@ def awaits_learner(situation: Situation) -> bool:
 
 
 def _awaits_promotion(situation: Situation) -> bool:
-    observation, child = situation.observation, situation.observation.child
+    observation, membership = situation.observation, situation.membership
+    if membership is None or not isinstance(observation.child, Serving):
+        return False
+    has_learner = any(each.member.started for each in membership.learners)
     return (
-        observation.recovery_record.phase is RestorePhase.QUARANTINE
-        and isinstance(child, Serving)
-        and observation.now - child.since < PROMOTION_SECONDS
-        and situation.membership is not None
-        and any(each.member.started for each in situation.membership.learners)
+        (has_learner or 1 < len(membership.voters) < membership.size)
+        and observation.now - observation.child.since < PROMOTION_SECONDS
+        and any(each.state.record.phase for each in situation.recovery.nodes)
     )
 
 

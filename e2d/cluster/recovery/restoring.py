@@ -119,7 +119,7 @@ def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
         return waits or _another_restores(situation, choice)
     if waits and not view.has_work and any(map(_still_writes, view.stored)):
         return waits  # each new backup would be fetched, for nothing
-    data = _prepare(situation, choice)
+    data = _prepare(situation, choice, is_urgent=not (waits or view.has_work))
     if not isinstance(data, RestoredData):
         return (waits or data) if isinstance(data, Wait) else data
     return waits or _proposal(situation, choice, data, found)
@@ -262,7 +262,9 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
 # -- the data ---------------------------------------------------------------------
 
 
-def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
+def _prepare(
+    situation: Situation, choice: Choice, *, is_urgent: bool
+) -> RestoredData | Step:
     observation, view = situation.observation, situation.recovery
     order = view.order if view.has_work else None
     request = RestoreRequest(
@@ -273,6 +275,7 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
         order_id=None if order is None else order.order_id,
         above_revision=view.highest_revision,
         old_serves=_old_serves(situation),
+        is_urgent=is_urgent,
     )
     job = job_for(observation, request)
     data = job.result if job and isinstance(job.result, RestoredData) else None

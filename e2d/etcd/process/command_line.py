@@ -65,6 +65,9 @@ LAUNCH_VARIABLE = "E2D_LAUNCH"
 NO_QUOTA = {"quota-backend-bytes": "-1"}
 """A negative one is off: ``NewBackendQuota`` in etcd's ``server/storage/quota.go``."""
 
+QUICK_ELECTION = {"heartbeat-interval": "10", "election-timeout": "100"}
+"""For a member that stays alone. Else it takes up to a second to elect itself."""
+
 GATEWAY_FLAG = "enable-grpc-gateway"
 
 _MAX_LEARNERS_FLAG = "max-learners"
@@ -392,6 +395,9 @@ def etcd_arguments(
         **(NO_QUOTA if start.quarantined else {}),
         **dict(corruption_check_flags(version)),
     }
+    is_alone = start.quarantined and settings.cluster_size == 1
+    if is_alone and QUICK_ELECTION.keys().isdisjoint(extra):
+        flags.update(QUICK_ELECTION)
     gates = dict(corruption_check_gates(version))
     if not start.checked:
         flags.pop(INITIAL_CHECK_FLAG, None)

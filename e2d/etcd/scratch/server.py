@@ -23,7 +23,12 @@ from e2d.config.sections.membership import MOST_SPARES
 from e2d.etcd.client.connection import NoCredentials
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import Binary
-from e2d.etcd.process.command_line import NO_QUOTA, EtcdSettings, max_learners
+from e2d.etcd.process.command_line import (
+    NO_QUOTA,
+    QUICK_ELECTION,
+    EtcdSettings,
+    max_learners,
+)
 from e2d.etcd.scratch.programs import Program, ProgramRunner
 from e2d.interfaces import (
     SCRATCH_MEMBER,
@@ -49,8 +54,7 @@ _FIXED_FLAGS = {
     "initial-cluster": f"{SCRATCH_MEMBER.name}={SCRATCH_MEMBER.peer_url}",
     # Without data etcd then fails, instead of serving an empty cluster.
     "initial-cluster-state": "existing",
-    "heartbeat-interval": "10",
-    "election-timeout": "100",
+    **QUICK_ELECTION,
     "auto-compaction-retention": "0",
     "enable-grpc-gateway": "false",
     "unsafe-no-fsync": "true",

@@ -93,3 +93,8 @@ class RestorerTests(SynchronousTestCase):
     def test_alone(self) -> None:
         """Without a learner there is nothing to look at."""
         self.assertFalse(self.hurries(cluster(3, voters=1), 1.0))
+
+    def test_third_voter(self) -> None:
+        """Etcd does not say when it will accept one."""
+        self.assertTrue(self.hurries(cluster(3, voters=2), 1.0))
+        self.assertFalse(self.hurries(cluster(3), 1.0))
