@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from pathlib import Path
 
 from attrs import evolve
@@ -9,6 +10,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.manifest import encode_heartbeat, heartbeat_path
+from e2d.archive.names import SnapshotName
 from e2d.interfaces import JobFailed, StoredObject, StoreError
 from e2d.model import FoundingClaim, RestoreClaim, StoreState
 from e2d.snapshots.claims import (
@@ -18,6 +21,7 @@ from e2d.snapshots.claims import (
 )
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.store_check import StoreCheck
+from e2d.snapshots.survey import unverified
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.cluster.builders import LINEAGE
 from tests.cluster.restores import PROPOSAL
@@ -62,6 +66,21 @@ class SurveyTests(SynchronousTestCase):
         answer = self.look()
         self.assertEqual(answer.newest.source.name, self.newest)
         self.assertEqual([each.name for each in answer.clusters[0].voters], ["n1"])
+
+    def test_log_is_behind(self):
+        """A change log counts as up to date while it lacks a few seconds at most."""
+        folder = SnapshotName.parse(self.newest).folder
+        path, stored = heartbeat_path(folder), self.look().clusters[0]
+        self.assertFalse(stored.is_logged)
+        for ahead, seconds, is_logged in ((0, 99, True), (1, 5, True), (1, 6, False)):
+            beat = evolve(
+                unverified(folder, self.content[path]),
+                logged=stored.backup_revision,
+                revision=stored.backup_revision + ahead,
+                written_at=stored.backup_at + timedelta(seconds=seconds),
+            )
+            self.content[path] = encode_heartbeat(beat, None)
+            self.assertEqual(self.look().clusters[0].is_logged, is_logged)
 
     def test_newest_missing(self):
         """An older backup does not take the place of one that the heartbeat names."""

@@ -26,6 +26,7 @@ from e2d.model import (
     StoreState,
 )
 from e2d.model.summary import LossCost
+from tests.cluster import restores
 from tests.cluster.backups.test_snapshots import saved_before, with_stores
 from tests.cluster.builders import (
     HOLDS,
@@ -287,6 +288,17 @@ class WaitTests(SynchronousTestCase):
         """Three heartbeats and the claim are awaited only at other addresses."""
         self.assertEqual(self.waits(), (3, 191))
         self.assertEqual(self.waits(snapshot_interval=3600), (3, 191))
+
+    def test_short_watch(self) -> None:
+        """It is promised only if the stored heartbeat would lead to it."""
+        for interval, is_logged, seconds in (
+            (10, True, 41),
+            (10, False, 191),
+            (60, True, 191),
+        ):
+            answer = restores.store(1, 2, 3, interval=interval, is_logged=is_logged)
+            seen = evolve(OLD, store=evolve(answer, newest=None))
+            self.assertEqual(self.waits(seen), (3, seconds))
 
     def test_single_voter(self) -> None:
         """Its address proves nothing."""

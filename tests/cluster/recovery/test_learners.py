@@ -90,6 +90,14 @@ class RestorerTests(SynchronousTestCase):
         self.assertTrue(self.hurries(joining, 29.9))
         self.assertFalse(self.hurries(joining, 30.0))
 
+    def test_no_initial_check(self) -> None:
+        """Etcd compares its hash only if the restorer will not."""
+        for phase in (RestorePhase.QUARANTINE, RestorePhase.COMPARE, None):
+            record = RecoveryRecord(phase=phase)
+            seen = evolve(PENDING, data=HOLDS, recovery_record=record)
+            (start,) = plan(Situation(seen, THREE)).steps
+            self.assertEqual(start.checked, phase is None)
+
     def test_alone(self) -> None:
         """Without a learner there is nothing to look at."""
         self.assertFalse(self.hurries(cluster(3, voters=1), 1.0))

@@ -137,6 +137,12 @@ class FenceTests(SynchronousTestCase):
             code(lost(store(1, 2, 3, moved=True)), POLICY), Code.RESTORE_DUE
         )
 
+    def test_heartbeat_has_stopped(self):
+        """Once it is late, the data is built during the watch, with a full trial."""
+        start = step(lost(store(1, 2, 3, moved=True, still_for=91)), POLICY)
+        self.assertEqual((start, start.request.is_urgent), (StartJob(REQUEST), False))
+        self.assertTrue(step(lost(IN_PLACE), POLICY).request.is_urgent)
+
     def test_growing(self):
         """The free seats of a cluster may have been taken since its heartbeat."""
         halt = step(prepared(store(1, size=3, still_for=1e6)), POLICY)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.endpoints import Endpoint
@@ -33,6 +35,15 @@ def _flags(version: EtcdVersion = V35, **changes: object) -> dict[str, str]:
 
 class ArgumentsTests(SynchronousTestCase):
     """`etcd_arguments`."""
+
+    def test_quick_election(self) -> None:
+        """Only the quarantine of a single node has it, unless the times are set."""
+        closed, alone = evolve(START, quarantined=True), settings()
+        tuned = evolve(alone.options, extra_args=(("heartbeat-interval", "200"),))
+        quick = "--election-timeout=100"
+        self.assertIn(quick, etcd_arguments(alone, closed, V35))
+        for each in (evolve(alone, cluster_size=3), evolve(alone, options=tuned)):
+            self.assertNotIn(quick, etcd_arguments(each, closed, V35))
 
     def test_single_node(self) -> None:
         """The whole command line of a node with default settings."""
