@@ -38,7 +38,6 @@ from recovery import (
     ROUNDS,
     LostCluster,
     daemons,
-    logged_revision,
     lose_cluster,
     now,
     restore_by_hand,
@@ -99,6 +98,13 @@ def first_write(lost: LostCluster, commands: list[list[str]]) -> float:
     return written - began
 
 
+def is_backed_up(machines: Path) -> bool:
+    """Whether the restored cluster's heartbeat has all voters and its change log."""
+    paths = machines.glob("store/*/000002-*/head.json")
+    beats = (json.loads(each.read_text()) for each in paths)
+    return any(e.get("logged") and len(e["voters"]) == len(NODES) for e in beats)
+
+
 def replace_majority(lost: LostCluster, survivor: int) -> float:
     """Bring the cluster back, and time the recovery from one of its members."""
     machines, commands = lost.machines, daemons(lost.machines)
@@ -106,10 +112,7 @@ def replace_majority(lost: LostCluster, survivor: int) -> float:
         edit(command, "recovery: {", "recovery: {mode: survivor, ")
     with all_started(commands, machines):
         until_all_vote(served_by_e2d, machines)
-        until(
-            lambda: "Finishing the restore" in (machines / "log").read_text(), machines
-        )
-        until(lambda: any(map(logged_revision, NODES)), machines, 0.2)
+        until(partial(is_backed_up, machines), machines, 0.2)
         del commands[survivor]
         for command in commands:
             data = Path(command[-1]).with_suffix("")

@@ -262,17 +262,19 @@ def _cluster(history: History) -> StoredCluster:
         raft_term=0 if beat is None else beat.raft_term,
         cluster_name=None if beat is None else beat.cluster_name,
         interval=None if beat is None else beat.interval,
-        is_logged=_is_logged(beat, saved, backup_at),
+        is_logged=_is_logged(history, backup_at),
         last_write_at=max(filter(None, times), default=None),
     )
 
 
-def _is_logged(
-    beat: ClusterHeartbeat | None, saved: int, saved_at: datetime | None
-) -> bool:
-    if beat is None or beat.logged is None or saved_at is None:
+def _is_logged(history: History, saved_at: datetime | None) -> bool:
+    beat = history.heartbeat
+    if beat is None or saved_at is None:
         return False
-    return saved >= beat.revision or beat.written_at - saved_at <= _LOG_LAG
+    # The first heartbeat of a new writer does not tell of the log yet.
+    has_log = beat.logged is not None or history.last_object is not None
+    is_whole = history.last_revision >= beat.revision
+    return has_log and (is_whole or beat.written_at - saved_at <= _LOG_LAG)
 
 
 def _last_write_at(
