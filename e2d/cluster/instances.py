@@ -48,12 +48,14 @@ class InstanceView:
     :param placements: the stored ones first, then those that were heard.
     :param gone: ids of the instances that will never run again.
     :param unheard: the other instances, if no node is heard on them now.
+    :param is_after_claim: whether discovery was asked after this node's last claim.
     """
 
     own_id: str | None = None
     placements: tuple[Placement, ...] = ()
     gone: frozenset[str] = frozenset()
     unheard: tuple[str, ...] = ()
+    is_after_claim: bool = False
 
     def gone_instance(
         self,

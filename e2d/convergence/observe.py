@@ -107,6 +107,7 @@ class Observer:
     :param refuses_plaintext: as in `Observation`.
     :param ca_file: this node's CA file, as it was last read.
     :param store: the last answer of the snapshot store, given how old it may become.
+    :param look_up_after: whether ``instances`` are from after a time; asks if not.
     :param store_fails: as in `Observation`; likewise ``change_log``.
     :param jobs: the last job of each kind.
     :param instances: what discovery says now; None without a provider.
@@ -132,6 +133,7 @@ class Observer:
     _store_fails: Callable[[], bool] = lambda: False
     _change_log: Callable[[], ChangeLogState | None] = lambda: None
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
+    _look_up_after: Callable[[float], bool] = lambda _seconds: False
     _instances: Callable[[], Sequence[Instance]] | None = None
     _watch: Callable[[Collection[str]], None] = lambda _ids: None
     _space: Callable[[], Awaitable[Space]] | None = None
@@ -256,6 +258,11 @@ class Observer:
             listed = self._instances()
             seen = self._placements.update(Situation(seen, self._policy), listed)
             self._watch(silent_instances(seen))
+            claim = seen.jobs.get(JobKind.CLAIM)
+            if claim and claim.result is True and self._look_up_after(claim.since):
+                seen = evolve(
+                    seen, instances=evolve(seen.instances, is_after_claim=True)
+                )
         situation = Situation(seen, self._policy)
         self._store_max_age = store_check_seconds(situation)
         peers = self._peers = situation.peers

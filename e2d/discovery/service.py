@@ -110,6 +110,8 @@ class DiscoveryService(RepeatingService):
     _failures: int = field(default=0, init=False)
     _failure: DiscoveryFailed | None = field(default=None, init=False)
     _answered: float | None = field(default=None, init=False)
+    _listed_at: float = field(default=-math.inf, init=False)
+    _wanted_at: float = field(default=-math.inf, init=False)
     _watched: frozenset[str] = field(default=frozenset(), init=False)
     _watched_since: float = field(default=-math.inf, init=False)
     retry_seconds: float = field(init=False)
@@ -176,6 +178,15 @@ class DiscoveryService(RepeatingService):
         """Do not wait for the interval, or for the pause after a failure."""
         self._repeater.wake()
 
+    def look_up_after(self, seconds: float) -> bool:
+        """Whether `current` is from after this time. If not, ask once without delay."""
+        if self._listed_at >= seconds:
+            return True
+        if self._wanted_at < seconds:
+            self._wanted_at = seconds
+            self.look_up_now()
+        return False
+
     def watch(self, instance_ids: Collection[str]) -> None:
         """Find out soon whether these instances have ended, instead of those before."""
         before, self._watched = (
@@ -222,6 +233,7 @@ class DiscoveryService(RepeatingService):
         return self._watched - {each.instance_id for each in self._gone()}
 
     async def _turn(self) -> float:
+        began = self._clock.seconds()
         try:
             await self._update()
         except DiscoveryFailed as failed:
@@ -233,6 +245,7 @@ class DiscoveryService(RepeatingService):
                 "a bug in e2d or in a discovery plugin; see the traceback in e2d's log"
             )
             raise
+        self._listed_at = began
         wait, watching = self._interval, self._clock.seconds() - self._watched_since
         if watching < (WATCH_SECONDS if self._unsettled() else WATCH_INTERVAL_SECONDS):
             wait = min(wait, WATCH_INTERVAL_SECONDS)

@@ -80,9 +80,6 @@ class IEtcdTools(Interface):
         that e2d would not start on this data.
         """
 
-    async def copy_without_keys(restored: str, directory: str) -> None:
-        """Copy what `restore` made above a revision, but for its keys and leases."""
-
     async def try_out(client: IEtcdClient) -> str | None:
         """
         Within `boot`, make the calls by which e2d ends a restore. They change the data.

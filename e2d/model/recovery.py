@@ -83,8 +83,6 @@ class RestoreRequest:
         is known. It grows while an old cluster serves, and is not compared.
     :param old_serves: whether a cluster serves that this one is to replace. All checks
         are made then, also the slow ones. It is not compared.
-    :param is_urgent: whether all disks are empty, and the restore waits for nothing but
-        this data. It is not compared.
     """
 
     source: SnapshotSource | SurvivorSource
@@ -94,7 +92,6 @@ class RestoreRequest:
     order_id: str | None = None
     above_revision: int = field(default=0, eq=False)
     old_serves: bool = field(default=False, eq=False)
-    is_urgent: bool = field(default=False, eq=False)
 
 
 @frozen(kw_only=True)

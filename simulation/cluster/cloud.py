@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 from attrs import define, evolve, field, frozen
 
 from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -34,11 +35,13 @@ class Cloud:
     :ivar instances: by id.
     :ivar ids: the instance that each host is now.
     :ivar cut_off: the hosts that get no answer.
+    :ivar seconds: how long an answer travels.
     """
 
     instances: dict[str, Instance] = field(factory=dict)
     ids: dict[_Host, str] = field(factory=dict)
     cut_off: set[_Host] = field(factory=set)
+    seconds: float = 0.0
     _launched: int = 0
 
     def launch(self, host: _Host) -> None:
@@ -66,7 +69,7 @@ class Cloud:
         return DiscoveryService(
             clock=clock,
             run_in_pool=_at_once,
-            make_source=lambda: _Provider(self, host),
+            make_source=lambda: _Provider(self, host, clock),
             last_answer=_NoFile(""),
             interval=30.0,
             random=random,
@@ -80,16 +83,20 @@ class Cloud:
 class _Provider:
     _cloud: Cloud
     _host: _Host
+    _clock: IReactorTime
     label: str = "the cloud"
 
     async def discover(self, watched: Collection[str] = ()) -> Sequence[Instance]:
         if self._host in self._cloud.cut_off:
             raise DiscoveryFailed("no route")
-        return [
+        answer = [
             evolve(each, is_self=name == self._cloud.ids[self._host])
             for name, each in self._cloud.instances.items()
             if each.state is not InstanceState.GONE or name in watched
         ]
+        if self._cloud.seconds:
+            await deferLater(self._clock, self._cloud.seconds)
+        return answer
 
 
 class _NoFile(LastAnswerFile):

@@ -343,6 +343,9 @@ class SimulatedDaemon:
             store_fails=backups.store_fails if backups and changes else bool,
             change_log=changes.state if changes else lambda: None,
             instances=self._discovery.current if self._discovery else None,
+            look_up_after=self._discovery.look_up_after
+            if self._discovery
+            else lambda _at: False,
             watch=self._discovery.watch if self._discovery else lambda _ids: None,
             jobs=self._jobs.jobs,
             space=self.defragmenter.space if self.simulation.maintained else None,

@@ -120,7 +120,6 @@ class ScratchTestCase(TestCase):
         progress: ReportProgress = lambda _progress: None,
         *,
         old_serves: bool = False,
-        is_urgent: bool = False,
     ) -> RestoredData:
         """Restore as the member ``new``, with the settings as they are now."""
         request = RestoreRequest(
@@ -129,7 +128,6 @@ class ScratchTestCase(TestCase):
             peer_url="http://127.0.0.1:0",
             generation=2,
             old_serves=old_serves,
-            is_urgent=is_urgent,
         )
         restorer = make_restorer(REACTOR, self.configuration())
         return await restorer.prepare(request, progress)

@@ -63,6 +63,22 @@ def in_place(count, bounds, run, _cloud):
     expect_commit(run, *bounds)
 
 
+def disks_back(run, cloud):
+    """The old disks start on new instances, out of reach, right before the claim."""
+    old, new = form(run), run.add(3)
+    cloud.seconds = 1.0
+    terminate(run, cloud, old)
+    run.split(old, new)
+    start_at_once(run, new)
+    run.simulation.run(run.random.uniform(29.0, 30.0))
+    for host in old:
+        cloud.launch(host)
+    start_at_once(run, old)
+    run.expect_no_restore(20.0)
+    run.switch_off(new)
+    run.simulation.heal()
+
+
 def alive(trouble, run, cloud):
     """
     Only the heartbeat shows that the old cluster serves. The watch begins right after
@@ -153,6 +169,7 @@ SCENARIOS = {
     "no_log": logged(fleet, THREE_MINUTES, logs=False),
     "single": logged(in_place, 1, SINGLE, size=1),
     "majority": logged(in_place, 2, (2, 28), policy=HOURLY_SURVIVOR),
+    "disks_back": logged(disks_back),
     "writer_dies": logged(alive, writer_dies, make_ring=gossip_ring),
     "leader_dies": logged(alive, leader_dies),
     "writer_freezes": logged(alive, writer_freezes),
@@ -207,6 +224,11 @@ class MutantTests(SynchronousTestCase):
     def test_seen_alive(self):
         """It is short for a cluster that has just been seen to write."""
         self.assert_caught("later_outage", "if may_outlive", "if False")
+
+    def test_old_listing(self):
+        """An answer of discovery from before the claim will do."""
+        old = "situation.observation.instances.is_after_claim"
+        self.assert_caught("disks_back", old, "True")
 
     def test_frozen_writer(self):
         """A node stays the writer although its etcd has no quorum."""

@@ -34,7 +34,6 @@ Write = Callable[[int, bytes], None]
 Row = tuple[bytes, bytes]
 
 _BUFFER_BYTES = 1024 * 1024
-_META_PAGES = 2
 
 _BRANCH_KEY_BYTES = 18
 """The longest key in etcd's large buckets: the revision of a delete."""
@@ -193,30 +192,16 @@ def open_for_writing(
     :param grows: called with the size that the file is about to have.
     :raises BboltError: it is no bbolt file, or is damaged.
     """
-    old = _read_whole(file)
-    return BboltWriter(old, _writing(file, grows), old.buckets(), old.meta.page_count)
 
-
-def open_new(file: BinaryIO, source: BinaryIO) -> BboltWriter:
-    """Begin a database without buckets in an empty file; ``old`` is the source."""
-    return BboltWriter(_read_whole(source), _writing(file), {}, _META_PAGES)
-
-
-def _read_whole(file: BinaryIO) -> Database:
     def read(at: int, size: int) -> bytes:
         file.seek(at)
         return file.read(size)
 
-    return open_database(read, whole=True)
-
-
-def _writing(
-    file: BinaryIO, grows: Callable[[int], object] = lambda _size: None
-) -> Write:
     def write(at: int, data: bytes) -> None:
         if at + len(data) > file.seek(0, SEEK_END):
             grows(at + len(data))
         file.seek(at)
         file.write(data)
 
-    return write
+    old = open_database(read, whole=True)
+    return BboltWriter(old, write, old.buckets(), old.meta.page_count)

@@ -229,7 +229,8 @@ def _with_wait(cost: LossCost, situation: Situation) -> LossCost:
     revisions = status.revision - last.revision if log_is_written(situation) else 0
     work = expected_restore_seconds(status.db_size_bytes, max(0, revisions))
     work *= ((keys.drill and keys.drill.time_percent) or 100) / 100
-    # These waits run side by side: see `e2d.cluster.recovery.fencing`.
+    # These waits run side by side: see `e2d.cluster.recovery.fencing`. So does some of
+    # the work, but the estimate should rather be too high.
     stored = next(reversed(situation.recovery.stored), None)
     watch = WATCHED_INTERVALS * watched_interval(policy, stored)
     listening = policy.listen_patience if policy.discovery_keys else 0.0

@@ -18,7 +18,7 @@ can account for them.
 Note [The short watch]
 
 Three heartbeats of ten seconds leave a living cluster time to change its writer. The
-watch takes three minutes instead in two cases. If the change log was not up to date, a
+watch takes three minutes instead in two cases. If the change log was off or behind, a
 data volume that attaches late has more than a second of writes that the store lacks.
 And a cluster that was seen to write after it seemed lost is probably only cut off: the
 new nodes may watch it for days, and a short outage must not replace it.
@@ -151,10 +151,13 @@ def is_assumed(found: Sequence[Fence]) -> bool:
     return not found or any(f.is_one_address or not f.holds(PROVED) for f in found)
 
 
-def may_return(found: Sequence[Fence]) -> bool:
-    """Whether the machines of an assumed fence could be switched on at any moment."""
-    ended = {*PROVED, Account.GONE}
-    return not found or any(
+def may_return(situation: Situation) -> bool:
+    """Whether old voters may have been switched on just before this node's claim."""
+    found, ended = fences(situation), {*PROVED, Account.GONE}
+    # See Note [A disk may outlive its instance] in `e2d.cluster.instances`.
+    if not found or not situation.observation.instances.is_after_claim:
+        return True
+    return bool(situation.recovery.far_rivals) or any(
         each.is_one_address or not ended.issuperset(v.account for v in each.voters)
         for each in found
     )

@@ -27,7 +27,7 @@ from e2d.cluster.recovery.steps import (
 )
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Step, Wait
-from e2d.model import Alarm, DataKind, RestorePhase, Serving, Starting
+from e2d.model import Alarm, DataKind, JobKind, RestorePhase, Serving, Starting
 
 
 def install(situation: Situation) -> Step | None:
@@ -58,12 +58,12 @@ def needs_quarantine(situation: Situation) -> bool:
 
 
 def is_compared(situation: Situation) -> bool:
-    """Whether the restorer will compare this member's keys, so that etcd need not."""
-    view = situation.recovery
-    return view.record.phase is not None or any(
-        each.state.record.phase is RestorePhase.QUARANTINE
-        for each in view.holders(view.local.holds)
-    )
+    """Whether the restorer is about to compare this member's keys, so etcd need not."""
+    view, jobs = situation.recovery, situation.observation.jobs
+    if view.record.phase is RestorePhase.COMPARE:
+        return JobKind.RESTORE in jobs and JobKind.COMPARE not in jobs
+    phases = (each.state.record.phase for each in view.holders(view.local.holds))
+    return RestorePhase.QUARANTINE in phases
 
 
 def end_quarantine(situation: Situation) -> StopEtcd | None:

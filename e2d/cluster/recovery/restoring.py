@@ -119,7 +119,7 @@ def _wanted(situation: Situation, choice: Choice) -> RestoreProposal | Step:
         return waits or _another_restores(situation, choice)
     if waits and not view.has_work and any(map(_still_writes, view.stored)):
         return waits  # each new backup would be fetched, for nothing
-    data = _prepare(situation, choice, is_urgent=not (waits or view.has_work))
+    data = _prepare(situation, choice)
     if not isinstance(data, RestoredData):
         return (waits or data) if isinstance(data, Wait) else data
     return waits or _proposal(situation, choice, data, found)
@@ -262,9 +262,7 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
 # -- the data ---------------------------------------------------------------------
 
 
-def _prepare(
-    situation: Situation, choice: Choice, *, is_urgent: bool
-) -> RestoredData | Step:
+def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     observation, view = situation.observation, situation.recovery
     order = view.order if view.has_work else None
     request = RestoreRequest(
@@ -275,7 +273,6 @@ def _prepare(
         order_id=None if order is None else order.order_id,
         above_revision=view.highest_revision,
         old_serves=_old_serves(situation),
-        is_urgent=is_urgent,
     )
     job = job_for(observation, request)
     data = job.result if job and isinstance(job.result, RestoredData) else None
@@ -442,8 +439,7 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
         " snapshot store"
     )
     if job is not None and job.result is True:
-        in_doubt = view.far_rivals or may_return(fences(situation))
-        seconds = CLAIM_SECONDS if proposal.assumed and in_doubt else 0.0
+        seconds = CLAIM_SECONDS if proposal.assumed and may_return(situation) else 0.0
         if hurried or view.store.asked_at >= job.since + seconds:
             return None
     elif job is not None and job.result is False:

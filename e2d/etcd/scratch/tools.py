@@ -28,7 +28,7 @@ from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.etcd.scratch.restore_tool import RestoreTool, find_restore_tool
 from e2d.etcd.scratch.server import ScratchServer
 from e2d.etcd.scratch.survivor import copy_survivor
-from e2d.etcd.scratch.trial import copy_without_keys, try_out
+from e2d.etcd.scratch.trial import try_out
 from e2d.interfaces import (
     SCRATCH_MEMBER,
     FirstMember,
@@ -126,11 +126,6 @@ class EtcdTools:
         self._require_fit(etcd.version, written)
         async with self._server.serving(etcd, directory) as client:
             yield client
-
-    async def copy_without_keys(self, restored: str, directory: str) -> None:
-        """See `IEtcdTools.copy_without_keys`."""
-        with _as_job_failure(restored, "copy"):
-            await self._run_in_pool(lambda: copy_without_keys(restored, directory))
 
     async def try_out(self, client: IEtcdClient) -> str | None:
         """See `IEtcdTools.try_out`."""

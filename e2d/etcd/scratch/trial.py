@@ -6,10 +6,8 @@ See "A trial start comes first" in docs/safety.rst.
 
 from __future__ import annotations
 
-import shutil
 from datetime import UTC, datetime
 
-from e2d.archive.bbolt.writer import open_new
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.cluster.quota import why_too_large
 from e2d.interfaces import EtcdDenied, EtcdRefused, IEtcdClient, JobFailed
@@ -37,23 +35,6 @@ _NEAR_BYTES = 64 * 1024 * 1024
 So near to the quota it counts that the first write and the first compaction copy pages.
 A compaction also commits, so the size is then known.
 """
-
-
-def copy_without_keys(restored: str, directory: str) -> None:
-    """See `IEtcdTools.copy_without_keys`. Blocks."""
-    shutil.copytree(restored, directory, ignore=shutil.ignore_patterns("db"))
-    with (
-        open(f"{restored}/member/snap/db", "rb") as source,
-        open(f"{directory}/member/snap/db", "xb") as file,
-    ):
-        new = open_new(file, source)
-        old = new.old
-        for bucket in old.buckets().keys() - {b"key", b"lease"}:
-            new.replace(bucket).add(old.pairs(bucket))
-        # The last row only states the revision: see `e2d.archive.bump`.
-        new.replace(b"key").add([(old.last_key(b"key") or b"", b"")])
-        new.replace(b"lease")
-        new.commit()
 
 
 async def try_out(client: IEtcdClient, quota_bytes: int) -> str | None:

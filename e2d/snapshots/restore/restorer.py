@@ -15,8 +15,7 @@ compacts and defragments it. A given file may have been replayed too, and does n
 Note [Trial start]: etcd is started on a copy of the result, because it writes to its
 data and lets leases expire. Only a cluster that serves is worth a check of each page,
 which takes longer than the restore; and without one, a disk that has no room for the
-copy does not prevent the restore. If clients wait for nothing else and there is no data
-to lose, the copy has no keys: that still tests the binary, the flags and the login.
+copy does not prevent the restore.
 """
 
 from __future__ import annotations
@@ -220,12 +219,7 @@ class Restorer:
                 reason=str(error),
             )
             return None
-        if request.is_urgent:
-            await self._tools.copy_without_keys(self._restored, self._scratch)
-        else:
-            await self._threads.run(
-                partial(shutil.copytree, self._restored, self._scratch)
-            )
+        await self._threads.run(partial(shutil.copytree, self._restored, self._scratch))
         async with self._tools.boot(self._scratch) as client:
             too_large = await self._tools.try_out(client)
         await self._threads.run(partial(shutil.rmtree, self._scratch))

@@ -91,12 +91,12 @@ class RestorerTests(SynchronousTestCase):
         self.assertFalse(self.hurries(joining, 30.0))
 
     def test_no_initial_check(self) -> None:
-        """Etcd compares its hash only if the restorer will not."""
+        """Etcd compares its hash unless the restorer is about to."""
         for phase in (RestorePhase.QUARANTINE, RestorePhase.COMPARE, None):
             record = RecoveryRecord(phase=phase)
             seen = evolve(PENDING, data=HOLDS, recovery_record=record)
             (start,) = plan(Situation(seen, THREE)).steps
-            self.assertEqual(start.checked, phase is None)
+            self.assertEqual(start.checked, phase is not RestorePhase.QUARANTINE)
 
     def test_alone(self) -> None:
         """Without a learner there is nothing to look at."""

@@ -16,7 +16,7 @@ from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.tap.backups.restoring import LazyRestorer
 from tests.harness.clusters import long
 from tests.harness.etcds import EtcdLine
-from tests.harness.lines import line_at_hand, newest, on_each_line, on_newest_line
+from tests.harness.lines import line_at_hand, newest, on_newest_line
 from tests.harness.scratch import REACTOR, ScratchTestCase, processes_in
 
 
@@ -135,6 +135,16 @@ class TrialTests(TrialTestCase):
             shutil.rmtree(self.work.parent)
             await old.compact(await old.put(b"colour", b"red", None))
 
+    async def test_damaged_row(self, etcd: EtcdLine) -> None:
+        """Only a load of all keys finds it, so there is one even if nothing serves."""
+        self.configure(etcd)
+        await (await self.found()).put(b"colour", b"red", None)
+        given = self.give()
+        database = given.read_bytes()[:-32].replace(b"\n\x06colour", b"\x0f\x06colour")
+        given.write_bytes(database + hashlib.sha256(database).digest())
+        with self.assertRaisesRegex(JobFailed, "failed to unmarshal"):
+            await self.prepare(SnapshotSource(GIVEN_FILE))
+
     async def test_damaged_page(self, etcd: EtcdLine) -> None:
         """The member's disk has damaged a page, so the checksum matches."""
         self.configure(etcd)
@@ -146,31 +156,6 @@ class TrialTests(TrialTestCase):
         database[database.index(b"alarm", meta.root * meta.page_size)] = ord("z")
         given.write_bytes(database + hashlib.sha256(database).digest())
         await self.refused("has keys out of order; choose another snapshot")
-
-
-@on_each_line
-class UrgentTests(TrialTestCase):
-    """With empty disks and nothing else to wait for, the copy has no keys."""
-
-    async def restore(self) -> RestoredData:
-        """As after a total loss at the old addresses."""
-        return await self.prepare(SnapshotSource(GIVEN_FILE), is_urgent=True)
-
-    async def test_login(self, etcd: EtcdLine) -> None:
-        """The users are still tried, and the result has its keys."""
-        self.configure(etcd)
-        await (await self.found()).put(b"colour", b"red", None)
-        self.enable_auth()
-        self.give("--user=root:secret")
-        await self.refused(r"denied access: .*set etcd\.auth")
-        self.settings["etcd"]["auth"] = {"user": "root", "password": "secret"}
-        await self.restore()
-        copy = str(self.root / "copy")
-        await self.tools().copy_without_keys(str(self.work), copy)
-        async with self.tools().boot(copy) as client:
-            self.assertIsNone(await client.get(b"colour"))
-        async with self.tools().boot(str(self.work)) as client:
-            self.assertIsNotNone(await client.get(b"colour"))
 
 
 class FullDisk(WorkDirectory):
