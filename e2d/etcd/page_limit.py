@@ -27,6 +27,9 @@ from e2d.interfaces import EtcdError, IEtcdClient
 MOST_KEYS = 2000
 """More are no faster."""
 
+_FEWEST_KEYS = 100
+"""Smaller pages save less than the request for the status costs."""
+
 LEAF_BYTES, CHANGED_BYTES = 32 << 20, 16 << 20
 """A reply may have so much of the file as it was, and so much of later writes."""
 
@@ -44,21 +47,24 @@ class PageLimit:
     _client: IEtcdClient
     _data_directory: str
     _keys: int | None = field(default=None, init=False)
+    _too_few: int = field(default=MOST_KEYS, init=False)
     _file_bytes: int = field(default=0, init=False)
     _used_bytes: int = field(default=0, init=False)
 
     async def keys(self, total: int) -> int:
         """For the next request of a scan of so many keys; 0 if it is not known."""
-        if self._keys == 0 or total < MOST_KEYS:
+        if self._keys == 0 or total <= self._too_few:
             return 0
         try:
             status = await self._client.status()
             size, used = status.db_size_bytes, status.db_size_in_use_bytes or 0
             change = max(abs(size - self._file_bytes), abs(used - self._used_bytes))
-            if self._keys is None and size <= total * _BYTES_PER_KEY:
-                self._keys, self._used_bytes = await self._measure(), used
+            if self._keys is None:
+                if size <= total * _BYTES_PER_KEY:  # else a longer scan may measure it
+                    self._keys, self._used_bytes = await self._measure(), used
+                self._too_few = total if self._keys is None else MOST_KEYS
                 return 0  # the status is old by now
-            if self._keys is None or change > CHANGED_BYTES:
+            if change > CHANGED_BYTES or self._keys < _FEWEST_KEYS:
                 self._keys = 0
         except (EtcdError, OSError, BboltError):
             self._keys = 0

@@ -46,6 +46,7 @@ PAGE_KEYS = 64
 """Each may have a megabyte, and etcd and gRPC 1.51 hold even a refused page whole."""
 
 _BYTES_AT_ONCE = 1024 * 1024
+_MUCH_MORE = 1.25
 _KEY = attrgetter("key")
 
 
@@ -86,6 +87,12 @@ class ServingCluster:
         then = () if at is None else await _next_keys(past)
         now, done = await _next_keys(present), 0
         with self.progress("reading", past.total + present.total, "keys") as show:
+            # A compaction may end the past, so it does not wait for many new keys.
+            while then and present.total > _MUCH_MORE * past.total:
+                take(then, ())
+                done += len(then)
+                show(done)
+                then = await _next_keys(past)
             while then or now:
                 last = min(items[-1].key for items in (then, now) if items)
                 old, new = (bisect_right(each, last, key=_KEY) for each in (then, now))

@@ -20,10 +20,11 @@ class Member(Index):
     def __init__(self) -> None:
         super().__init__(b"%05d" % number for number in range(10_000))
         self.size = self.used = len(DATABASE)
-        self.denies = False
+        self.denies, self.statuses = False, 0
 
     async def status(self):
         """See `IEtcdClient.status`."""
+        self.statuses += 1
         if self.denies:
             raise EtcdRefused("PERMISSION_DENIED", "etcdserver: permission denied")
         return SimpleNamespace(db_size_bytes=self.size, db_size_in_use_bytes=self.used)
@@ -38,7 +39,7 @@ class PageLimitTests(SynchronousTestCase):
         self.file = Path(directory, "member/snap/db")
         self.file.parent.mkdir(parents=True)
         self.file.write_bytes(DATABASE)
-        limit = PageLimit(member.clock, member, directory)
+        limit = self.limit = PageLimit(member.clock, member, directory)
         self.scan = KeyScan(member.clock, member, b"", limit=limit)
         self.member, self.found = member, []
 
@@ -67,6 +68,16 @@ class PageLimitTests(SynchronousTestCase):
         self.addCleanup(self.file.unlink)
         self.member.size = self.file.stat().st_size
         self.assertEqual(self.largest_page(), PAGE_KEYS)
+        self.assertEqual(self.member.statuses, 2)
+
+    def test_short_scan_first(self) -> None:
+        """One that is too short to pay for the file does not hold up a longer one."""
+        self.member.size = 1 << 30
+        for _ in range(2):
+            self.assertEqual(self.successResultOf(self.limit.keys(3000)), 0)
+        self.assertEqual(self.member.statuses, 1)
+        self.member.size = len(DATABASE)
+        self.assertEqual(self.largest_page(), MOST_KEYS)
 
     def test_later_writes(self) -> None:
         """They may be large, and may have filled free pages."""
