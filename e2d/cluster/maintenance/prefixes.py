@@ -172,10 +172,11 @@ class PrefixCounter:
 def _says_more(deeper: Top, top: Top) -> bool:
     if not top.largest:
         return False
-    whole, part = top.largest[0][1], deeper.largest[0][1]
+    (name, whole), (part_name, part) = top.largest[0], deeper.largest[0]
     total = top.total.size_bytes
     return (
         whole.size_bytes > _DOMINANT * total
+        and part_name.startswith(name)
         and part.size_bytes >= _NOTABLE * total
         and (part.keys > 1 or part.size_bytes > _DOMINANT * total)
         and deeper.largest != top.largest

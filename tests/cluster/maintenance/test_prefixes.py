@@ -55,6 +55,11 @@ class CountingTests(SynchronousTestCase):
             ((b"plain", Usage(1, 100, 0, 0)), (b"/a/", Usage(2, 30, 1, 20))),
         )
 
+    def test_flat_prefix(self) -> None:
+        """The largest is not split into single keys because a smaller one has parts."""
+        values = many(b"/fill/%d", 80) | many(b"/good/a/%d", 20)
+        self.assertEqual(names(top_of(values)), [b"/fill/", b"/good/"])
+
     def test_depth_counts_from_prefix(self) -> None:
         """It makes no difference whether the prefix ends with its slash."""
         values = {b"/r/pods/x/1": 9, b"/r/jobs/y/1": 1}
