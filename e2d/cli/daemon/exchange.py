@@ -43,6 +43,7 @@ class NoAnswer(Exception):
     def __init__(self, reason: str, number: object = None) -> None:
         super().__init__(reason)
         self.is_denied = number == errno.EACCES
+        self.hangs = number == errno.ETIMEDOUT
 
 
 class NoSuchCommand(click.ClickException):
@@ -72,7 +73,7 @@ def get(path: str, route: str) -> Document:
         pass
     except OSError as error:
         raise NoAnswer(str(error.strerror or error).lower(), error.errno) from None
-    raise NoAnswer("no answer in time")
+    raise NoAnswer("no answer in time", errno.ETIMEDOUT)
 
 
 def format_request(method: str, route: str, body: Document | None = None) -> bytes:

@@ -15,7 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.exchange import NoAnswer, get, parse_answer
-from e2d.cli.terminal import NotUnderstood
+from e2d.cli.daemon.finding import SocketCandidate, find_daemon
+from e2d.cli.terminal import NotUnderstood, Unreachable
 
 ANSWER = b'HTTP/1.0 200 OK\r\nContent-Length: 8\r\n\r\n{"a": 1}'
 
@@ -52,6 +53,14 @@ class GetTests(SynchronousTestCase):
         self.patch(exchange, "ANSWER_TIMEOUT_SECONDS", 0.05)
         error = self.assertRaises(NoAnswer, self.ask, lambda peer: peer.recv(1))
         self.assertEqual(str(error), "no answer in time")
+
+    def test_stopped(self) -> None:
+        """A daemon that listens and accepts nothing is not said to be down."""
+        self.patch(exchange, "ANSWER_TIMEOUT_SECONDS", 0.05)
+        path = f"{self.enterContext(tempfile.TemporaryDirectory())}/e2d.sock"
+        self.enterContext(socket.create_server(path, family=socket.AF_UNIX))
+        with self.assertRaisesRegex(Unreachable, "hangs .* etcd may still serve"):
+            find_daemon([SocketCandidate(path=path)])
 
     def test_endless(self) -> None:
         """So has the size."""
