@@ -180,6 +180,7 @@ SCENARIOS = {
     "lost_twice_lies": _S(stories.lost_twice, faults=LIES),
     "local_stores": _S(stories.local_stores, faults=KILLS),
     "lying_store": _S(stories.lying_store),
+    "lost_answers": _S(stories.lost_answers),
     "generation_skipped": _S(stories.generation_skipped),
     "two_groups": _S(stories.two_groups, AFTER),
     "two_groups_kills": _S(

@@ -100,6 +100,14 @@ def lying_store(run: RecoveryRun) -> None:
     _store(run).set_fault(None)
 
 
+def lost_answers(run: RecoveryRun) -> None:
+    """Half of the writes of a restore seem to fail."""
+    run.replace(run.form())
+    _store(run).set_fault(StoreFault.LOST_ANSWERS)
+    run.simulation.run(LONG_ENOUGH / 2)
+    _store(run).set_fault(None)
+
+
 def generation_skipped(run: RecoveryRun) -> None:
     """A restorer is lost before its claim. A later listing hides the next restore."""
     hosts = run.form()

@@ -273,7 +273,7 @@ MUTANTS = (
     ),
     _mutant(
         "a claim whose answer was lost is another's",
-        ("lying_store", 5, "comeback"),
+        ("lost_answers", 0, "comeback"),
         _never(_CLAIMS, 'found.get("id") == document["id"]'),
     ),
     _mutant(

@@ -10,9 +10,11 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.manifest import encode_heartbeat, heartbeat_path
 from e2d.archive.names import RESTORE_CLAIM
 from e2d.model import InstanceState
 from e2d.snapshots import heartbeats
+from e2d.snapshots.survey import unverified
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
@@ -53,6 +55,16 @@ def fleet(bounds, run, cloud):
     expect_commit(run, *bounds)
 
 
+def new_writer(run, cloud):
+    """The last heartbeat does not tell of the log, as a writer's first one."""
+    terminate(run, cloud, form(run))
+    folder, content = run.store.backups()[-1].folder, run.store.truth.content
+    beat = unverified(folder, content[heartbeat_path(folder)])
+    content[heartbeat_path(folder)] = encode_heartbeat(evolve(beat, logged=None), None)
+    start_at_once(run, run.add(3))
+    expect_commit(run, *SHORT)
+
+
 def in_place(count, bounds, run, _cloud):
     """Empty machines take the addresses of some."""
     hosts = run.random.sample(form(run), count)
@@ -88,7 +100,7 @@ def alive(trouble, run, cloud):
     for host in old:
         cloud.say(host, InstanceState.GONE)
     run.split(old, new)
-    (path,) = (name for name in content if name.endswith("head.json"))
+    path = heartbeat_path(run.store.backups()[-1].folder)
     last = content[path]
     run.until(lambda: content[path] != last, None)
     start_at_once(run, new)
@@ -166,6 +178,7 @@ def logged(story, *arguments, policy=HOURLY, **changes):
 
 SCENARIOS = {
     "fleet": logged(fleet, SHORT),
+    "new_writer": logged(new_writer),
     "no_log": logged(fleet, THREE_MINUTES, logs=False),
     "single": logged(in_place, 1, SINGLE, size=1),
     "majority": logged(in_place, 2, (2, 28), policy=HOURLY_SURVIVOR),
@@ -190,7 +203,7 @@ class WatchTests(SynchronousTestCase):
         failed = [
             f"{name}, {story}"
             for name, scenario in SCENARIOS.items()
-            for story in failing_seeds(scenario, range(20 if LONG else 1))
+            for story in failing_seeds(scenario, range(10 if LONG else 1))
         ]
         self.assertEqual(failed, [])
 

@@ -18,7 +18,11 @@ from attrs import evolve
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, QuorumUnheard
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
-from e2d.cluster.recovery.fencing import HURRIED_INTERVALS, long_interval
+from e2d.cluster.recovery.fencing import (
+    HURRIED_INTERVALS,
+    WATCHED_INTERVALS,
+    long_interval,
+)
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Halt, Step, Wait
 from e2d.cluster.wording import list_names
@@ -90,7 +94,8 @@ def _beats(situation: Situation, stored: StoredCluster, since: float) -> bool:
         return False
     unasked = situation.observation.now - situation.recovery.store.asked_at
     still_for = stored.still_for + max(0.0, unasked - _ANSWER_SECONDS)
-    return still_for < HURRIED_INTERVALS * long_interval(situation.policy, stored)
+    most = HURRIED_INTERVALS * long_interval(situation.policy, stored)
+    return still_for < min(most, WATCHED_INTERVALS * (stored.interval or most))
 
 
 def _serves_in_ring(situation: Situation) -> str | None:

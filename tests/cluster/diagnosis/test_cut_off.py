@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import RECONNECT
+from e2d.cluster.situation import Situation
 from e2d.model import Starting
+from e2d.status.recovery_status import recovery_report
 from tests.cluster.builders import NOW, PENDING, lasting, step
 from tests.cluster.restores import (
     DATA,
@@ -58,6 +62,13 @@ class StatusTests(SynchronousTestCase):
         answer = store(2, 3, 4, moved=True, written_after=NOW - 10.0)
         seen = lasting(evolve(PENDING, store=answer), 60.0, POLICY)
         self.assert_serves(seen, Code.STORE_HOLDS, "the cluster still serves")
+        self.assertIsNone(recovery_report(Situation(seen, POLICY), 0).remedy)
+
+    def test_frequent_heartbeats(self):
+        """Their writer may change in between, but three that are missing count."""
+        beat = partial(store, 1, 2, 3, interval=10.0, written_after=NOW - 35.0)
+        self.assert_serves(cut_off(beat(still_for=29.0)), Code.NO_QUORUM)
+        self.assert_lost(cut_off(beat(still_for=30.0)))
 
     def test_last_heartbeat(self):
         """One that may have been written before the quorum was lost proves nothing."""

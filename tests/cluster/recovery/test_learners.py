@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.observation import Observation
 from e2d.cluster.planning import plan
 from e2d.cluster.recovery.learners import awaits_learner
-from e2d.cluster.recovery.steps import StopEtcd
+from e2d.cluster.recovery.quarantine import is_compared
+from e2d.cluster.recovery.steps import CompareKeys, DiscardRestore, StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.steps import Wait
 from e2d.model import RecoveryRecord, RestorePhase, Serving, Starting
@@ -22,7 +23,7 @@ from tests.cluster.builders import (
     cluster,
     with_learner,
 )
-from tests.cluster.restores import NEW_CLUSTER, PROPOSAL
+from tests.cluster.restores import NEW_CLUSTER, PROPOSAL, with_job
 
 STALLED = evolve(
     PENDING,
@@ -97,6 +98,15 @@ class RestorerTests(SynchronousTestCase):
             seen = evolve(PENDING, data=HOLDS, recovery_record=record)
             (start,) = plan(Situation(seen, THREE)).steps
             self.assertEqual(start.checked, phase is not RestorePhase.QUARANTINE)
+
+    def test_check_after_quarantine(self) -> None:
+        """Only the restart that opens the restorer to clients goes without it."""
+        record = RecoveryRecord(phase=RestorePhase.COMPARE)
+        seen = evolve(PENDING, data=HOLDS, recovery_record=record)
+        seen = with_job(seen, DiscardRestore(), result=True)
+        self.assertTrue(is_compared(Situation(seen, THREE)))
+        seen = with_job(seen, CompareKeys(frozenset()), result=("n2",))
+        self.assertFalse(is_compared(Situation(seen, THREE)))
 
     def test_alone(self) -> None:
         """Without a learner there is nothing to look at."""
