@@ -245,7 +245,7 @@ class MutantTests(SynchronousTestCase):
 
     def test_frozen_writer(self):
         """A node stays the writer although its etcd has no quorum."""
-        old = "(view.asked and not has_leader) or (state and state.voter_list)"
+        old = "(view.asked and not has_leader) or is_alone"
         self.assert_caught("writer_freezes", old, "False", "cluster.backups.snapshots")
 
     def test_stall_counts(self):

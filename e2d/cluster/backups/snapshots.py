@@ -120,7 +120,9 @@ def _keeps_up(view: MemberView, membership: Membership) -> bool:
     """Whether a member has a quorum, and is not far behind the most advanced one."""
     state = None if view.peer is None else view.peer.state
     has_leader = view.answer is not None and view.answer.leader is not None
-    if (view.asked and not has_leader) or (state and state.voter_list):
+    # A node reports its voters if it has no quorum, and also for an ordered restore.
+    is_alone = state and state.voter_list and not membership.situation.recovery.has_work
+    if (view.asked and not has_leader) or is_alone:
         return False
     applied = [_applied(each) for each in membership.voters]
     return max(applied) - _applied(view) <= membership.policy.promote_gap

@@ -266,7 +266,7 @@ def _order_by_itself(situation: Situation) -> RecordRecovery | None:
         " regain quorum"
     )
     # Another turn would wait five seconds for the answers of this etcd.
-    return evolve(_record(situation, order, what), stops_etcd=True)
+    return evolve(_record(situation, order, what), stops_etcd=is_proved)
 
 
 def _is_quorum_lost_for_good(
