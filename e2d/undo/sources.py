@@ -46,7 +46,7 @@ PAGE_KEYS = 64
 """Each may have a megabyte, and etcd and gRPC 1.51 hold even a refused page whole."""
 
 _BYTES_AT_ONCE = 1024 * 1024
-_MUCH_MORE = 1.25
+_MUCH_MORE = 2
 _KEY = attrgetter("key")
 
 

@@ -69,7 +69,7 @@ def clone(run: RecoveryRun) -> None:
 
 
 class CloneTests(SynchronousTestCase):
-    """With the default of one heartbeat a minute."""
+    """With the default intervals."""
 
     def test_origin(self) -> None:
         """See `origin`."""

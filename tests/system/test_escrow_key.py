@@ -57,7 +57,7 @@ class EscrowTests(LogCase):
         self.assertIn("--key escrow.key", advised(early.err))
 
         reader = Reader(self, "disasters/all-machines-lost", slice(3, None))
-        # Or it would watch the heartbeat for three minutes, as the other test does.
+        # Or it would watch the heartbeat first, as the other test does.
         reader.blanks["n1,n2,n3"] = "n1 --now"
         reader.type_next(shell)
         node.start()

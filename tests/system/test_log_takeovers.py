@@ -44,7 +44,7 @@ class TakeoverTests(LogCase):
         self.nodes = self.ring.prepare(3)
         self.found(self.ring, self.nodes)
         self.stored(self.put(self.ring, self.nodes[0]), *self.nodes)
-        # No heartbeat is due soon then, which would notice a fault by chance.
+        # The heartbeats that follow the founding are over by then.
         self.ring.await_looks(2, *self.nodes)
         self.client = SteadyWriter(self.nodes)
 

@@ -18,7 +18,7 @@ class SingleNodeTests(LogCase):
         def says(words):
             return words in " ".join(node.e2d("status").out.split())
 
-        until("it promises", lambda: says("would take about 3 m 11 s"), FORMING)
+        until("it promises", lambda: says("would take about 41 s"), FORMING)
         lose(node)
         node.start()
         until("it knows the age", lambda: says("newest change in the store"), FORMING)

@@ -102,7 +102,8 @@ def find_daemon(
 def _is_worth_saying(candidate: SocketCandidate, error: NoAnswer) -> bool:
     if isinstance(error, _AnotherDaemon):
         return candidate.asked_for in {None, error.config}
-    return not candidate.linked  # a daemon that was killed leaves its link behind
+    # A daemon that was killed leaves its link behind.
+    return not candidate.linked or (error.hangs and candidate.asked_for is None)
 
 
 def _node_field(status: Document, key: str) -> str:
