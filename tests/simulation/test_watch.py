@@ -65,14 +65,29 @@ def new_writer(run, cloud):
     expect_commit(run, *SHORT)
 
 
-def in_place(count, bounds, run, _cloud):
+def in_place(run, count):
     """Empty machines take the addresses of some."""
     hosts = run.random.sample(form(run), count)
     run.switch_off(hosts)
     for host in hosts:
         run.simulation.world.replace_machine(host.name)
     start_at_once(run, hosts)
-    expect_commit(run, *bounds)
+
+
+def single(run, _cloud):
+    """Its address proves nothing, so it also waits after its claim."""
+    in_place(run, 1)
+    expect_commit(run, *SINGLE)
+
+
+def majority(run, _cloud):
+    """The survivor begins soon, and waits only for its work, whose time is random."""
+    in_place(run, 2)
+    disks = [each.machine.mount.disk for each in run.hosts]
+    if not run.within(16.0, lambda: any(each.recovery.order for each in disks), None):
+        run.checks.violated("slow", "no order after three turns without quorum")
+    run.until(lambda: any(each.restoring for each in disks), None)
+    expect_commit(run, 2, 3)
 
 
 def disks_back(run, cloud):
@@ -180,8 +195,8 @@ SCENARIOS = {
     "fleet": logged(fleet, SHORT),
     "new_writer": logged(new_writer),
     "no_log": logged(fleet, THREE_MINUTES, logs=False),
-    "single": logged(in_place, 1, SINGLE, size=1),
-    "majority": logged(in_place, 2, (2, 28), policy=HOURLY_SURVIVOR),
+    "single": logged(single, size=1),
+    "majority": logged(majority, policy=HOURLY_SURVIVOR),
     "disks_back": logged(disks_back),
     "writer_dies": logged(alive, writer_dies, make_ring=gossip_ring),
     "leader_dies": logged(alive, leader_dies),
