@@ -46,7 +46,7 @@ class AgentClient(EtcdClient):
         found = read_keys((each.key, each.value) for each in page.items).lineage
         own = self.lineage
         if own is None or (found != own and await own_lineage(self, [own]) is None):
-            raise _NotRecognized(self.endpoint, "may not be the cluster of the backups")
+            raise _NotRecognized(self.endpoint, "may belong to another cluster")
         return page.revision
 
     async def snapshot(self) -> IByteSource:

@@ -80,7 +80,8 @@ class Session:
         )
         past = await comparer.compare_with(wanted, generation)
         if isinstance(selection, Namespace) and not comparison.has_past():
-            await self.require_namespace(selection, f"at {past.title}: check both")
+            advice = "check its name, and the time or revision"
+            await self.require_namespace(selection, f"at {past.title}: {advice}")
         return comparison, past
 
     async def require_namespace(self, namespace: Namespace, searched: str) -> None:
@@ -169,7 +170,7 @@ async def _recognized(cluster: ServingCluster, store: ISnapshotStore) -> Serving
     except StoreError as error:
         if cluster.folder is None:
             raise
-        print_note(f"cannot check that this is the cluster of the backups: {error}")
+        print_note(f"cannot check that the backups are from this cluster: {error}")
         return cluster
     if stored is None or (cluster.folder and cluster.folder.lineage == stored.lineage):
         return cluster
