@@ -123,6 +123,10 @@ class NodeSummary:
     def _lines(self) -> tuple[str, ...]:
         return tuple(map(str, self.details))
 
+    def has_warning(self, code: str) -> bool:
+        """Whether one of its warnings has this code."""
+        return any(each.code == code for each in self.details)
+
     def values(self) -> list[object]:
         """The summary as it is sent, cut to the limits."""
         api, pause = self.api, self.pause

@@ -48,6 +48,11 @@ class Histogram:
         bound = min(each for each in self.buckets if each >= seconds)
         return (self.count - self.buckets[bound]) / self.count
 
+    def upper_bound(self, share: float) -> float:
+        """A time that at most this share has exceeded: a bound, or else their sum."""
+        bound = min(each for each in self.buckets if self.share_over(each) <= share)
+        return bound if bound < inf else self.mean * self.count
+
     def exceeded_by(self, share: float) -> float:
         """The highest bound that more than this share has exceeded, or else 0."""
         return max((e for e in self.buckets if self.share_over(e) > share), default=0)

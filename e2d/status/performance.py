@@ -42,7 +42,7 @@ STALE_SECONDS = 60
 _MINUTE = 60 // SAMPLE_SECONDS
 """In scrapes."""
 
-_DISK_LIMITS = (("syncs", _SYNCS, 0.1), ("commits", _COMMITS, 0.25))
+_SYNC_LIMIT, _COMMIT_LIMIT = 0.1, 0.25
 _SLOW_SHARE = 0.01
 """etcd's FAQ asks that 99 % take less than 10 and 25 ms. These are ten times that."""
 
@@ -82,12 +82,15 @@ class Performance:
 
     :ivar samples: of the last hour, oldest first.
     :ivar warnings: None until the etcd that runs has been watched for long enough.
+    :ivar _syncs: the last periods that had any, newest first. They do not expire:
+        etcd syncs for e2d's queries, unless it is stuck.
     :ivar _peers: their names, which are also needed without a quorum.
     """
 
     samples: deque[Sample] = field(factory=lambda: deque(maxlen=60 * _MINUTE))
     warnings: Sequence[StatusWarning] | None = None
     _scrapes: list[Metrics] = field(factory=list)
+    _syncs: list[Histogram] = field(factory=list)
     _scraped_at: float = 0.0
     _peers: dict[MemberID, str] = field(factory=dict)
     _slow: set[str] = field(factory=set)
@@ -98,13 +101,15 @@ class Performance:
         old = self._scrapes[-1] if self._scrapes else {}
         restarted = metrics is not None and _has_restarted(old, metrics)
         if restarted or seconds > STALE_SECONDS:
-            self._scrapes, self._slow = [], set()
+            self._scrapes, self._syncs, self._slow = [], [], set()
         if not metrics:
             return
         self._scrapes = [*self._scrapes[-_LEADER_MINUTES * _MINUTE :], metrics]
         self._scraped_at = now
         if len(self._scrapes) > 1:
-            self.samples.append(self._sample(seconds, at))
+            if syncs := Histogram.between(old, metrics, _SYNCS):
+                self._syncs = [syncs, *self._syncs][:_MINUTE]
+            self.samples.append(self._sample(syncs, seconds, at))
 
     def judge(self, seen: Observation, nodes: Sequence[Peer], election: float) -> None:
         """:param election: etcd's election timeout in seconds."""
@@ -127,11 +132,8 @@ class Performance:
     def _periods(
         self, name: str, count: int, step: int, label: str = ""
     ) -> list[Histogram]:
-        """The last periods of ``step`` scrapes that have data, newest first."""
-        ends = self._scrapes[::-step]
-        # An idle etcd commits nothing, but syncs for e2d's queries unless it is stuck.
-        if name != _SYNCS:
-            del ends[2 * count + 1 :]
+        """The recent periods of ``step`` scrapes that have data, newest first."""
+        ends = self._scrapes[::-step][: 2 * count + 1]
         found = (
             Histogram.between(old, new, name, label) for new, old in pairwise(ends)
         )
@@ -140,15 +142,13 @@ class Performance:
     def _round_trips(self, peer: MemberID, count: int) -> list[Histogram]:
         return self._periods(_ROUND_TRIPS, count, _MINUTE // 2, f'To="{peer:x}"')
 
-    def _sample(self, seconds: float, at: datetime) -> Sample:
+    def _sample(self, syncs: Histogram | None, seconds: float, at: datetime) -> Sample:
         old, new = self._scrapes[-2:]
-        syncs = Histogram.between(old, new, _SYNCS)
         trips = [e.mean for peer in self._peers for e in self._round_trips(peer, 1)]
         return Sample(
             at,
             max(0, new.get(_REVISION, 0) - old.get(_REVISION, 0)) / seconds,
-            # The bounds begin at 1 ms, and double.
-            None if syncs is None else max(0.001, 2 * syncs.exceeded_by(_SLOW_SHARE)),
+            None if syncs is None else syncs.upper_bound(_SLOW_SHARE),
             int(new[_SIZE]) if _SIZE in new else None,
             max(trips, default=None),
             self._leader_changes(),
@@ -157,12 +157,14 @@ class Performance:
     def _disk_faults(self) -> Iterator[str]:
         """A fault begins after a bad minute, and ends after half a good one."""
         before, self._slow = self._slow, set()
-        for noun, name, limit in _DISK_LIMITS:
-            count, needed = (_MINUTE // 2, 1) if name in before else (_MINUTE, _MINUTE)
-            periods = self._periods(name, count, 1)
-            bad = [each for each in periods if each.share_over(limit) > _SLOW_SHARE]
+        for noun, limit, periods in (
+            ("syncs", _SYNC_LIMIT, lambda count: self._syncs[:count]),
+            ("commits", _COMMIT_LIMIT, lambda count: self._periods(_COMMITS, count, 1)),
+        ):
+            count, needed = (_MINUTE // 2, 1) if noun in before else (_MINUTE, _MINUTE)
+            bad = [e for e in periods(count) if e.share_over(limit) > _SLOW_SHARE]
             if len(bad) >= needed:
-                self._slow.add(name)
+                self._slow.add(noun)
                 bound = bad[0].exceeded_by(_SLOW_SHARE)
                 yield (
                     f"{100 * bad[0].share_over(bound):.0f} % of its {noun} take over"
@@ -179,8 +181,8 @@ class Performance:
                 changes += new.get(_LEADERS, 0) - old.get(_LEADERS, 0)
         if changes >= self._leader_changes() / 2:
             yield (
-                f"a sync took over {_milliseconds(limit)} at {changes:.0f} changes of"
-                f" the leader in the last {_LEADER_MINUTES} minutes"
+                f"{changes:.0f} leader changes in the last {_LEADER_MINUTES} minutes"
+                f" coincided with syncs that took over {_milliseconds(limit)}"
             )
 
     def _slow_links(self, limit: float) -> Iterator[tuple[str, float]]:
@@ -215,30 +217,37 @@ def _disk_warning(name: str, fault: str) -> StatusWarning:
 
 
 def _link_warning(name: str, links: dict[str, float]) -> StatusWarning:
+    most = "up to " if len(links) > 1 else ""
     return StatusWarning(
         WarningCode.SLOW_LINK,
         f"the link from {name} to {list_names(links)} is slow: a round trip takes"
-        f" {_milliseconds(max(links.values()))}",
-        remedy="check the network between them, and the load of their processors",
+        f" {most}{_milliseconds(max(links.values()))}",
+        remedy="check the network between them and their CPU load; if they are meant"
+        " to be that far apart, raise etcd's election timeout",
     )
 
 
 def _leader_warning(
     changes: int, name: str, own: Sequence[StatusWarning], nodes: Sequence[Peer]
 ) -> StatusWarning:
-    warnings = [(name, each.code.value) for each in own]
-    for node in nodes:
-        if node.alive and node.state and node.state.summary:
-            warnings += [(node.name, each.code) for each in node.state.summary.details]
+    told = {e.name: e.state.summary for e in nodes if e.alive and e.state}
+
+    def warned(code: WarningCode) -> list[str]:
+        others = [n for n, e in told.items() if e and e.has_warning(code.value)]
+        return sorted([*others, *(name for each in own if each.code is code)])
+
     text = f"the leader has changed {changes} times in {_LEADER_MINUTES} minutes"
-    disk, link = WarningCode.SLOW_DISK.value, WarningCode.SLOW_LINK.value
-    if names := sorted(node for node, code in warnings if code == disk):
+    if names := warned(WarningCode.SLOW_DISK):
         text += f", and the likely cause is the slow disk of {list_names(names)}"
-        remedy = f"see {disk}"
-    elif any(code == link for _, code in warnings):
+        remedy = "run `e2d explain E2D-W50`"
+    elif warned(WarningCode.SLOW_LINK):
         text += ", and the likely cause is a slow link"
-        remedy = f"see {link}"
+        remedy = "run `e2d explain E2D-W51`"
     else:
         text += ", and no node reports a slow disk or link"
         remedy = "look for restarts, lost packets and overloaded processors"
+        # e2d 1.0 measures nothing, and does not send this time either.
+        measured = {n for n, e in told.items() if e and e.serving_since}
+        if names := sorted({e.name for e in nodes if e.member_id} - measured):
+            text += f" (no measurements from {list_names(names)})"
     return StatusWarning(WarningCode.LEADER_CHANGES, text, remedy=remedy)

@@ -25,9 +25,9 @@ _STEP_SECONDS = 10
 
 
 def outlooks(membership: Membership) -> Iterator[tuple[str, str]]:
-    """The ID of each failed voter, and what becomes of it. Alarms have other rules."""
+    """The ID of each failed voter, and what becomes of it."""
     seen = membership.observation
-    if membership.is_coordinator and seen.keys is not None and not seen.alarms:
+    if membership.is_coordinator and seen.keys is not None:
         for view in membership.voters:
             if view.answer is None and (text := _outlook(view, membership)):
                 yield format_id(view.member_id), text
@@ -35,6 +35,8 @@ def outlooks(membership: Membership) -> Iterator[tuple[str, str]]:
 
 def _outlook(view: MemberView, membership: Membership) -> str | None:
     situation, ahead = membership.situation, removal_ahead(view, membership)
+    if membership.observation.alarms:  # they have other rules
+        return "e2d cannot tell during an alarm whether or when it will be replaced"
     any_change = MoveLeader(target=view.member_id)  # it has the guards of a removal
     for step in (forbidden(any_change, situation), change_membership(situation)):
         if isinstance(step, Wait | Halt) and step.code is not Code.CHANGING:

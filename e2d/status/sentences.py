@@ -101,6 +101,8 @@ def uptime_text(status: Status, node: str | None) -> str | None:
     elif told is not None and told.serving_since is not None:
         seconds = (status.at - told.serving_since).total_seconds()
         adopted = told.adopted
+        if seconds < -1:
+            return "unknown: that node's clock is ahead"
     else:
         return None
     return f"{'at least ' if adopted else ''}{duration_text(seconds)}"

@@ -140,7 +140,7 @@ class Composition(BaseComposition):
         def make_diagnosis() -> Feature:
             from e2d.tap.diagnosis import diagnosis_parts
 
-            return diagnosis_parts(reactor, self._current, etcd, loop, performance)
+            return diagnosis_parts(reactor, etcd, loop, performance)
 
         late = partial(LateFeature, reactor, etcd.server)
         maintenance, diagnosis = late(make_maintenance), late(make_diagnosis)

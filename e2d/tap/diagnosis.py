@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from attrs import evolve, frozen
 
-from e2d.config.configuration import Configuration
 from e2d.etcd.corruption import CorruptionCheck
 from e2d.etcd.performance_watch import PerformanceWatch
-from e2d.etcd.process.command_line import election_seconds
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.status.performance import Performance
 from e2d.status.report import Report
@@ -32,19 +28,15 @@ class _DiagnosisParts(Feature):
 
 
 def diagnosis_parts(
-    reactor: IDaemonReactor,
-    current: Callable[[], Configuration],
-    etcd: EtcdParts,
-    loop: ILoop,
-    performance: Performance,
+    reactor: IDaemonReactor, etcd: EtcdParts, loop: ILoop, performance: Performance
 ) -> Feature:
-    """:param current: returns the configuration, which a reload may change."""
+    """:param performance: gets the scrapes. The events read it too."""
     watch = PerformanceWatch(
         clock=reactor,
         wall_clock=wall_clock,
         loop=loop,
         scrape=etcd.client.metrics,
-        election_seconds=lambda: election_seconds(current().etcd),
+        election_seconds=etcd.server.election_seconds,
         performance=performance,
     )
     corruption = CorruptionCheck(clock=reactor, loop=loop, peers=etcd.peers)

@@ -116,7 +116,7 @@ class SlownessTests(EventCase):
         first, second = coded(WarningCode.SLOW_DISK, "it is slow", "it is slower")
         self.assertEqual(self.texts([first]), ["It is slow (`e2d explain E2D-W50`)."])
         self.assertEqual([self.texts(None), self.texts([second])], [[], []])
-        ended = f"{name(1)} no longer warns that a disk is slow."
+        ended = f"The warning that a disk is slow has cleared on {name(1)}."
         self.assertEqual(self.texts([]), [ended])
 
 

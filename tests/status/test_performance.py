@@ -12,6 +12,7 @@ from e2d.model.summary import NodeSummary, NodeWarning
 from e2d.status.performance import Performance
 
 AT = datetime(2030, 1, 1, tzinfo=UTC)
+ROUND_TRIPS = "etcd_network_peer_round_trip_time_seconds"
 FAST = [0.003] * 100
 SLOW_DISK = (
     "the disk of db1 is slow: 100 % of its syncs take over 256 ms (average: 400 ms)"
@@ -50,9 +51,11 @@ class PerformanceCase(SynchronousTestCase):
 
     def trips(self, *averages, other=None, records=1):
         """All warnings while etcd records these, one each half minute."""
-        name, texts = "etcd_network_peer_round_trip_time_seconds", set()
+        texts = set()
         for each in averages:
-            self.observe(name, 0.0001, [each, other or each] * records, 'To="ab"')
+            self.observe(
+                ROUND_TRIPS, 0.0001, [each, other or each] * records, 'To="ab"'
+            )
             texts |= {*(self.scrape() or ()), *(self.scrape() or ())}
         return texts
 
@@ -89,7 +92,7 @@ class DiskTests(PerformanceCase):
     def test_no_syncs(self):
         """A disk that hangs, or a cluster without quorum, has not recovered."""
         self.scrape(4, [0.4])
-        self.assertEqual(self.scrape(20, [], []), [SLOW_DISK])
+        self.assertEqual(self.scrape(100, [], []), [SLOW_DISK])
 
     def test_no_commits(self):
         """An idle etcd has none, so old ones do not count."""
@@ -126,6 +129,14 @@ class LinkTests(PerformanceCase):
         text = "the link from db1 to db2 is slow: a round trip takes 300 ms"
         self.assertEqual(self.trips(0.3), {text})
         self.assertEqual(self.trips(0.09), set())
+
+    def test_two_links(self):
+        """The figure is that of the slower one."""
+        self.seen.members.append(EtcdMember(member_id=0xAC, name="db3"))
+        for _ in range(3):
+            self.observe(ROUND_TRIPS, 0.0001, [0.5, 0.5], 'To="ac"')
+            texts = self.trips(0.2)
+        self.assertRegex(texts.pop(), "db2, db3 .* takes up to 500 ms")
 
     def test_one_stall(self):
         """An average that decays, or that of one connection, is no slow link."""
@@ -174,7 +185,7 @@ class LeaderTests(PerformanceCase):
         """A rare stall of the disk is reported once it matters."""
         self.assertEqual(self.change(2, [*FAST, 3]), [])
         disk, leader = self.change(2)
-        self.assertIn("a sync took over 500 ms at 4 changes", disk)
+        self.assertRegex(disk, "4 leader changes .* syncs that took over 500 ms")
         self.assertIn("the likely cause is the slow disk of db1", leader)
 
     def test_unrelated_stall(self):
@@ -188,10 +199,25 @@ class LeaderTests(PerformanceCase):
         """Its warning counts while it lives."""
         summary = NodeSummary(ready=True, details=(NodeWarning("E2D-W51", ""),))
         state = SimpleNamespace(summary=summary)
-        self.nodes = [SimpleNamespace(name="db2", alive=True, state=state)]
+        self.nodes = [SimpleNamespace(name="db2", alive=True, state=state, member_id=1)]
         self.assertIn("slow link", self.change(4)[0])
         self.nodes[0].alive = False
-        self.assertIn("no node reports", self.scrape()[0])
+        self.assertIn("link (no measurements from db2)", self.scrape()[0])
+
+    def test_older_node(self):
+        """Its silence does not mean that its disk is fast. A spare has no part."""
+        for name, member, since in (
+            ("db2", 2, AT),
+            ("db3", 3, None),
+            ("x", None, None),
+        ):
+            state = SimpleNamespace(
+                summary=NodeSummary(ready=True, serving_since=since)
+            )
+            self.nodes.append(
+                SimpleNamespace(name=name, alive=True, state=state, member_id=member)
+            )
+        self.assertIn("link (no measurements from db3)", self.change(4)[0])
 
 
 class SampleTests(PerformanceCase):
@@ -205,6 +231,11 @@ class SampleTests(PerformanceCase):
         last = self.performance.samples[-1]
         figures = (last.writes_per_second, last.sync_seconds, last.database_bytes)
         self.assertEqual(figures, (10, 0.004, 4096))
+
+    def test_beyond_the_buckets(self):
+        """The figure is still an upper bound."""
+        self.scrape(1, [100])
+        self.assertAlmostEqual(self.performance.samples[-1].sync_seconds, 100)
 
     def test_one_hour(self):
         """Older ones are dropped."""

@@ -56,8 +56,11 @@ class OutlookTests(SynchronousTestCase):
             outlook(dead(cluster(5, voters=3), 3)), "^not replaced .* target size 5"
         )
 
+    def test_alarm(self):
+        """The reason is given why there is no countdown."""
+        self.assertIn("cannot tell", outlook(evolve(DEAD, alarms=(("a1", "CORRUPT"),))))
+
     def test_not_known(self):
-        """Nothing is said without evidence, in an alarm, or by another node."""
+        """Nothing is said without evidence, or by another node."""
         self.assertIsNone(outlook(unreached(cluster(), 3)))
-        self.assertIsNone(outlook(evolve(DEAD, alarms=(("a1", "CORRUPT"),))))
         self.assertIsNone(outlook(dead(cluster(leader=2), 3)))

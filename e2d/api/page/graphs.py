@@ -9,11 +9,11 @@ from math import inf
 from twisted.web.template import Tag
 
 from e2d.api.page.elements import element, quiet, section
-from e2d.status.performance import Sample
+from e2d.status.performance import SAMPLE_SECONDS, Sample
 from e2d.status.text import format_size
 
-_GAP_SECONDS = 29
-"""Samples come every 15 to 20 s. After a longer time than this, one is missing."""
+_GAP_SECONDS = 2 * SAMPLE_SECONDS - 1
+"""After a longer time than this, a sample is missing."""
 
 _HOUR, _AFTER_START = 3600, 600
 """The seconds on the axis. The shorter one is used while all samples fit into it."""

@@ -222,9 +222,9 @@ def settings_warnings(settings: EtcdSettings) -> tuple[str, ...]:
     return tuple(warnings)
 
 
-def election_seconds(options: EtcdOptions) -> float:
-    """Etcd's election timeout."""
-    given = dict(options.extra_args).get("election-timeout") or ""
+def election_seconds(flags: Mapping[str, str | None]) -> float:
+    """The election timeout of an etcd with these flags."""
+    given = flags.get("election-timeout") or ""
     election_ms = int(given) if given.isdecimal() else _ELECTION_TIMEOUT_MS
     return min(election_ms, _LONGEST_ELECTION_MS) / 1000
 
@@ -239,7 +239,7 @@ def stop_timeout_seconds(settings: EtcdSettings) -> float:
     https://github.com/etcd-io/etcd/blob/v3.6.14/server/config/config.go and ``Close``
     in ``server/embed/etcd.go``.
     """
-    request = 5.0 + 2 * election_seconds(settings.options)
+    request = 5.0 + 2 * election_seconds(dict(settings.options.extra_args))
     schemes = 1 if settings.migration is None else 2
     waits = schemes * len(settings.client.listen_addresses) + 1
     return waits * request + _STOP_MARGIN_SECONDS
@@ -334,6 +334,11 @@ def max_learners(settings: EtcdSettings, version: EtcdVersion | None) -> int:
         version is None or not is_supported(version) or version >= MAX_LEARNERS_SINCE
     )
     return MOST_SPARES if has_flag and settings.spares > 1 else 1
+
+
+def flags_in(command: Sequence[str]) -> dict[str, str]:
+    """The values in a command line, by the names of their flags."""
+    return dict(each[2:].split("=", 1) for each in command if "=" in each[2:])
 
 
 def max_learners_in(command: Sequence[str]) -> int:

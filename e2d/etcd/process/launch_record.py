@@ -24,6 +24,7 @@ from e2d.etcd.process.command_line import (
     EtcdSettings,
     address_flags,
     etcd_arguments,
+    flags_in,
     quarantine_host,
 )
 from e2d.etcd.process.gateway import gateway_in
@@ -102,7 +103,7 @@ class LaunchRecord:
         first = next(
             (at for at, each in enumerate(command) if each.startswith("--")), 0
         )
-        flags = _flags_of(command)
+        flags = flags_in(command)
         try:
             name, peers, token, state = (flags[each] for each in _START_FLAGS)
             start = EtcdStart(
@@ -223,7 +224,7 @@ def address_drift(launch: LaunchRecord, settings: EtcdSettings) -> AddressDrift 
     :return: the addresses in use that differ; None if none does, or if the running
         etcd's are not known.
     """
-    present = _flags_of(launch.command)
+    present = flags_in(launch.command)
     wanted = address_flags(settings, launch.start)
     changed = {flag for flag, url in wanted.items() if present.get(flag, url) != url}
     clients, peers = "listen-client-urls", "listen-peer-urls"
@@ -270,12 +271,8 @@ def settings_warning(
     )
 
 
-def _flags_of(command: Sequence[str]) -> dict[str, str]:
-    return dict(each[2:].split("=", 1) for each in command if "=" in each[2:])
-
-
 def _is_quarantined(command: Sequence[str]) -> bool:
-    flags = _flags_of(command)
+    flags = flags_in(command)
     host = quarantine_host(flags.get("data-dir", ""))
     return f"://{host}:" in flags.get("listen-client-urls", "")
 

@@ -26,8 +26,10 @@ from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
 from e2d.etcd.process.command_line import (
     EtcdSettings,
+    election_seconds,
     etcd_arguments,
     etcd_environment,
+    flags_in,
     max_learners,
     max_learners_in,
     quota_bytes_in,
@@ -181,6 +183,12 @@ class Launcher:
         """The quota of the etcd that runs; the configured one if it has none."""
         running = quota_bytes_in(self._command) if self._command else 0
         return running if running > 0 else self.settings.quota_bytes
+
+    @property
+    def election_seconds(self) -> float:
+        """The election timeout of the etcd that runs, or else the configured one."""
+        configured = dict(self.settings.options.extra_args)
+        return election_seconds(flags_in(self._command or ()) or configured)
 
     @property
     def warnings(self) -> Sequence[str]:

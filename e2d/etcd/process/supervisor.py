@@ -157,6 +157,10 @@ class EtcdSupervisor:
         """The quota that etcd was started with, which a reload does not change."""
         return self._launcher.quota_bytes
 
+    def election_seconds(self) -> float:
+        """The election timeout that etcd was started with."""
+        return self._launcher.election_seconds
+
     def max_learners(self) -> int:
         """``--max-learners`` of the etcd that runs, or else of one started now."""
         return self._launcher.max_learners

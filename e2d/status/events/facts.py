@@ -155,7 +155,7 @@ def _backups_watched(situation: Situation) -> bool:
     if should_write_log(situation):
         return True
     for said in (e.state and e.state.summary for e in situation.peers if e.alive):
-        if not said or any(e.code == WarningCode.BACKUP.value for e in said.details):
+        if not said or said.has_warning(WarningCode.BACKUP.value):
             return False
     return log_is_written(situation) or not unsaved_for(situation.observation)
 

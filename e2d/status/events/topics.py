@@ -209,7 +209,7 @@ def _slowness(before: Summary | None, now: Summary) -> Change | None:
         text = new[code][0].upper() + new[code][1:]
         events.append(_failure(now, EventKind.SLOWNESS_BEGAN, text, code))
     for code in sorted(old - new.keys()):
-        text = f"{now.node} no longer warns that {CONCERNS[code]}"
+        text = f"The warning that {CONCERNS[code]} has cleared on {now.node}"
         events.append(_event(now, EventKind.SLOWNESS_ENDED, text, code=code))
     return Change(tuple(events))
 

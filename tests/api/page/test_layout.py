@@ -82,6 +82,11 @@ class MemberTests(SynchronousTestCase):
         )
         self.assertIn("Uptime at least 1 m 10 s", page["members"])
 
+    def test_uptime_with_clock_ahead(self):
+        """It does not look like a restart."""
+        page = Shown(beside(HEALTHY, n2={"serving_since": before(-70)}))
+        self.assertIn("Uptime unknown: that node's clock is ahead", page["members"])
+
     def test_links(self):
         """Only a page that other machines can reach gets one."""
         for listens, gossips, links in (

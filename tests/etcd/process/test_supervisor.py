@@ -290,17 +290,23 @@ class StartTests(SupervisorTests):
         first = self._serving()
         changed = evolve(
             self.settings,
-            options=evolve(self.settings.options, quota_backend_bytes=12345),
+            options=evolve(
+                self.settings.options,
+                quota_backend_bytes=12345,
+                extra_args=(("election-timeout", "5000"),),
+            ),
         )
         self.supervisor.reconfigure(changed)
         self.assertIsInstance(self.supervisor.state(), Serving)
         self.assertNotIn("--quota-backend-bytes=12345", first.command)
         self.assertEqual(self.supervisor.running_quota_bytes(), 2 * 1024**3)
+        self.assertEqual(self.supervisor.election_seconds(), 1)
         stopping = self._stop()
         first.end(code=0)
         self.successResultOf(stopping)
         self.assertIn("--quota-backend-bytes=12345", self._started().command)
         self.assertEqual(self.supervisor.running_quota_bytes(), 12345)
+        self.assertEqual(self.supervisor.election_seconds(), 5)
 
     def test_binary_missing(self) -> None:
         """A missing etcd is a failure that says how to install one."""
