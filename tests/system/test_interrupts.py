@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import signal
 import subprocess
 
@@ -73,9 +75,9 @@ class RestoreTests(_InterruptTestCase):
         self.assertEqual((node.identity(), node.etcd_pid()), (identity, pid))
         cluster.check(node)
 
-    @long
-    def test_held_up_by_a_node(self) -> None:
-        """The order is not carried out later, when a node that held it up is ready."""
+    @contextlib.contextmanager
+    def held_up(self, pid_of):
+        """A frozen process of n3 holds up a restore, which is not carried out later."""
         cluster = self.backed_up()
         nodes = first, _, last = cluster.found()
         hold = hold_tool(first)
@@ -86,17 +88,31 @@ class RestoreTests(_InterruptTestCase):
         running = self.begin(first, "snapshot", "restore")
         until("the tool runs", hold.with_suffix(".reached").exists, FORMING)
         cluster.write(first, 1)
-        last.send(signal.SIGSTOP)
+        os.kill(frozen := pid_of(last), signal.SIGSTOP)
         hold.unlink()
-        until("it promises", lambda: record_of(first).promises, FORMING)
-        said = self.interrupt(running)
-        last.send(signal.SIGCONT)
-        self.assertIn(WITHDRAWN, said)
+        yield first, running
+        with contextlib.suppress(ProcessLookupError):  # e2d may have killed its etcd
+            os.kill(frozen, signal.SIGCONT)
         cluster.await_voters("n1", "n2", "n3")
         cluster.await_looks(3, *nodes)
         cluster.check(*nodes)
         self.assertEqual(first.identity(), identity)
         self.assertEqual([set_aside(each) for each in nodes], [[], [], []])
+
+    @long
+    def test_held_up_by_a_node(self) -> None:
+        """It cannot agree until its etcd has stopped."""
+        with self.held_up(Node.etcd_pid) as (first, running):
+            until("it promises", lambda: record_of(first).promises, FORMING)
+            self.assertIn(WITHDRAWN, self.interrupt(running))
+
+    @long
+    def test_held_up_by_a_silent_node(self) -> None:
+        """No signal is needed: the restore ends once the node is declared dead."""
+        with self.held_up(lambda node: node.running.pid) as (_, running):
+            printed = running.communicate(timeout=FORMING)[0]
+            self.assertEqual(running.returncode, 1, printed)
+            self.assertIn("lost contact with n3", printed)
 
     @long
     def test_survivor(self) -> None:
