@@ -49,7 +49,7 @@ class Histogram:
         return (self.count - self.buckets[bound]) / self.count
 
     def upper_bound(self, share: float) -> float:
-        """A time that at most this share has exceeded: a bound, or else their sum."""
+        """The lowest bound that at most this share exceeds, or else the total time."""
         bound = min(each for each in self.buckets if self.share_over(each) <= share)
         return bound if bound < inf else self.mean * self.count
 

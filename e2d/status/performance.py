@@ -56,6 +56,8 @@ _MANY_LEADERS = 4
 _LEADER_MINUTES = 10
 """A rolling restart or a defragmentation changes the leader once or twice."""
 
+_DISK_REMEDY = "stop other work on that disk, or give etcd a faster one"
+
 
 @frozen
 class Sample:
@@ -82,9 +84,10 @@ class Performance:
 
     :ivar samples: of the last hour, oldest first.
     :ivar warnings: None until the etcd that runs has been watched for long enough.
-    :ivar _syncs: the last periods that had any, newest first. They do not expire:
+    :ivar _syncs: the last periods with syncs, newest first. They do not expire:
         etcd syncs for e2d's queries, unless it is stuck.
-    :ivar _peers: their names, which are also needed without a quorum.
+    :ivar _members: their names, which are also needed without a quorum.
+    :ivar _peers: those of them that answer.
     """
 
     samples: deque[Sample] = field(factory=lambda: deque(maxlen=60 * _MINUTE))
@@ -92,6 +95,7 @@ class Performance:
     _scrapes: list[Metrics] = field(factory=list)
     _syncs: list[Histogram] = field(factory=list)
     _scraped_at: float = 0.0
+    _members: set[str] = field(factory=set)
     _peers: dict[MemberID, str] = field(factory=dict)
     _slow: set[str] = field(factory=set)
 
@@ -114,6 +118,7 @@ class Performance:
     def judge(self, seen: Observation, nodes: Sequence[Peer], election: float) -> None:
         """:param election: etcd's election timeout in seconds."""
         if seen.members is not None:
+            self._members = {each.name for each in seen.members if each.name}
             silent = {each for each, answer in seen.answers.items() if answer is None}
             answering = (e for e in seen.members if e.member_id not in silent)
             self._peers = {each.member_id: each.name for each in answering}
@@ -125,7 +130,9 @@ class Performance:
         if links := dict(self._slow_links(election / _TRIPS_PER_ELECTION)):
             warnings.append(_link_warning(name, links))
         if changes >= _MANY_LEADERS:
-            warnings.append(_leader_warning(changes, name, warnings, nodes))
+            warnings.append(
+                _leader_warning(changes, name, warnings, nodes, self._members)
+            )
         is_known = warnings or len(self._scrapes) > 2 * _MINUTE
         self.warnings = warnings if is_known else None
 
@@ -212,7 +219,7 @@ def _disk_warning(name: str, fault: str) -> StatusWarning:
     return StatusWarning(
         WarningCode.SLOW_DISK,
         f"the disk of {name} is slow: {fault}",
-        remedy="stop other work on that disk, or give etcd a faster one",
+        remedy=_DISK_REMEDY,
     )
 
 
@@ -222,13 +229,17 @@ def _link_warning(name: str, links: dict[str, float]) -> StatusWarning:
         WarningCode.SLOW_LINK,
         f"the link from {name} to {list_names(links)} is slow: a round trip takes"
         f" {most}{_milliseconds(max(links.values()))}",
-        remedy="check the network between them and their CPU load; if they are meant"
-        " to be that far apart, raise etcd's election timeout",
+        remedy="check their CPU load and the network between them; if they are meant"
+        " to be that far apart, raise etcd's heartbeat interval and election timeout",
     )
 
 
 def _leader_warning(
-    changes: int, name: str, own: Sequence[StatusWarning], nodes: Sequence[Peer]
+    changes: int,
+    name: str,
+    own: Sequence[StatusWarning],
+    nodes: Sequence[Peer],
+    members: set[str],
 ) -> StatusWarning:
     told = {e.name: e.state.summary for e in nodes if e.alive and e.state}
 
@@ -239,15 +250,15 @@ def _leader_warning(
     text = f"the leader has changed {changes} times in {_LEADER_MINUTES} minutes"
     if names := warned(WarningCode.SLOW_DISK):
         text += f", and the likely cause is the slow disk of {list_names(names)}"
-        remedy = "run `e2d explain E2D-W50`"
+        remedy = _DISK_REMEDY
     elif warned(WarningCode.SLOW_LINK):
         text += ", and the likely cause is a slow link"
-        remedy = "run `e2d explain E2D-W51`"
+        remedy = "check the network between the members"
     else:
         text += ", and no node reports a slow disk or link"
         remedy = "look for restarts, lost packets and overloaded processors"
-        # e2d 1.0 measures nothing, and does not send this time either.
+        # e2d 1.0 measures nothing, and sends no serving_since.
         measured = {n for n, e in told.items() if e and e.serving_since}
-        if names := sorted({e.name for e in nodes if e.member_id} - measured):
+        if names := sorted(members - measured - {name}):
             text += f" (no measurements from {list_names(names)})"
     return StatusWarning(WarningCode.LEADER_CHANGES, text, remedy=remedy)

@@ -36,7 +36,8 @@ def outlooks(membership: Membership) -> Iterator[tuple[str, str]]:
 def _outlook(view: MemberView, membership: Membership) -> str | None:
     situation, ahead = membership.situation, removal_ahead(view, membership)
     if membership.observation.alarms:  # they have other rules
-        return "e2d cannot tell during an alarm whether or when it will be replaced"
+        unknown = "no estimate for its replacement while etcd has an alarm"
+        return None if ahead is None else unknown
     any_change = MoveLeader(target=view.member_id)  # it has the guards of a removal
     for step in (forbidden(any_change, situation), change_membership(situation)):
         if isinstance(step, Wait | Halt) and step.code is not Code.CHANGING:

@@ -102,7 +102,7 @@ def uptime_text(status: Status, node: str | None) -> str | None:
         seconds = (status.at - told.serving_since).total_seconds()
         adopted = told.adopted
         if seconds < -1:
-            return "unknown: that node's clock is ahead"
+            return "unknown: the clocks differ"
     else:
         return None
     return f"{'at least ' if adopted else ''}{duration_text(seconds)}"

@@ -19,6 +19,12 @@ SLOW_DISK = (
 )
 
 
+def node(name, **said):
+    """Another node of the ring, with this summary."""
+    state = SimpleNamespace(summary=NodeSummary(ready=True, **said))
+    return SimpleNamespace(name=name, alive=True, state=state)
+
+
 class PerformanceCase(SynchronousTestCase):
     """db1 has run well for three minutes."""
 
@@ -28,7 +34,7 @@ class PerformanceCase(SynchronousTestCase):
         self.metrics = Counter(process_start_time_seconds=1)
         members = [EtcdMember(member_id=0xAB, name="db2")]
         self.seen = SimpleNamespace(local_name="db1", members=members, answers={})
-        self.nodes = []
+        self.nodes = [node("db2", serving_since=AT)]
         self.trips(*[0.001] * 6)
 
     def observe(self, name, first, values, label=""):
@@ -197,27 +203,15 @@ class LeaderTests(PerformanceCase):
 
     def test_other_node(self):
         """Its warning counts while it lives."""
-        summary = NodeSummary(ready=True, details=(NodeWarning("E2D-W51", ""),))
-        state = SimpleNamespace(summary=summary)
-        self.nodes = [SimpleNamespace(name="db2", alive=True, state=state, member_id=1)]
+        self.nodes = [node("db2", details=(NodeWarning("E2D-W51", ""),))]
         self.assertIn("slow link", self.change(4)[0])
         self.nodes[0].alive = False
         self.assertIn("link (no measurements from db2)", self.scrape()[0])
 
     def test_older_node(self):
-        """Its silence does not mean that its disk is fast. A spare has no part."""
-        for name, member, since in (
-            ("db2", 2, AT),
-            ("db3", 3, None),
-            ("x", None, None),
-        ):
-            state = SimpleNamespace(
-                summary=NodeSummary(ready=True, serving_since=since)
-            )
-            self.nodes.append(
-                SimpleNamespace(name=name, alive=True, state=state, member_id=member)
-            )
-        self.assertIn("link (no measurements from db3)", self.change(4)[0])
+        """Its silence does not mean that its disk is fast. A spare is not named."""
+        self.nodes = [node("db2"), node("spare")]
+        self.assertIn("link (no measurements from db2)", self.change(4)[0])
 
 
 class SampleTests(PerformanceCase):

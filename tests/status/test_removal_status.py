@@ -58,7 +58,9 @@ class OutlookTests(SynchronousTestCase):
 
     def test_alarm(self):
         """The reason is given why there is no countdown."""
-        self.assertIn("cannot tell", outlook(evolve(DEAD, alarms=(("a1", "CORRUPT"),))))
+        alarms = (("a1", "CORRUPT"),)
+        self.assertIn("no estimate", outlook(evolve(DEAD, alarms=alarms)))
+        self.assertIsNone(outlook(evolve(unreached(cluster(), 3), alarms=alarms)))
 
     def test_not_known(self):
         """Nothing is said without evidence, or by another node."""

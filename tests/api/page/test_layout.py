@@ -85,7 +85,7 @@ class MemberTests(SynchronousTestCase):
     def test_uptime_with_clock_ahead(self):
         """It does not look like a restart."""
         page = Shown(beside(HEALTHY, n2={"serving_since": before(-70)}))
-        self.assertIn("Uptime unknown: that node's clock is ahead", page["members"])
+        self.assertIn("Uptime unknown: the clocks differ", page["members"])
 
     def test_links(self):
         """Only a page that other machines can reach gets one."""
