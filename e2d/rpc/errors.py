@@ -107,6 +107,11 @@ def is_from_etcd(details: str) -> bool:
     return details.startswith(_ETCD_PREFIXES)
 
 
+def is_spurious(details: str) -> bool:
+    """Whether a call was not sent because gRPC 1.51 misread ``errno`` (grpc#35064)."""
+    return re.fullmatch("failed to connect .*: Invalid argument", details) is not None
+
+
 def tls_error_in(details: str) -> str:
     """The part of a gRPC error that says why TLS failed; empty if it did not."""
     found = _TLS_ERROR.search(one_line(details))

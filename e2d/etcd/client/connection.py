@@ -46,11 +46,7 @@ from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
 from e2d.rpc import methods
-from e2d.rpc.errors import (
-    is_from_etcd,
-    is_token_refusal,
-    tls_error_in,
-)
+from e2d.rpc.errors import is_from_etcd, is_spurious, is_token_refusal, tls_error_in
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 if TYPE_CHECKING:
@@ -173,6 +169,16 @@ class Connection:
         :raises EtcdRefused: etcd refused.
         """
         seconds = seconds or self._timeouts.request
+        try:
+            return await self._call_as_user(method, fields, seconds)
+        except EtcdUnavailable as error:
+            if not is_spurious(error.reason):
+                raise
+        return await self._call_as_user(method, fields, seconds)
+
+    async def _call_as_user(
+        self, method: Method, fields: Fields, seconds: float
+    ) -> Reply:
         session = self._session
         if session is None:
             return await self._call_once(method, fields, seconds, ())

@@ -17,6 +17,7 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.session import Login
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdRefused, EtcdUnavailable
+from e2d.rpc.channel import GrpcChannel
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
 from tests.harness.clusters import long
@@ -100,6 +101,31 @@ class PlainContract(ClientTestCase, EtcdClientContract):
     async def _begin(self) -> None:
         self.client = self.connect(shared("", self.line, 1).nodes[0])
         await self.serving(self.client)
+
+    @driven
+    async def test_spurious_failure_to_connect(self) -> None:
+        """The call is repeated once, but never if it may have been sent."""
+        real, failures = GrpcChannel.call, []
+        spurious = (
+            "failed to connect to all addresses; last error: UNKNOWN:"
+            " ipv4:127.0.0.1:2379: Invalid argument"
+        )
+
+        def call(*arguments):
+            if not failures:
+                return real(*arguments)
+            arguments[-1]("UNAVAILABLE", failures.pop(), None)
+            return lambda: None
+
+        self.patch(GrpcChannel, "call", call)
+        for _ in range(2):  # with users, first the login fails, and then the call
+            failures.append(spurious)
+            await self.client.put(b"spurious", b"", None)
+        for texts in ([spurious, spurious], ["recvmsg: Invalid argument"]):
+            failures.extend(texts)
+            with self.assertRaises(EtcdUnavailable):
+                await self.client.put(b"spurious", b"", None)
+            self.assertEqual(failures, [])
 
     @driven
     async def test_changes_in_parts(self) -> None:
