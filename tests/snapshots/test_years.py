@@ -39,6 +39,7 @@ class YearsTests(DrillCase):
         self.patch(heartbeats, "POLL_SECONDS", INTERVAL)
         self.patch(heartbeats, "RETRY_SECONDS", INTERVAL)
         self.patch(service, "RETRY_SECONDS", INTERVAL / 2)
+        self.patch(service, "WATCH_SECONDS", INTERVAL / 6)
         self.patch(drills, "POLL_SECONDS", INTERVAL / 2)
         return Saving(interval=INTERVAL, retention=RETENTION)
 
