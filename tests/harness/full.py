@@ -30,11 +30,15 @@ class FullTestCase(RestoreTestCase):
         self.addCleanup(self.gateway.close)
         return cluster, nodes
 
-    def add_keys(self, prefix="large/") -> None:
-        """Write 400 kB of new keys. etcd's sizes change only at its next commit."""
+    def add_keys(self, prefix="large/", size=800) -> None:
+        """
+        Write 400 kB of new keys. etcd's sizes change only at its next commit.
+
+        Values of many pages leave gaps in the file, and these count for the quota.
+        """
         before = self.sizes()
-        for _ in range(4):
-            self.gateway.put(f"{prefix}{uuid4()}", VALUE[:100_000])
+        for _ in range(400_000 // size):
+            self.gateway.put(f"{prefix}{uuid4()}", VALUE[:size])
         until("etcd has committed them", lambda: self.sizes() != before)
 
     def fill(self) -> None:

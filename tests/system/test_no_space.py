@@ -258,7 +258,7 @@ class LongTests(NoSpaceCase):
         """Freed pages are noticed without another write."""
         _, [node] = self.small(etcd, 1)
         while self.sizes()[0] < 14 * 2**20:
-            self.add_keys()
+            self.add_keys(size=100_000)
         answer = json.loads(node.ctl("del", "--prefix", "large/", "-w", "json"))
         revision = answer["header"]["revision"]
         node.ctl("compact", str(revision))
