@@ -256,7 +256,10 @@ def _leader_warning(
         remedy = "check the network between the members"
     else:
         text += ", and no node reports a slow disk or link"
-        remedy = "look for restarts, lost packets and overloaded processors"
+        remedy = (
+            "look for restarts and defragmentations, for which e2d moves the"
+            " leadership, and then for lost packets and overloaded processors"
+        )
         # e2d 1.0 measures nothing, and sends no serving_since.
         measured = {n for n, e in told.items() if e and e.serving_since}
         if names := sorted(members - measured - {name}):

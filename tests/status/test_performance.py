@@ -210,7 +210,13 @@ class LeaderTests(PerformanceCase):
 
     def test_older_node(self):
         """Its silence does not mean that its disk is fast. A spare is not named."""
-        self.nodes = [node("db2"), node("spare")]
+        self.seen.members += [EtcdMember(member_id=n, name=f"db{n}") for n in (1, 3)]
+        self.nodes += [node("db3"), node("spare")]
+        self.assertIn("link (no measurements from db3)", self.change(4)[0])
+
+    def test_alone_in_the_ring(self):
+        """A member whose node is unknown is named too."""
+        self.nodes = []
         self.assertIn("link (no measurements from db2)", self.change(4)[0])
 
 

@@ -174,7 +174,10 @@ class ThreeNodeTests(NoSpaceCase):
         until("four quotas are written", lambda: len(written) > 4 * 33, 3 * FORMING)
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
         cluster.check(*nodes)
-        cluster.check_logs("E2D-W12")
+        # Each repair moves the leadership. With the first election, three make four.
+        moves = sum(each.log().count("transferring the leadership") for each in nodes)
+        explained = ["defragmentations, for which e2d moves"] if moves >= 3 else []
+        cluster.check_logs("E2D-W12", *explained)
 
     @long
     def test_killed(self, etcd) -> None:
