@@ -254,9 +254,12 @@ class GenerationTests(PointCase):
         self.saving.taker.generations.checked = None
         self.store.delays["objects"] = lambda: self.saving.after(0.01)
         self.store.calls.clear()
-        for _ in range(3):
-            Deferred.fromCoroutine(self.saving.taker.observe())
+        calls = [Deferred.fromCoroutine(self.saving.taker.observe()) for _ in range(3)]
         self.assertEqual(self.store.calls, ["objects"])
+        self.store.delays.clear()
+        self.saving.pass_seconds(0.02)
+        folders = {self.successResultOf(each).folder for each in calls}
+        self.assertEqual(folders, {self.saving.taker.generations.checked})
 
     def test_nearest(self) -> None:
         """A revision just before a generation is not sent to the one before that."""
