@@ -168,16 +168,17 @@ class ThreeNodeTests(NoSpaceCase):
         lease = self.gateway.call("/v3/lease/grant", TTL=15)["ID"]
         self.repeat(nodes[0], lambda to: to.call("/v3/lease/keepalive", ID=lease), 0.5)
         nodes[0].ctl("put", "leased/a", "x", f"--lease={int(lease):x}")
-        written = []
+        written, first_term = [], self.term()
         for node in nodes:
             self.repeat(node, lambda to: written.append(to.put("large", VALUE)), 0.1)
         until("four quotas are written", lambda: len(written) > 4 * 33, 3 * FORMING)
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
         cluster.check(*nodes)
-        # Each repair moves the leadership. With the first election, three make four.
+        # Each repair moves the leadership. Other elections must not earn E2D-W52.
+        elections = self.term() - first_term
         moves = sum(each.log().count("transferring the leadership") for each in nodes)
-        explained = ["defragmentations, for which e2d moves"] if moves >= 3 else []
-        cluster.check_logs("E2D-W12", *explained)
+        self.assertLess(elections - moves, 4)
+        cluster.check_logs("E2D-W12", "look for restarts and defragmentations")
 
     @long
     def test_killed(self, etcd) -> None:

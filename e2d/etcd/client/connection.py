@@ -162,7 +162,7 @@ class Connection:
         self, method: Method, fields: Fields, seconds: float | None = None
     ) -> Reply:
         """
-        Make a call. If the token has expired, log in and repeat the call once.
+        Make a call. Repeat it after an expired token or a spurious failure to connect.
 
         :param seconds: the time limit; by default that of usual calls.
         :raises EtcdUnavailable: the outcome is not known.
