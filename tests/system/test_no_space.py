@@ -174,7 +174,7 @@ class ThreeNodeTests(NoSpaceCase):
         until("four quotas are written", lambda: len(written) > 4 * 33, 3 * FORMING)
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
         cluster.check(*nodes)
-        # Each repair moves the leadership. Other elections must not earn E2D-W52.
+        # Each repair moves the leadership. At most three elections have other causes.
         elections = self.term() - first_term
         moves = sum(each.log().count("transferring the leadership") for each in nodes)
         self.assertLess(elections - moves, 4)

@@ -252,6 +252,10 @@ class GenerationTests(PointCase):
     def test_checked_once(self) -> None:
         """Services that begin together share one check of the store."""
         self.saving.taker.generations.checked = None
+        self.store.calls.clear()
+        self.successResultOf(self.saving.taker.observe())
+        one_check = list(self.store.calls)
+        self.saving.taker.generations.checked = None
         self.store.delays["objects"] = lambda: self.saving.after(0.01)
         self.store.calls.clear()
         calls = [Deferred.fromCoroutine(self.saving.taker.observe()) for _ in range(3)]
@@ -260,6 +264,7 @@ class GenerationTests(PointCase):
         self.saving.pass_seconds(0.02)
         folders = {self.successResultOf(each).folder for each in calls}
         self.assertEqual(folders, {self.saving.taker.generations.checked})
+        self.assertEqual(self.store.calls, one_check)
 
     def test_nearest(self) -> None:
         """A revision just before a generation is not sent to the one before that."""
