@@ -257,8 +257,8 @@ def _leader_warning(
     else:
         text += ", and no node reports a slow disk or link"
         remedy = (
-            "look for restarts and defragmentations, which move the leadership;"
-            " then for lost packets and overloaded processors"
+            "look for restarts and defragmentations (e2d transfers the leadership"
+            " before them), then for lost packets and overloaded processors"
         )
         # e2d 1.0 measures nothing, and sends no serving_since.
         measured = {n for n, e in told.items() if e and e.serving_since}
