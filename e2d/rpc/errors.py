@@ -107,7 +107,7 @@ def is_from_etcd(details: str) -> bool:
     return details.startswith(_ETCD_PREFIXES)
 
 
-def is_spurious(details: str) -> bool:
+def is_spurious_connect_failure(details: str) -> bool:
     """Whether a call was not sent because gRPC 1.51 misread ``errno`` (grpc#35064)."""
     return re.fullmatch("failed to connect .*: Invalid argument", details) is not None
 

@@ -46,7 +46,12 @@ from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
 from e2d.model import Address
 from e2d.rpc import methods
-from e2d.rpc.errors import is_from_etcd, is_spurious, is_token_refusal, tls_error_in
+from e2d.rpc.errors import (
+    is_from_etcd,
+    is_spurious_connect_failure,
+    is_token_refusal,
+    tls_error_in,
+)
 from e2d.rpc.methods import Fields, Metadata, Method, Reply
 
 if TYPE_CHECKING:
@@ -172,7 +177,7 @@ class Connection:
         try:
             return await self._call_as_user(method, fields, seconds)
         except EtcdUnavailable as error:
-            if not is_spurious(error.reason):
+            if not is_spurious_connect_failure(error.reason):
                 raise
         return await self._call_as_user(method, fields, seconds)
 
