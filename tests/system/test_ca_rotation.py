@@ -26,6 +26,7 @@ from tests.harness.clusters import (
 )
 from tests.harness.daemon import E2D
 from tests.harness.load import Gateway, GatewayError
+from tests.harness.restores import await_code, command
 from tests.harness.watching import until
 from tests.system.test_issued_certificates import certs, give_ca, start, verify
 from tests.system.test_rolling_restart import answers
@@ -340,8 +341,8 @@ class TroubleTests(ClusterTestCase):
         shutil.rmtree(node.data)
         shutil.rmtree(node.root / "state")
         node.start()
-        until("a restore is due", lambda: "E2D-W23" in node.log(), FORMING, POLL)
-        self.assertEqual(node.e2d("recover", "--now", "--yes").code, 0)
+        await_code(node, "E2D-W23")
+        command(node, "recover", "--now", "--yes")
         cluster.await_voters("n1")
         await_warning(node, "the step issue is done")
         rotate(node, "drop")
