@@ -163,7 +163,7 @@ class ThreeNodeTests(NoSpaceCase):
     @long
     def test_lease_and_flood(self, etcd) -> None:
         """Clients that never stop fill it again and again; a renewed lease stays."""
-        cluster, nodes = self.small(etcd, 3)
+        cluster, nodes = self.small(etcd, 3, EtcdLogLevel="info")
         cluster.write(nodes[0])
         lease = self.gateway.call("/v3/lease/grant", TTL=15)["ID"]
         self.repeat(nodes[0], lambda to: to.call("/v3/lease/keepalive", ID=lease), 0.5)
@@ -174,9 +174,10 @@ class ThreeNodeTests(NoSpaceCase):
         until("four quotas are written", lambda: len(written) > 4 * 33, 3 * FORMING)
         self.assertEqual(nodes[0].all("leased/"), {"leased/a": "x"})
         cluster.check(*nodes)
-        # Each repair moves the leadership. At most three elections have other causes.
+        # e2d transfers the leadership before it defragments, and etcd logs each
+        # transfer. At most three elections have other causes.
         elections = self.term() - first_term
-        moves = sum(each.log().count("transferring the leadership") for each in nodes)
+        moves = sum(each.log().count("leadership transfer finished") for each in nodes)
         self.assertLess(elections - moves, 4)
         cluster.check_logs("E2D-W12", "look for restarts and defragmentations")
 
