@@ -36,6 +36,8 @@ _SOURCE = Path(__file__).parents[2] / "harness" / "gob" / "main.go"
 _SECONDS = 120.0
 _LONG = bool(os.environ.get("E2D_LONG"))
 _RANDOM = 20_000 if _LONG else 500
+_BATCH = 2000
+"""Random types for one Go process, which gets slower with each type that it makes."""
 
 
 @cache
@@ -103,7 +105,10 @@ class GobTests(SynchronousTestCase):
 
     def test_random_structures_of_go(self) -> None:
         """Structures of any types nested in each other are read as Go wrote them."""
-        answers = ask({"do": "random", "seed": seed} for seed in range(_RANDOM))
+        requests = [{"do": "random", "seed": seed} for seed in range(_RANDOM)]
+        answers = []
+        for start in range(0, _RANDOM, _BATCH):
+            answers += ask(requests[start : start + _BATCH])
         self.assertEqual(_RANDOM, len(answers))
         for seed, answer in enumerate(answers):
             read = decode(bytes.fromhex(str(answer["hex"])), GOB_LIMITS)
