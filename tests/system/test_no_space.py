@@ -49,7 +49,7 @@ class NoSpaceCase(FullTestCase):
             try:
                 self.gateway.put("large", VALUE[:50_000])
             except GatewayError as error:
-                # A defragmentation moves the leadership, and etcd drops writes then.
+                # e2d moves the leadership to defragment, and etcd drops writes then.
                 self.assertNotIn("space exceeded", str(error))
                 until(f"an election explains {error}", lambda: self.term() > first_term)
             until("there is room", lambda: has_room() or self.term() > first_term)
@@ -177,7 +177,8 @@ class ThreeNodeTests(NoSpaceCase):
         # e2d transfers the leadership before it defragments, and etcd logs each
         # transfer. At most three elections have other causes.
         elections = self.term() - first_term
-        moves = sum(each.log().count("leadership transfer finished") for each in nodes)
+        logs = "".join((each.data / "e2d/etcd.log").read_text() for each in nodes)
+        moves = logs.count("leadership transfer finished")
         self.assertLess(elections - moves, 4)
         cluster.check_logs("E2D-W12", "look for restarts and defragmentations")
 
