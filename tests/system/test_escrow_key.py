@@ -15,7 +15,8 @@ from tests.system.test_issued_certificates import give_ca
 def advised(printed: str) -> str:
     """The command that a message advises, as a person completes it."""
     assert "edited" not in printed, printed
-    (line,) = re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed)
+    # The last line of progress may give the same advice as the error.
+    (line,) = set(re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed))
     return str(line).replace("KEYFILE", "escrow.key")
 
 
