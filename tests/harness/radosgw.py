@@ -85,7 +85,9 @@ def shared_radosgw() -> S3Server:
     run.once("ceph-mon", "--mkfs", "-i", "a", "--monmap", "map")
     run.on("ceph-mon", "-i", "a", "-f")
     run.once("ceph-osd", "--mkfs", "-i", "0", "--osd-uuid", str(uuid.uuid4()))
-    run.on("ceph-osd", "-i", "0", "-f")
+    # After fetching its configuration from the monitor, it may send its first command
+    # with an fsid of zeros. The monitor refuses that, and the OSD exits.
+    run.on("ceph-osd", "-i", "0", "-f", "--no-mon-config")
     run.on("radosgw", "-n", "client.rgw", "-f")
     # While it makes its pools, its tool may wait for ever.
     port = int(gateway.partition(":")[2])
