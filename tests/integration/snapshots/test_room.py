@@ -90,11 +90,13 @@ class QuotaTests(UndoCase):
 
     def scatter(self, etcd, size):
         """Lose 130 values of 200 kB. Return the nodes, and the words that undo it."""
+        # With a snapshot each second, retention would soon delete the one to undo from.
+        hourly = {"interval": "1h", "continuous": {"enabled": False}}
         cluster = self.backed_up(
             etcd,
             requiredClusterSize=size,
             etcd={"binary": etcd.binary("etcd"), "quotaBackendBytes": "64MiB"},
-            snapshot=self.directory() | {"continuous": {"enabled": False}},
+            snapshot=self.directory() | hourly,
         )
         nodes = cluster.prepare(size)
         start(*nodes)
