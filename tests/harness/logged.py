@@ -34,7 +34,7 @@ class LogCase(RestoreTestCase):
         self.stored(self.gateway.put("first", "x"), node)
         return cluster, node
 
-    def stored(self, revision, *nodes):
+    def stored(self, revision, *nodes, seconds=FORMING):
         """Wait until a node says that the store has a revision, and return it."""
 
         def says(node):
@@ -44,7 +44,7 @@ class LogCase(RestoreTestCase):
         return until(
             f"revision {revision} is stored",
             lambda: next(filter(says, nodes), None),
-            FORMING,
+            seconds,
             0.1,
         )
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from e2d.snapshots.drill.room import free_room
 from tests.archive.bbolt.test_writer import rows_of
-from tests.harness.clusters import long
+from tests.harness.clusters import FORMING, long
 from tests.harness.disks import small_disk
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway
@@ -44,7 +44,7 @@ class LargeChangeTests(LargeCase):
         return int(re.search(rf"{name}:\s+(\d+)", status)[1]) * 1024
 
     @contextmanager
-    def at_once(self):
+    def at_once(self, seconds=FORMING):
         """The log has what is written inside, with no gap and in little memory."""
         self.stored(self.gateway.put("before", "x"), self.node)
         memory, snapshots = self.memory("VmRSS"), self.snapshots()
@@ -53,7 +53,7 @@ class LargeChangeTests(LargeCase):
             yield
         finally:
             os.kill(self.node.process.pid, signal.SIGCONT)
-        self.stored(self.gateway.put("after", "x"), self.node)
+        self.stored(self.gateway.put("after", "x"), self.node, seconds=seconds)
         self.assertEqual(self.snapshots(), snapshots)
         self.assertLess(self.memory("VmHWM") - memory, 64 * MB)
 
@@ -94,7 +94,7 @@ class LargeChangeTests(LargeCase):
             self.skipTest("it needs 12 GB of memory")
         flags = {"max-request-bytes": str(4 * MB)}
         self.begin(etcd, quotaBackendBytes="4GiB", extraArgs=flags)
-        with self.at_once():
+        with self.at_once(seconds=600):  # syncs wait behind gigabytes of etcd's writes
             for _ in range(740):
                 self.write({b"/k/1": bytes(1_500_000), b"/k/2": bytes(1_500_000)})
         found = self.told("history", "--prefix=/k/", "--limit=1000")
