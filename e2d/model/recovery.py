@@ -16,6 +16,9 @@ from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 GIVEN_FILE = "file"
 """The name of the snapshot that a command has put into the data directory."""
 
+CANCELLING = "cancelling the recovery"
+"""Begins the step that gives up an order. Commands look for it in the status."""
+
 
 @frozen
 class SnapshotSource:

@@ -30,6 +30,7 @@ from e2d.cli.terminal import (
     print_json,
     require_terminal,
 )
+from e2d.model.recovery import CANCELLING
 from e2d.shell import with_config
 from e2d.status.sentences import job_row
 from e2d.status.text import printable
@@ -257,6 +258,8 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
     def judge(status: Status) -> Document | Pending:
         if (outcome := _outcome(status, taken)) is not None:
             return {**taken.sent, **outcome}
+        if status.plan.kind == "acting" and CANCELLING in status.plan.reason:
+            return Pending()  # the reason follows as the error
         if status.recovery.waits_for or not status.jobs:
             reasons.tell(status.recovery.waits_for or status.plan.reason)
         if status.jobs:

@@ -31,7 +31,7 @@ from e2d.cluster.recovery.steps import RecordRecovery
 from e2d.cluster.recovery.view import RecoveryView
 from e2d.cluster.situation import Situation
 from e2d.model import ClusterID, JobKind, OrderKind, RecoveryOrder, format_id
-from e2d.model.recovery import FailureCause, RestoreOffer
+from e2d.model.recovery import CANCELLING, FailureCause, RestoreOffer
 
 ORDER_LIFETIME = timedelta(hours=1)
 """A node that was down for longer must not restore a cluster when it comes back."""
@@ -63,7 +63,7 @@ def give_up(
     """See Note [An order that fails]."""
     stop = new_order(situation, OrderKind.STOP, order.by)
     stop = evolve(stop, problem=as_text(why), cause=cause)
-    return _record(situation, stop, f"cancelling the recovery: {why}")
+    return _record(situation, stop, f"{CANCELLING}: {why}")
 
 
 def _record(

@@ -1,0 +1,66 @@
+"""What ``e2d recover`` makes of the statuses that it reads."""
+
+import io
+from contextlib import redirect_stderr
+
+from attrs import evolve
+
+from twisted.internet.defer import Deferred
+from twisted.internet.testing import MemoryReactorClock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cli.backups.recover import order_recovery
+from e2d.cli.daemon.answers import RecoveryAnswer
+from e2d.cli.terminal import Failed
+from e2d.status.document import status_of
+from e2d.status.report import RecoveryReport
+from simulation.fake_daemon import serving_report
+from tests.cli.daemon.test_following import ShowingDaemon
+
+TAKEN = RecoveryAnswer(
+    action="recover",
+    preview=(),
+    refusal=None,
+    premise="",
+    order_id="ours",
+    after_generation=1,
+)
+
+
+class RecoveringDaemon(ShowingDaemon):
+    """A client whose daemon takes any order."""
+
+    async def recover(self, _path, _body):
+        """Return `TAKEN`."""
+        return TAKEN
+
+
+class FollowTests(SynchronousTestCase):
+    """`order_recovery`."""
+
+    def setUp(self) -> None:
+        """Give the order."""
+        self.daemon = RecoveringDaemon(
+            MemoryReactorClock(), status_of(serving_report())
+        )
+        self.printed = io.StringIO()
+        self.command = Deferred.fromCoroutine(order_recovery(self.daemon, {}, TAKEN))
+
+    def show(self, step: str, **recovery) -> None:
+        """The command reads the status while the daemon takes a step."""
+        before = self.daemon.shown
+        plan = evolve(before.plan, kind="acting", reason=step)
+        self.daemon.shown = evolve(
+            before, plan=plan, recovery=RecoveryReport(**recovery)
+        )
+        with redirect_stderr(self.printed):
+            self.daemon.reactor.advance(0.25)
+
+    def test_reason_once(self) -> None:
+        """The reason for giving up is the error, and is not printed as progress."""
+        self.show("stopping etcd", order_id="ours")
+        self.show("cancelling the recovery: no key", order_id="ours")
+        self.show("starting etcd", order_id="stop", problem="no key")
+        error = self.failureResultOf(self.command, Failed).value
+        self.assertEqual(error.message, "nothing was restored: no key")
+        self.assertEqual(self.printed.getvalue(), "stopping etcd\n")
