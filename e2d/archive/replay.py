@@ -4,12 +4,20 @@ Applies segments of the change log to the database of a snapshot.
 etcd keeps each change as a row of the bucket ``key``, ordered by revision. So the rows
 of later revisions only have to be appended. The keys and values are those of etcd's
 ``server/storage/mvcc/revision.go`` and ``server/lease/leasepb``.
+
+Note [A put that its own revision deletes]
+------------------------------------------
+etcd accepts a transaction that puts a key and then deletes an open range that holds it.
+A compaction at that revision removes the put. So the revision has one `fingerprint`
+before the compaction and another after it, and a snapshot or the next segment may have
+either. Only a segment with the whole revision proves that the two belong together.
 """
 
 from __future__ import annotations
 
 import heapq
 import struct
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -18,7 +26,7 @@ from attrs import define, field
 
 from e2d.archive.bbolt.writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
-from e2d.archive.rows import encode_varint, split_row
+from e2d.archive.rows import compacted_revision, encode_varint, key_in, split_row
 from e2d.archive.segments import Header, Records, Segment, fingerprint
 from e2d.model.changes import Change, has_hole
 
@@ -31,6 +39,48 @@ REVISION_KEY = struct.Struct(">QcQ")
 _OTHER_REVISIONS = "a segment does not have the revisions that its header states"
 
 _LEASE_ID = struct.Struct(">q")
+
+
+class OtherHistory(ArchiveError):
+    """A segment does not continue the data at a revision."""
+
+    def __init__(self, revision: int) -> None:
+        super().__init__(
+            "the next segment belongs to another history of the cluster, with"
+            f" different data at revision {revision}"
+        )
+
+
+@define(eq=False)
+class _Fingerprints:
+    """Of one revision; see Note [A put that its own revision deletes]."""
+
+    _revision: int
+    _puts: list[Change] = field(factory=list, init=False)
+    _kept: list[Change] = field(factory=list, init=False)
+
+    def add(self, changes: Sequence[Change]) -> None:
+        """Take the next changes, of any revisions."""
+        own = [each for each in changes if each.revision == self._revision]
+        for is_delete, same in groupby(own, lambda each: each.is_delete):
+            if not is_delete:
+                self._puts = list(same)
+                self._kept += self._puts
+            elif self._kept:
+                deleted = {key_in(each.row) for each in same}
+                self._kept = [
+                    put for put in self._kept if key_in(put.row) not in deleted
+                ]
+
+    @property
+    def whole(self) -> bytes | None:
+        """The fingerprint before a compaction at the revision."""
+        return fingerprint(self._puts, self._revision)
+
+    @property
+    def compacted(self) -> bytes | None:
+        """The fingerprint after that compaction."""
+        return fingerprint(self._kept, self._revision)
 
 
 @define(eq=False)
@@ -47,6 +97,8 @@ class Replay:
     revision: int
     target: int
     _fingerprint: bytes | None = field(default=None, init=False)
+    _other_fingerprint: bytes | None = field(default=None, init=False)
+    _is_compacted: bool = field(default=False, init=False)
     _leases: dict[int, int] = field(factory=dict, init=False)
     _last_row: tuple[int, int] = field(default=(0, 0), init=False)
     _is_torn: bool = field(default=False, init=False)
@@ -61,6 +113,20 @@ class Replay:
             revision, _, _ = REVISION_KEY.unpack(key)
             last = Change(revision, is_delete=False, row=row)
             self._fingerprint = fingerprint([last], self.revision)
+            self._is_compacted = compacted_revision(self._file.old) == self.revision
+
+    @property
+    def may_lack_put(self) -> bool:
+        """Whether the database is unchanged, and was compacted at its revision."""
+        return self._is_compacted and not self._is_torn
+
+    def find_lost_put(self, parts: Iterable[Records]) -> None:
+        """Read a segment with the revision of a database that `may_lack_put`."""
+        found = _Fingerprints(self.revision)
+        for part in parts:
+            found.add(part.changes)
+        if found.compacted == self._fingerprint:
+            self._other_fingerprint = found.whole
 
     def needs(self, header: Header) -> bool:
         """Whether a segment has revisions that are still to be applied."""
@@ -71,7 +137,7 @@ class Replay:
         Apply what is new in a segment that it `needs`.
 
         :raises ArchiveError: it is damaged, or does not follow. After any error, the
-            database cannot be used.
+            database cannot be used, unless it `may_lack_put`.
         """
         start, end = segment.header.start.revision, segment.header.end.revision
         if self._is_torn:
@@ -79,26 +145,29 @@ class Replay:
         if start > self.revision:
             raise ArchiveError(f"the next segment begins only after revision {start}")
         last = min(self.target, end)
-        follows = start == self.revision
-        known = newest = None
+        known, newest = _Fingerprints(self.revision), _Fingerprints(last)
         ttls: dict[int, int] = {}
-        self._is_torn = True
-        for part in _without_hole(segment.open(data_key), start, end):
-            if follows:
-                known = part.follows or known
-            else:
-                known = fingerprint(part.changes, self.revision) or known
-            newest = fingerprint(part.changes, last) or newest
+        parts = _without_hole(segment.open(data_key), start, end)
+        for part in parts:
+            if start < self.revision:
+                known.add(part.changes)
+            elif not self._is_followed_by(part):
+                deque(parts, maxlen=0)  # damage shows only at the end of the payload
+                raise OtherHistory(self.revision)
+            self._is_torn = self._is_torn or bool(part.changes)
+            newest.add(part.changes)
             ttls.update(part.leases)
             self._append(part.changes, last, ttls)
-        is_sure = known or not follows  # an overlapping one has all of that revision
-        if is_sure and self._fingerprint and known != self._fingerprint:
-            raise ArchiveError(
-                "the next segment belongs to another history of the cluster, with"
-                f" different data at revision {self.revision}"
-            )
-        self.revision, self._fingerprint = last, newest
-        self._is_torn = False
+        overlap = known.compacted if self._is_compacted else known.whole
+        if start < self.revision and self._fingerprint not in (None, overlap):
+            raise OtherHistory(self.revision)
+        self.revision = last
+        self._fingerprint, self._other_fingerprint = newest.whole, newest.compacted
+        self._is_torn = self._is_compacted = False
+
+    def _is_followed_by(self, part: Records) -> bool:
+        allowed = None, self._fingerprint, self._other_fingerprint
+        return self._fingerprint is None or part.follows in allowed
 
     def _append(
         self, changes: Sequence[Change], last: int, ttls: dict[int, int]

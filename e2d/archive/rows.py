@@ -35,6 +35,12 @@ class Selection:
         return key.startswith(self.key) if self.is_prefix else key == self.key
 
 
+def key_in(row: bytes) -> bytes:
+    """The key of an encoded ``KeyValue``."""
+    size, at = read_varint(row, 1)
+    return row[at : at + size]
+
+
 def numbers_in(row: bytes) -> bytes:
     """The revisions and the version in an encoded ``KeyValue``, as they are encoded."""
     size, at = read_varint(row, 1) if row else (0, 0)

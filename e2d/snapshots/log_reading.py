@@ -23,7 +23,7 @@ from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import check_signature
 from e2d.archive.names import ClusterFolder
 from e2d.archive.refusals import LogBroken
-from e2d.archive.replay import Replay
+from e2d.archive.replay import OtherHistory, Replay
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
@@ -196,13 +196,9 @@ class LogReader:
         listed = await list_log(
             self._store, folder, replay.revision, reaching(replay.target)
         )
-
-        def apply(segment: Segment) -> None:
-            replay.apply(segment, self.data_key(segment.header))
-
         for each in chain_from(listed, replay.revision):
             try:
-                await self.read(each.name, apply, replay.needs)
+                await self._apply(replay, each.name)
             except KeyMissing:
                 raise
             except ArchiveError as error:
@@ -210,6 +206,29 @@ class LogReader:
                     raise LogBroken(folder, replay.revision, str(error)) from None
             if replay.revision == replay.target:
                 return
+
+    async def _apply(self, replay: Replay, name: LogName) -> None:
+        def apply(segment: Segment) -> None:
+            replay.apply(segment, self.data_key(segment.header))
+
+        try:
+            await self.read(name, apply, replay.needs)
+        except OtherHistory:
+            if not replay.may_lack_put:
+                raise
+            await self._find_lost_put(replay, name.folder)
+            await self.read(name, apply, replay.needs)
+
+    async def _find_lost_put(self, replay: Replay, folder: ClusterFolder) -> None:
+        """See Note [A put that its own revision deletes] in `e2d.archive.replay`."""
+        revision = replay.revision
+        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        for each in chain_from(listed, revision - 1)[:1]:
+            await self.read(
+                each.name,
+                lambda segment: replay.find_lost_put(self.open(segment)),
+                lambda header: header.start.revision < revision <= header.end.revision,
+            )
 
     def _trust(
         self, wanted: Wanted, header: Header, signed: Mapping[str, object]

@@ -25,6 +25,7 @@ from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.bbolt.test_page_check import checked
 from tests.archive.bbolt.test_writer import appended, rows_of
 from tests.archive.samples import DATABASE, REVISION
+from tests.options import examples
 from tests.snapshots.changes.logged import result
 
 FOLDER = ClusterFolder(lineage="ab" * 8, generation=1, cluster_id=1)
@@ -46,10 +47,7 @@ _delete = st.tuples(_keys, st.none(), st.just(0))
 _range_delete = st.integers(1, 300).map(
     lambda number: [(b"r%d" % each, None, 0) for each in range(number)]
 )
-# etcd refuses a transaction that names a key twice (its ``checkIntervals``).
-_revision = _range_delete | st.lists(
-    _put | _delete, min_size=1, max_size=4, unique_by=lambda each: each[0]
-)
+_revision = _range_delete | st.lists(_put | _delete, min_size=1, max_size=4)
 
 
 @frozen
@@ -69,11 +67,14 @@ class Event:
         return key + b"t" * is_delete, value
 
 
-@st.composite
-def histories(draw):
+def histories():
+    """Any events."""
+    return st.lists(_revision, min_size=10, max_size=30).map(events_of)
+
+
+def events_of(revisions):
     """The events of some revisions after those of the sample database."""
     events, serial = [], count()
-    revisions = draw(st.lists(_revision, min_size=10, max_size=30))
     for revision, operations in enumerate(revisions, REVISION + 1):
         for position, (key, size, lease) in enumerate(operations):
             row = b"\n%c%b" % (len(key), key)
@@ -130,11 +131,16 @@ def logs(draw, events):
             groups.append([])
         groups[-1].append(segment(events, after, end))
     left = [[each] for group in groups for each in group if draw(st.booleans())]
+    return objects_of([*left, *groups])
+
+
+def objects_of(groups):
+    """An object for each group of segments, by its name."""
     return {
         name_of(group[0].header, group[-1].header): b"".join(
             b"".join(each.encode(None)) for each in group
         )
-        for group in [*left, *groups]
+        for group in groups
     }
 
 
@@ -149,8 +155,19 @@ def compact(events, revision):
     ]
 
 
-class ReplayTests(SynchronousTestCase):
-    """`Replay`, of a log in a store and onto a file."""
+def snapshot(events, revision, compacted):
+    """The database at a revision, after a compaction."""
+    kept = between(compact(events, compacted), 0, revision)
+    data = BytesIO(appended(DATABASE, [each.row for each in kept]))
+    file = open_for_writing(data)
+    mark = struct.pack(">QcQ", compacted, b"_", 0)
+    file.replace(b"meta").add([(b"scheduledCompactRev", mark)])
+    data.truncate(file.commit())
+    return data.getvalue()
+
+
+class ReplayCase(SynchronousTestCase):
+    """Replays a log in a store onto a file."""
 
     def replayed(self, database, objects, revision, target):
         """A database of one revision, brought to another."""
@@ -165,15 +182,88 @@ class ReplayTests(SynchronousTestCase):
             file.seek(0)
             return file.read()
 
-    @settings(max_examples=60)
+
+class DeletedPutTests(ReplayCase):
+    """A revision deletes the key of its last put, and etcd compacts at it."""
+
+    AT = REVISION + 1
+    NEXT = ((b"c", 1, 0),)
+    events = events_of([[(b"a", 1, 0), (b"z", 1, 0), (b"z", None, 0)], NEXT])
+    other = events_of([[(b"a", 2, 0), (b"z", 2, 0), (b"z", None, 0)], NEXT])
+
+    def last_row(self, database, revision, *segments):
+        """The last row after a replay of both revisions."""
+        objects = objects_of([each] for each in segments)
+        return rows_of(self.replayed(database, objects, revision, self.AT + 1))[-1]
+
+    def two(self, first, second):
+        """A segment for each revision, from these histories."""
+        return segment(first, REVISION, self.AT), segment(second, self.AT, self.AT + 1)
+
+    def after_compacted(self, *segments):
+        """The last row after a replay onto the compacted snapshot."""
+        database = snapshot(self.events, self.AT, self.AT)
+        return self.last_row(database, self.AT, *segments)
+
+    def assert_refused(self, replay, *arguments) -> None:
+        """The replay finds another history."""
+        with self.assertRaisesRegex(LogBroken, "another history"):
+            replay(*arguments)
+
+    def test_overlapping(self) -> None:
+        """A segment that has the whole revision continues the snapshot."""
+        found = self.after_compacted(segment(self.events, REVISION, self.AT + 1))
+        self.assertEqual(found, self.events[-1].row)
+
+    def test_recorded_before(self) -> None:
+        """The next segment names a put that the snapshot no longer has."""
+        found = self.after_compacted(*self.two(self.events, self.events))
+        self.assertEqual(found, self.events[-1].row)
+
+    def test_recorded_after(self) -> None:
+        """The next segment names the last put that the compaction has left."""
+        log = self.two(self.events, compact(self.events, self.AT))
+        self.assertEqual(self.last_row(DATABASE, REVISION, *log), self.events[-1].row)
+
+    def test_other_overlapping(self) -> None:
+        """A segment with other values in that revision is refused."""
+        whole = segment(self.other, REVISION, self.AT + 1)
+        self.assert_refused(self.after_compacted, whole)
+
+    def test_other_log(self) -> None:
+        """Segments that only agree with each other are refused."""
+        self.assert_refused(self.after_compacted, *self.two(self.other, self.other))
+
+    def test_other_next_segment(self) -> None:
+        """A segment that names neither put is refused, from either snapshot."""
+        log = self.two(self.events, self.other)
+        self.assert_refused(self.after_compacted, *log)
+        self.assert_refused(self.last_row, DATABASE, REVISION, *log)
+
+    def test_no_proof(self) -> None:
+        """Without the revision in the log, an unknown put is refused."""
+        _, second = self.two(self.events, self.events)
+        self.assert_refused(self.after_compacted, second)
+
+    def test_not_compacted(self) -> None:
+        """A snapshot that lacks the put without a compaction is of another history."""
+        database = snapshot(self.events[:1], self.AT, REVISION)
+        log = self.two(self.events, self.events)
+        self.assert_refused(self.last_row, database, self.AT, *log)
+
+
+class ReplayTests(ReplayCase):
+    """`Replay`, of any history."""
+
+    @settings(max_examples=examples(60))
     @given(histories(), st.data())
     def test_any_revision(self, events, data) -> None:
         """From any base, compacted or not, the result has the rows of the source."""
         last = events[-1].change.revision
         base = data.draw(st.integers(REVISION, last - 1))
         target = last - data.draw(st.integers(0, last - base - 1))
-        kept = compact(events, data.draw(st.integers(REVISION, base)))
-        database = appended(DATABASE, [e.row for e in between(kept, 0, base)])
+        compacted = data.draw(st.just(base) | st.integers(REVISION, base))
+        kept, database = compact(events, compacted), snapshot(events, base, compacted)
 
         restored = self.replayed(database, data.draw(logs(events)), base, target)
 
@@ -210,7 +300,7 @@ class ReplayTests(SynchronousTestCase):
         self.assertEqual(row, LEASE_ROWS[1])
         self.assertEqual(self.lease_after(base, REVISION + 2, -1)[1], LEASE_ROWS[1])
 
-    @settings(max_examples=15)
+    @settings(max_examples=examples(15))
     @given(histories(), st.data())
     def test_any_hole(self, events, data) -> None:
         """Without the objects that have one revision, the replay ends before it."""
