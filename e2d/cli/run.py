@@ -9,6 +9,7 @@ import click
 
 from e2d.cli.options import config_option
 from e2d.config.original_flags import FLAGS
+from e2d.support.linux import require_linux
 
 _SHORT = {"required-cluster-size": ["-n"]}
 _SWITCH = {"is_flag": False, "flag_value": "true"}
@@ -54,6 +55,7 @@ def run(
     SIGTERM and SIGINT stop it cleanly, with exit code 0. Flags and E2D_* variables of
     Go e2d are used for settings that the configuration leaves out.
     """
+    require_linux()
     from e2d.tap import run_foreground
 
     flags = {
