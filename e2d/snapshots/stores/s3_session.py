@@ -14,7 +14,10 @@ import botocore.session
 from botocore.config import Config
 from botocore.credentials import (
     AssumeRoleCredentialFetcher,
+    CredentialProvider,
+    CredentialResolver,
     DeferredRefreshableCredentials,
+    ProcessProvider,
 )
 from botocore.exceptions import BotoCoreError, NoCredentialsError
 from botocore.loaders import JSONFileLoader, Loader
@@ -72,7 +75,10 @@ def open_session(
     session = boto3.session.Session(botocore_session=core, **_spaces_keys(url))
     core.register_component("data_loader", models)
     chain = core.get_component("credential_provider")
-    chain.get_provider("custom-process")._popen = BlockingProcess  # noqa: SLF001 - it has no setter
+    place = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
+    chain.providers[place] = ProcessProvider(
+        core.profile or "default", lambda: core.full_config, BlockingProcess
+    )
     credentials = session.get_credentials()
     if credentials is None:
         raise NoCredentialsError
@@ -96,11 +102,30 @@ def open_session(
         role_arn=options.s3.role,
         extra_args={"RoleSessionName": options.role_session_name or "e2d"},
     )
-    # The role is assumed again before it expires.
-    core._credentials = DeferredRefreshableCredentials(  # noqa: SLF001 - there is no other way
-        method="assume-role", refresh_using=fetcher.fetch_credentials
-    )
-    return session, region or None
+    return _session_with(_Role(fetcher), region or None, models), region or None
+
+
+class _Role(CredentialProvider):  # type: ignore[misc]  # botocore has no types
+    METHOD = "assume-role"
+
+    def __init__(self, fetcher: AssumeRoleCredentialFetcher) -> None:
+        super().__init__()
+        self._fetcher = fetcher
+
+    def load(self) -> DeferredRefreshableCredentials:
+        """The role is assumed at the first request, and again before it expires."""
+        return DeferredRefreshableCredentials(
+            method=self.METHOD, refresh_using=self._fetcher.fetch_credentials
+        )
+
+
+def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
+    """Make a second session, because a session keeps its first credentials."""
+    core = botocore.session.Session()
+    session = boto3.session.Session(botocore_session=core, region_name=region)
+    core.register_component("data_loader", models)
+    core.register_component("credential_provider", CredentialResolver([role]))
+    return session
 
 
 def _spaces_keys(url: str) -> dict[str, str]:
