@@ -17,13 +17,11 @@ from twisted.internet.interfaces import (
     ITCPTransport,
 )
 from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
-from twisted.web._newclient import (  # twisted.web.client would load OpenSSL
-    RequestGenerationFailed,
-    RequestNotSent,
-    RequestTransmissionFailed,
-    ResponseFailed,
-)
+from twisted.web import client
 from twisted.web.http import PotentialDataLoss
+
+_NOT_SENT: type[Exception] = getattr(client, "RequestNotSent", client.ResponseFailed)
+"""Twisted has this error there, but does not export it."""
 
 REQUEST_ERRORS = (
     ConnectError,
@@ -31,10 +29,10 @@ REQUEST_ERRORS = (
     ConnectionClosed,
     DNSLookupError,
     PotentialDataLoss,
-    RequestGenerationFailed,
-    RequestNotSent,
-    RequestTransmissionFailed,
-    ResponseFailed,
+    client.RequestGenerationFailed,
+    client.RequestTransmissionFailed,
+    client.ResponseFailed,
+    _NOT_SENT,
     ValueError,
 )
 """ValueError is raised for an invalid host name."""
@@ -99,7 +97,6 @@ def _cause(error: BaseException) -> BaseException:
 def error_text(error: BaseException) -> str:
     """An error as one line."""
     error = _cause(error)
-    # By name, so that a node without TLS need not load these libraries.
     if type(error).__name__ == "VerificationError":
         return "TLS: the server's certificate was issued for another host"
     if type(error).__module__ == "OpenSSL.SSL":

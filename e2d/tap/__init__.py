@@ -443,7 +443,7 @@ def run_foreground(
     observer = line_observer(sys.stderr, line, verbose=verbose)
     globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
     # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
-    # and saves a tenth of the start and 10 MB.
+    # and saves a tenth of the time until etcd starts.
     import_without("twisted.internet.reactor", optional="OpenSSL")
     reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())

@@ -94,7 +94,7 @@ async def _fetch(
         # Imported late, and in a thread: an HTTP client takes a while to load.
         from e2d.etcd.client.scrape import Scrape, endpoint_for  # noqa: PLC0415
 
-        return Scrape(endpoint_for(reactor, address, tls), address)
+        return Scrape(reactor, endpoint_for(reactor, address, tls), address)
 
     try:
         scrape = await deferToThreadPool(reactor, pool, prepare)

@@ -3,12 +3,12 @@ Requests the metrics of a member, on a connection of its own.
 
 Importing this module loads an HTTP client, so it is done late, and in a thread.
 
-Note [Neither treq nor Agent]
------------------------------
+Note [Agent, not treq]
+----------------------
 ``treq`` accepts compressed answers, in which a few bytes can become any length, and it
-follows redirects. Twisted's ``Agent`` and its endpoints load OpenSSL, which would cost
-a node without TLS 13 MB. So this uses the protocol below ``Agent``. That does not limit
-the headers, so all bytes that the connection receives are counted.
+follows redirects. So this uses Twisted's ``Agent``. That does not limit the headers, so
+all bytes that the connection receives are counted. ``Agent`` loads OpenSSL even on a
+node without TLS, but the protocol below it is private.
 
 Note [Abort the connection]
 ---------------------------
@@ -21,21 +21,24 @@ from __future__ import annotations
 from collections.abc import Callable
 from http import HTTPStatus
 
-from attrs import define, field, frozen
+from attrs import define, field
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import TCP4ClientEndpoint
 from twisted.internet.interfaces import (
     IProtocol,
     IProtocolFactory,
     IStreamClientEndpoint,
 )
-from twisted.internet.protocol import ClientCreator, Factory, Protocol, connectionDone
+from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
-from twisted.web._newclient import HTTP11ClientProtocol, Request, ResponseDone
+from twisted.web.client import URI, Agent, ResponseDone
 from twisted.web.http_headers import Headers
+from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
+from e2d.etcd.client.endpoints import endpoint_of, tls_options
 from e2d.etcd.client.errors import UnreadableMetrics
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import IDaemonReactor
@@ -57,30 +60,18 @@ def endpoint_for(
 ) -> IStreamClientEndpoint:
     """Blocks, and raises, as `e2d.etcd.client.endpoints.tls_options` does."""
     if tls is None and (isIPAddress(address.host) or isIPv6Address(address.host)):
-        return _PlainEndpoint(reactor, address)
-    from e2d.etcd.client.endpoints import endpoint_of, tls_options  # noqa: PLC0415
-
+        # This one takes both kinds of address, and needs no thread of the resolver.
+        return TCP4ClientEndpoint(reactor, address.host, address.port)
     options = None if tls is None else tls_options(address.host, tls)
     return endpoint_of(reactor, address, options)
 
 
-@implementer(IStreamClientEndpoint)
-@frozen
-class _PlainEndpoint:
-    """See Note [Neither treq nor Agent]."""
-
-    _reactor: IDaemonReactor
-    _address: Address
-
-    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
-        creator = ClientCreator(self._reactor, protocolFactory.buildProtocol, None)
-        return creator.connectTCP(self._address.host, self._address.port)  # type: ignore[no-any-return]
-
-
+@implementer(IAgentEndpointFactory, IStreamClientEndpoint)
 @define(eq=False, repr=False)
 class Scrape:
     """One request for metrics."""
 
+    _reactor: IDaemonReactor
     _endpoint: IStreamClientEndpoint
     _address: Address
     _connection: LimitedConnection | None = field(default=None, init=False)
@@ -110,12 +101,22 @@ class Scrape:
             if self._connection is not None:
                 self._connection.abort()
 
-    async def _exchange(self, on_data: Callable[[bytes], None]) -> None:
-        factory = Factory.forProtocol(HTTP11ClientProtocol)
+    def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:  # noqa: ARG002 - as Twisted
+        """Make ``Agent`` use `connect`, whatever host the URI names."""
+        return self
+
+    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
+        """Connect with a limit, and keep the connection in order to abort it."""
+        return Deferred.fromCoroutine(self._connect(protocolFactory))
+
+    async def _connect(self, factory: IProtocolFactory) -> IProtocol:
         self._connection = await connect_limited(self._endpoint, factory, LIMIT_BYTES)
+        return self._connection.wrappedProtocol
+
+    async def _exchange(self, on_data: Callable[[bytes], None]) -> None:
+        agent = Agent.usingEndpointFactory(self._reactor, self)
         headers = Headers({"Host": [str(self._address)]})
-        request = Request(b"GET", b"/metrics", headers, None)
-        response = await self._connection.wrappedProtocol.request(request)  # type: ignore[attr-defined]
+        response = await agent.request(b"GET", b"http://etcd/metrics", headers)
         if response.code != HTTPStatus.OK:
             raise UnreadableMetrics(f"/metrics returned HTTP status {response.code}")
         body = _Body(on_data)

@@ -198,7 +198,7 @@ class LimitTests(PeersCase):
         self.reactor.advance(0.1)
         self.assertIn("within 3 s", self.reason(asked))
         (connector,) = self.reactor.connectors
-        self.assertTrue(connector._disconnected)  # which stops the attempt
+        self.assertTrue(connector.stoppedConnecting)
 
     def test_no_answer(self) -> None:
         """It includes the wait for an answer."""

@@ -11,6 +11,7 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
+from tests.options import scaled
 
 PROGRAM = """
 import atexit, os, sys
@@ -40,10 +41,11 @@ AFTER_ETCD = {
 }
 """They are loaded unasked: an upgrade may replace their files before an emergency."""
 
+WITH_HTTP_CLIENT = {"OpenSSL", "cryptography", "cryptography.x509"}
+"""Twisted's client, which reads etcd's metrics, loads them even without TLS."""
+
 NOT_CONFIGURED = {
-    "OpenSSL",
     "boto3",
-    "cryptography.x509",
     "e2d.api.systemd",
     "e2d.discovery.service",
     "e2d.etcd.certs",
@@ -55,7 +57,6 @@ NOT_CONFIGURED = {
 """TLS, S3, systemd, discovery, hooks and the change log."""
 
 RING_AND_BACKUPS = {
-    "cryptography",
     "e2d.snapshots.service",
     "e2d.status.timeline",
     "e2d.swim",
@@ -83,7 +84,7 @@ def modules_of(node: Daemon, metric: str = "") -> tuple[set[str], set[str]]:
     """Run a daemon until it has a metric: its modules at etcd's start, and then."""
     node.start(program=(sys.executable, "-c", PROGRAM, "run"))
     node.wait_ready()
-    until(metric, lambda: metric in node.get("/metrics")[1], 120, 1)
+    until(metric, lambda: metric in node.get("/metrics")[1], scaled(120), 1)
     node.stop()
     early, loaded = (node.root.joinpath(each).read_text() for each in ("early", "all"))
     return set(early.split()), set(loaded.split())
@@ -97,6 +98,7 @@ class LoadingTests(DaemonTestCase):
         """The API and maintenance follow etcd; features that are off never load."""
         early, loaded = modules_of(self.daemon(etcd), "e2d_etcd_recent_leader_changes")
         self.assertEqual(AFTER_ETCD & (loaded - early), AFTER_ETCD)
+        self.assertEqual(early & WITH_HTTP_CLIENT, set())
         self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS, "h2"}, set())
 
     def test_ring_and_snapshots(self, etcd: EtcdLine) -> None:
@@ -112,7 +114,8 @@ class LoadingTests(DaemonTestCase):
             },
             maintenance={"onNoSpace": "report"},
         )
-        _, loaded = modules_of(node)
+        early, loaded = modules_of(node)
+        self.assertEqual(early & WITH_HTTP_CLIENT, {"cryptography"})
         self.assertEqual(loaded & RING_AND_BACKUPS, RING_AND_BACKUPS)
         self.assertEqual(loaded & {*NOT_CONFIGURED, "e2d.etcd.repair"}, set())
 
