@@ -154,7 +154,11 @@ class BoundedChannel(HTTPChannel):
             self.setTimeout(CLOSE_SECONDS)
 
     def _respondToBadRequestAndDisconnect(self) -> None:
-        """Refuse; Twisted's answer has no length, and may be sent twice."""
+        """
+        Refuse; Twisted's answer has no length, and may be sent twice.
+
+        This overrides a private method. If that is renamed, Twisted's answer is sent.
+        """
         self.refuse(HTTPStatus.BAD_REQUEST, MALFORMED)
 
 

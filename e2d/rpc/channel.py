@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Sequence
+from pkgutil import resolve_name
 from threading import Lock
 
 from attrs import define, field
@@ -24,7 +25,6 @@ os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 import etcd3
 import grpc
-from grpc.experimental import ChannelOptions
 
 from e2d.rpc.errors import CallError
 from e2d.rpc.messages import message_class
@@ -53,14 +53,6 @@ _OPTIONS = [
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", _MEBIBYTE),
 ]
-
-SINGLE_THREADED_STREAMS = (ChannelOptions.SingleThreadedUnaryStream, 1)
-"""
-Read messages in the thread that uses them: another thread of gRPC doubles their cost.
-
-gRPC frees such a stream, and its socket, only when a thread has taken its last events.
-So one that is cancelled needs `GrpcStream.release`.
-"""
 
 OnReply = Callable[[str | None, str, Reply], None]
 """Gets the name of the status (None for success), its text, and the reply."""
@@ -98,7 +90,7 @@ class GrpcStream:
         Take the last events of a cancelled stream. Blocks for a moment.
 
         gRPC has no public call for that: see ``_SingleThreadedRendezvous`` in its
-        ``_channel.py``. Where it has changed, the stream is left as it is.
+        ``_channel.py``. A stream that gRPC's own thread reads is left as it is.
         """
         take_event = getattr(self._call, "_consume_next_event", None)
         due = getattr(getattr(self._call, "_state", None), "due", None)
@@ -188,7 +180,7 @@ class GrpcChannel:
         """
         try:
             state = self._channel._channel.check_connectivity_state(False)  # noqa: SLF001 - see above
-        except AttributeError:
+        except (AttributeError, TypeError):
             return False
         except ValueError:  # it is closed
             return True
@@ -205,6 +197,25 @@ class GrpcChannel:
             request_serializer=message_class(method.request).SerializeToString,
             response_deserializer=message_class(method.response).FromString,
         )
+
+
+def single_threaded_streams() -> list[tuple[str, int]]:
+    """
+    Options to read messages in the thread that uses them, which halves their cost.
+
+    gRPC frees such a stream, and its socket, only when a thread has taken its last
+    events. So one that is cancelled needs `GrpcStream.release`. If gRPC lacks the
+    private names for that, there are no options, and its own thread reads the streams.
+    """
+    try:
+        name = resolve_name(
+            "grpc.experimental:ChannelOptions"
+        ).SingleThreadedUnaryStream
+        resolve_name("grpc._channel:_SingleThreadedRendezvous._consume_next_event")
+        state = resolve_name("grpc._channel:_RPCState")((), None, None, None, None)
+    except (ImportError, AttributeError, TypeError):
+        return []
+    return [(name, 1)] if hasattr(state, "due") else []
 
 
 def open_channel(

@@ -17,6 +17,7 @@ import gc
 import linecache
 import os
 import sys
+from contextlib import suppress
 from importlib import import_module
 from types import ModuleType
 from typing import cast
@@ -38,14 +39,17 @@ def import_without(name: str, *, optional: str) -> None:
 
     None in ``sys.modules`` is Python's documented way to make an import fail. Other
     code can import that package afterwards, but no thread may try it meanwhile.
+    A version of the module that needs the package is imported with it.
     """
     modules = cast("dict[str, ModuleType | None]", sys.modules)
     modules.setdefault(optional, None)
     try:
-        import_module(name)
+        with suppress(ImportError):
+            import_module(name)
     finally:
         if modules[optional] is None:
             del modules[optional]
+    import_module(name)
 
 
 def clean_up_after_start() -> None:

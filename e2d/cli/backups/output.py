@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 import click
 from attrs import asdict
-from click._termui_impl import ProgressBar
 
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.change_log import LogName
@@ -182,14 +181,21 @@ def progress_bar(
     if not sys.stderr.isatty() or total <= 0:
         yield lambda _done: None
         return
+    shown = 0
 
     def rate(_done: int | None) -> str:
-        if (seconds := bar.time_per_iteration) <= 0:
+        # The class of the bar is private: click documents only its ``update``.
+        if (seconds := getattr(bar, "time_per_iteration", 0)) <= 0:
             return ""
         number = int(1 / seconds)
         return f"{number:,} {unit}/s" if unit else f"{format_size(number)}/s"
 
-    bar: ProgressBar[int] = click.progressbar(
+    def advance(done: int) -> None:
+        nonlocal shown
+        before, shown = shown, min(done, total)
+        bar.update(shown - before, done)
+
+    bar = click.progressbar(
         length=total,
         label=label,
         file=sys.stderr,
@@ -197,4 +203,4 @@ def progress_bar(
         item_show_func=rate,
     )
     with bar:
-        yield lambda done: bar.update(min(done, total) - bar.pos, done)
+        yield advance

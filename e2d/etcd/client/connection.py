@@ -343,12 +343,12 @@ class Connection:
     def _make_channel(self, address: Address, tls: ClientTLS | None) -> GrpcChannel:
         # Imported late: gRPC takes longer to load than all the rest of e2d.
         from e2d.rpc.channel import (  # noqa: PLC0415
-            SINGLE_THREADED_STREAMS,
             open_channel,
+            single_threaded_streams,
         )
 
         host, port = address.host, address.port
-        options = [SINGLE_THREADED_STREAMS, *self._grpc]  # the first: for snapshots
+        options = [*single_threaded_streams(), *self._grpc]  # the first: for snapshots
         if tls is None:
             return open_channel(host, port, options=options)
         cert, key = tls.client_certificate()

@@ -1,0 +1,223 @@
+"""
+e2d uses few private names of libraries, and works without each of them.
+
+Any release of a library may change such a name. So a use needs a fallback, a test that
+the name is there, a test of the fallback, and an entry in `GUARDED`. The tests for gRPC
+are in `tests.integration.etcd.test_private_names`.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+import runpy
+import sys
+from collections.abc import Iterator
+from contextlib import nullcontext, redirect_stderr
+from functools import cache
+from importlib import import_module
+from io import StringIO
+from pathlib import Path
+
+import click
+
+from twisted.trial.unittest import SynchronousTestCase
+from twisted.web import client
+from twisted.web.http import HTTPChannel
+
+from e2d.api.http_server import BoundedChannel
+from e2d.cli.backups.output import progress_bar
+from e2d.support import connections
+from e2d.tap.footprint import import_without
+from tests.api import test_http_server
+from tests.api.exchange import Connection
+from tests.options import thorough
+from tests.packaging.tree import ROOT
+
+GUARDED = {
+    "e2d.api.http_server": {"_respondToBadRequestAndDisconnect"},
+    "e2d.rpc.channel": {
+        "_RPCState",
+        "_SingleThreadedRendezvous",
+        "_channel",
+        "_consume_next_event",
+        "_state",
+    },
+}
+
+OWN = {
+    "e2d.api.metrics": {"_total"},
+    "e2d.cli.backups.restoring": {"_through"},
+    "e2d.cli.completion": {"_E2D_COMPLETE"},
+    "e2d.config.secret": {"_text"},
+    "e2d.e2db.coordination.leases": {"_keep_alive", "_renew"},
+    "e2d.e2db.database": {"_state"},
+    "e2d.e2db.tables.rows": {"_is_current"},
+    "e2d.etcd.certs.ca_directory": {"_cert", "_key"},
+    "e2d.etcd.client.session": {"_has_fresh_token", "_share_token", "_token_time"},
+    "e2d.gossip.rejoin.peer_cache": {"_peers"},
+    "e2d.snapshots.stores.s3_client": {"_at"},
+    "e2d.snapshots.stores.wrappers": {"_upload"},
+    "e2d.status.histograms": {"_bucket", "_sum"},
+}
+"""e2d's own names and suffixes, which the search cannot tell from a library's."""
+
+STANDARD = {"_Hash", "_asdict", "_exit", "_fields", "_make", "_replace", "_typeshed"}
+"""Python documents these, or only type checkers see them."""
+
+PRIVATE = re.compile(r"\b_[A-Za-z]\w*")
+
+
+def references(node: ast.AST) -> Iterator[str]:
+    """The imports, attributes of other objects, and names in strings in some code."""
+    match node:
+        case ast.Call(ast.Name("TypeVar" | "ParamSpec")):
+            return
+        case ast.Call(ast.Name("cast"), [_, value]):
+            yield from references(value)
+            return
+        case ast.Attribute(ast.Name("self" | "cls") | ast.Call(ast.Name("super"))):
+            return  # see `inherited`
+        case ast.Attribute(_, name) | ast.alias(name) | ast.ImportFrom(str(name)):
+            yield name
+        case ast.keyword(str(name)) | ast.Constant(str(name)) if " " not in name:
+            yield name
+    for child in ast.iter_child_nodes(node):
+        yield from references(child)
+
+
+def mentioned(tree: ast.AST) -> set[str]:
+    """The private names among the `references`."""
+    return set(PRIVATE.findall(" ".join(references(tree)))) - STANDARD
+
+
+@cache
+def attributes_of(base: type) -> set[str]:
+    """Those of a library's class, and those that its methods use."""
+    if base.__module__.partition(".")[0] in {"e2d", *sys.stdlib_module_names}:
+        return set()
+    methods = filter(inspect.isfunction, vars(base).values())
+    return set(vars(base)).union(*(each.__code__.co_names for each in methods))
+
+
+def inherited(tree: ast.Module, namespace: dict[str, type]) -> set[str]:
+    """The private names of libraries' classes that subclasses use or override."""
+    found = set()
+    for node in tree.body:
+        if isinstance(node, ast.ClassDef):
+            bases = getattr(namespace[node.name], "__mro__", ())[1:]
+            if theirs := set().union(*map(attributes_of, bases)):
+                found |= theirs.intersection(PRIVATE.findall(ast.unparse(node)))
+    return found
+
+
+class SearchTests(SynchronousTestCase):
+    """Ruff sees only attributes, and only those without a ``noqa``."""
+
+    @thorough
+    def test_all_are_guarded(self) -> None:
+        """No module uses a private name that is not listed here."""
+        found = {}
+        for path in [*ROOT.glob("e2d/**/*.py"), *ROOT.glob("twisted/plugins/*.py")]:
+            parts = path.relative_to(ROOT).with_suffix("").parts
+            module = ".".join(parts).removesuffix(".__init__")
+            tree = ast.parse(path.read_bytes())
+            names = mentioned(tree) - OWN.get(module, set())
+            if any(isinstance(node, ast.ClassDef) for node in tree.body):
+                names |= inherited(tree, vars(import_module(module)))
+            if names:
+                found[module] = names
+        self.assertEqual(found, GUARDED)
+
+    def test_finds_each_kind(self) -> None:
+        """The search sees modules, imported names, attributes, strings and keywords."""
+        code = "import x._a; from x._b import _c; self._x._d; getattr(x, '_e'); x(_f=1)"
+        found = mentioned(ast.parse(code))
+        self.assertEqual(found, {"_a", "_b", "_c", "_d", "_e", "_f"})
+
+
+class BadRequestTests(test_http_server.ChannelTestCase):
+    """The method with which Twisted answers a malformed request."""
+
+    name = "_respondToBadRequestAndDisconnect"
+
+    def test_present(self) -> None:
+        """Twisted calls e2d's override."""
+        self.assertEqual(self.send(b"GET /\r\n").document, test_http_server.MALFORMED)
+
+    def test_gone(self) -> None:
+        """Without the override, Twisted refuses the request itself."""
+        self.patch(BoundedChannel, self.name, getattr(HTTPChannel, self.name))
+        connection = Connection(self.public).open()
+        self.assertRegex(connection.send(b"GET /\r\n"), b"^HTTP/1.1 400 ")
+        self.assertTrue(connection.transport.disconnecting)
+
+
+class RequestNotSentTests(SynchronousTestCase):
+    """An error that Twisted's client raises but does not export."""
+
+    def test_present(self) -> None:
+        """It counts as a failed request."""
+        self.assertIn(client.RequestNotSent, connections.REQUEST_ERRORS)
+
+    def test_gone(self) -> None:
+        """The other errors still count."""
+        error = vars(client).pop("RequestNotSent")
+        self.addCleanup(setattr, client, "RequestNotSent", error)
+        errors = runpy.run_path(connections.__file__)["REQUEST_ERRORS"]
+        self.assertEqual(set(errors), set(connections.REQUEST_ERRORS) - {error})
+
+
+class Terminal(StringIO):
+    """A stream on which a progress bar is shown."""
+
+    def isatty(self) -> bool:
+        """It always is one."""
+        return True
+
+
+class ProgressBarTests(SynchronousTestCase):
+    """The rate that click's private class has measured."""
+
+    def shown(self) -> str:
+        """The output for a transfer that is larger than expected."""
+        with redirect_stderr(Terminal()) as out, progress_bar("", 10, "keys") as report:
+            for done in (2, 5, 12):
+                report(done)
+        return out.getvalue()
+
+    def test_present(self) -> None:
+        """The bar shows the rate."""
+        bar = click.progressbar(length=1)
+        self.assertEqual(bar.time_per_iteration, 0)
+        self.patch(type(bar), "time_per_iteration", 0.25)
+        self.assertRegex(self.shown(), "20%.*50%.*100%.*4 keys/s")
+
+    def test_gone(self) -> None:
+        """A bar with only the documented method advances without a rate."""
+        updates = []
+
+        class Bar(nullcontext):
+            def __init__(self, item_show_func, **_):
+                super().__init__(self)
+                self.update = lambda n, item: updates.append((n, item_show_func(item)))
+
+        self.patch(click, "progressbar", Bar)
+        self.shown()
+        self.assertEqual(updates, [(2, ""), (3, ""), (5, "")])
+
+
+class OptionalImportTests(SynchronousTestCase):
+    """`import_without`. `tests.integration.daemon.test_loading` shows its effect."""
+
+    def test_no_longer_optional(self) -> None:
+        """A library that has come to need the package gets it."""
+        directory = Path(self.mktemp()).absolute()
+        directory.mkdir()
+        for name, code in {"a_library": "import its_extra", "its_extra": ""}.items():
+            (directory / f"{name}.py").write_text(code)
+            self.addCleanup(sys.modules.pop, name, None)
+        self.patch(sys, "path", [str(directory), *sys.path])
+        import_without("a_library", optional="its_extra")
+        self.assertEqual(sys.modules["a_library"].its_extra.__name__, "its_extra")
