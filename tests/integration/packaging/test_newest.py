@@ -1,0 +1,49 @@
+"""e2d works with the newest libraries, which a user's ``pip install`` takes."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.environments import must, run, source_copy, workshop
+from tests.harness.lines import newest
+from tests.options import long, scaled
+from tests.packaging.tree import ROOT
+
+TESTS = (
+    "tests.test_private_names",
+    "tests.integration.etcd.test_private_names",
+    "tests.api.test_http_server",
+    "tests.snapshots.stores.test_s3_client",
+    "tests.integration.snapshots.test_s3_clouds",
+    "tests.integration.daemon.test_loading",
+    "tests.integration.daemon.test_smoke",
+)
+
+
+@long
+class NewestTests(SynchronousTestCase):
+    """An installation from PyPI, without ``tests/constraints.txt``."""
+
+    def test_guards_and_real_node(self) -> None:
+        """The private names are still there, and a node and an agent work."""
+        source, venv = source_copy("newest-source"), workshop() / "newest"
+        must(run(ROOT / "scripts/make-venv", venv, env={"PYTHON": sys.executable}))
+        python = venv / "bin/python"
+        settings = {
+            name: value
+            for name, value in os.environ.items()
+            if name.startswith("PIP_") and not name.endswith("_CONSTRAINT")
+        }
+        must(run(python, "-m", "pip", "install", "-e", f"{source}[test]", env=settings))
+        versions = must(run(python, "-m", "pip", "freeze")).out
+        # The tests start e2d with the Python that runs them.
+        done = run(
+            *(python, "-m", "twisted.trial", *TESTS),
+            cwd=source,
+            env={"PATH": f"{newest().directory}:{os.environ['PATH']}"},
+            seconds=scaled(900),
+        )
+        self.assertEqual(done.code, 0, versions + done.out + done.err)
+        self.assertRegex(done.out, r"test_serves_on_an_empty_directory.*\[OK\]")

@@ -1,0 +1,30 @@
+"""``tests/constraints.txt``, which ``scripts/refresh-constraints`` writes."""
+
+from __future__ import annotations
+
+import re
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.packaging.tree import ROOT, lines, setup_cfg
+
+
+def name_of(requirement: str) -> str:
+    """The name of a distribution, as pip compares it."""
+    return re.sub(r"[._]", "-", re.split(r"[^\w.-]", requirement)[0]).lower()
+
+
+class ConstraintsTests(SynchronousTestCase):
+    """The file keeps up with setup.cfg."""
+
+    def test_all_are_pinned(self) -> None:
+        """Each requirement of e2d, its tests and its checks has an exact version."""
+        config = setup_cfg()
+        wanted = [
+            *lines(config, "options", "install_requires"),
+            *lines(config, "options.extras_require", "test"),
+            *lines(config, "options.extras_require", "check"),
+        ]
+        text = (ROOT / "tests/constraints.txt").read_text()
+        pinned = {name_of(line) for line in text.splitlines() if "==" in line}
+        self.assertEqual(set(map(name_of, wanted)) - pinned, set())
