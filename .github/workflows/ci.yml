@@ -1,0 +1,77 @@
+# Runs what a contributor runs: .ci/run for each change, and longer targets once a week
+# or on request. See docs/testing.rst.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+    inputs:
+      targets:
+        description: Targets of make, such as coverage, test-long or test-long-agent
+        default: test-release
+        required: true
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ (inputs.targets || github.event.schedule) && 360 || 120 }}
+    container:
+      # The scripts unpack Debian's packages, which Ubuntu cannot provide.
+      image: buildpack-deps:bookworm
+      # The tests make namespaces, boot systemd, and leave orphans for init to reap.
+      # They mount overlays in /tmp, so that must not be on an overlay itself.
+      options: --privileged --init --volume /tmp
+    env:
+      DEBIAN_FRONTEND: noninteractive
+      LC_ALL: C.UTF-8
+      TARGETS: ${{ inputs.targets || (github.event.schedule && 'test-release coverage') || '' }}
+    steps:
+      - name: Install Debian's packages
+        run: |
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends \
+            chromium chromium-driver e2fsprogs groff iproute2 mmdebstrap nftables \
+            podman procps python3-venv runc strace systemd-container zstd
+      - uses: actions/checkout@v5
+        with:
+          # The tests of upgrades run earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let root use the runner's checkout
+        run: git config --system --add safe.directory "$PWD"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Check and test
+        if: env.TARGETS == ''
+        run: .ci/run
+      - name: Run longer targets
+        if: env.TARGETS != ''
+        env:
+          # A runner has too little disk for the full size.
+          LARGE_GB: "0.5"
+        run: echo "$TARGETS" | xargs make --keep-going
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: logs
+          path: |
+            build/ci/*.log
+            build/tests/*.log

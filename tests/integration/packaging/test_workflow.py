@@ -1,0 +1,32 @@
+"""The workflow for GitHub Actions."""
+
+from __future__ import annotations
+
+import re
+import shutil
+
+from twisted.trial.unittest import SkipTest
+
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.environments import must, run
+from tests.packaging.tree import ROOT
+
+WORKFLOW = ROOT / ".github/workflows/ci.yml"
+
+
+class WorkflowTests(SynchronousTestCase):
+    """What can be checked without GitHub."""
+
+    def test_actionlint(self) -> None:
+        """Its syntax, its expressions and the inputs of known actions are valid."""
+        fetched = ROOT / "build/actionlint/bin/actionlint"
+        program = shutil.which(fetched) or shutil.which("actionlint")
+        if program is None:
+            raise SkipTest("actionlint is missing: run `make programs`")
+        must(run(program, WORKFLOW, cwd=ROOT))
+
+    def test_targets(self) -> None:
+        """The Makefile has the targets that it names."""
+        named = set(re.findall(r"\b(?:test-[a-z-]+|coverage)", WORKFLOW.read_text()))
+        self.assertIn("test-release", named)
+        must(run("make", "-C", ROOT, "--dry-run", *named))
