@@ -9,9 +9,10 @@ from twisted.trial.unittest import SkipTest
 from e2d import __version__
 from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, builder
 from tests.debian.manual import configuration, follow
-from tests.harness.clusters import long
 from tests.harness.environments import run, workshop
 from tests.harness.releases import LAST
+from tests.harness.watching import until
+from tests.options import long
 from tests.packaging.tree import ROOT
 
 LOWER_VERSION = """
@@ -115,12 +116,17 @@ class ClusterTests(DebianTestCase):
 
     def reboot_the_leader(self) -> None:
         """It is stopped in order, and comes back as the same member."""
-        (leader,) = [
-            each
-            for each in self.hosts
-            if f" {each.status()['node']['name']} is the leader"
-            in each.unit("StatusText")
-        ]
+        names = {each.status()["node"]["name"]: each for each in self.hosts}
+
+        def only_leader() -> Host | None:
+            leaders = [
+                host
+                for name, host in names.items()
+                if f" {name} is the leader" in host.unit("StatusText")
+            ]
+            return leaders[0] if len(leaders) == 1 else None
+
+        leader = until("systemd shows one leader", only_leader)
         members = leader.sh("etcdctl member list")
         leader.reboot()
         self.wait_whole()

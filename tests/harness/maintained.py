@@ -28,6 +28,11 @@ esac
 exec {tool} "$@"
 """
 
+_HELD_ETCD = """#!/bin/sh
+while [ -e {hold} ] && [ ! -e /proc/{pid} ]; do sleep 0.1; done
+exec {etcd} "$@"
+"""
+
 
 def own_tools(node: Node) -> Path:
     """Let a node run its etcd from a new directory, which has no other program."""
@@ -46,6 +51,14 @@ def hold_defrag(node: Node) -> None:
     tool, hold = own_tools(node) / name, node.root / "hold"
     tool.write_text(_HELD_TOOL.format(hold=hold, tool=node.etcd.binary(name)))
     tool.chmod(0o755)
+    hold.touch()
+
+
+def hold_restart(node: Node) -> None:
+    """Once the running etcd has ended, the next one waits until `let_go`."""
+    etcd, hold = own_tools(node) / "etcd", node.root / "hold"
+    binary = node.etcd.binary("etcd")
+    etcd.write_text(_HELD_ETCD.format(hold=hold, pid=node.etcd_pid(), etcd=binary))
     hold.touch()
 
 

@@ -4,11 +4,12 @@ import json
 import re
 from pathlib import Path
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.full import FullTestCase
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.restores import command, newest_version
 from tests.harness.watching import until
+from tests.options import long
 
 MB = 1_000_000
 
@@ -82,11 +83,16 @@ class NewestTests(DefragCase):
         self.await_shrunk(*nodes)
         self.assertFalse({each.etcd_pid() for each in nodes} & {*pids})
         self.assertFalse(leftover.exists())
+
+        def listed() -> bool:  # the leader may not have heard from the others yet
+            shown = leader.e2d("status").out
+            rows = re.findall(r"(n.) +1\d\S* MB .* quota 1.1 GB", shown)
+            return sorted(rows) == sorted(each.name for each in nodes)
+
+        until("the leader shows the new size of each member", listed)
         space = leader.status()["space"]
         self.assertEqual(space["defrags"], {"offline": 1, "online": 0})
         self.assertGreater(space["disk_free_bytes"], 0)
-        rows = re.findall(r"(n.) +1\d\S* MB .* quota 1.1 GB", leader.e2d("status").out)
-        self.assertEqual(sorted(rows), sorted(each.name for each in nodes))
         cluster.check(*nodes)
         cluster.check_logs()
 

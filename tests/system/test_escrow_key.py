@@ -5,18 +5,18 @@ from __future__ import annotations
 import re
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import Cluster, long
+from tests.harness.clusters import Cluster
 from tests.harness.logged import LOGGED, LogCase
 from tests.harness.manual import Reader, shell_of
 from tests.harness.restores import await_code, command, lose
+from tests.options import long
 from tests.system.test_issued_certificates import give_ca
 
 
 def advised(printed: str) -> str:
     """The command that a message advises, as a person completes it."""
     assert "edited" not in printed, printed
-    # The last line of progress may give the same advice as the error.
-    (line,) = set(re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed))
+    (line,) = re.findall(r"`(e2d snapshot [^`\n]*KEYFILE[^`\n]*)`", printed)
     return str(line).replace("KEYFILE", "escrow.key")
 
 

@@ -8,8 +8,9 @@ import signal
 import subprocess
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.daemon import E2D
+from tests.harness.maintained import hold_restart, let_go
 from tests.harness.restores import (
     RestoreTestCase,
     await_no_quorum,
@@ -21,6 +22,7 @@ from tests.harness.restores import (
 )
 from tests.harness.watching import until
 from tests.integration.snapshots.test_restore_by_hand import hold_tool
+from tests.options import long
 
 WITHDRAWN = "Interrupted: the order is withdrawn, and nothing was restored"
 
@@ -145,9 +147,13 @@ class RestoreTests(_InterruptTestCase):
     def test_too_late(self) -> None:
         """After the commit the command says that the cluster is replaced."""
         cluster, node = self.alone()
+        hold = hold_tool(node)
+        node.stop()
+        node.serve()
         running = self.begin(node, "snapshot", "restore")
-        until("it is ordered", lambda: record_of(node).order, FORMING, 0.01)
+        until("the tool runs", hold.with_suffix(".reached").exists, FORMING)
         running.send_signal(signal.SIGSTOP)
+        hold.unlink()
         until("it is restored", lambda: record_of(node).committed, FORMING, POLL)
         running.send_signal(signal.SIGINT)
         self.assertIn("too late", self.interrupt(running, signal.SIGCONT))
@@ -163,10 +169,13 @@ class RestartTests(_InterruptTestCase):
         cluster = self.cluster()
         nodes = cluster.found()
         before = {each.etcd_pid() for each in nodes}
-        leader = cluster.leader()
+        leader, *followers = cluster.leader_first()
+        for each in followers:
+            hold_restart(each)
         running = self.begin(leader, "restart", "--rolling")
         until("it is ordered", lambda: leader.status()["restart"], FORMING)
         self.assertIn("rolling restart is cancelled", self.interrupt(running))
+        let_go(*followers)
         cluster.await_voters("n1", "n2", "n3")
         self.assertIn(
             "no rolling", command(leader, "restart", "--rolling", "--cancel").out
@@ -177,7 +186,9 @@ class RestartTests(_InterruptTestCase):
         """It goes on, and says so."""
         _, node = self.alone()
         pid = node.etcd_pid()
+        hold_restart(node)
         running = self.begin(node, "restart")
-        until("etcd has stopped", lambda: pid not in node.etcds(), FORMING, 0.01)
+        until("etcd has stopped", lambda: pid not in node.etcds(), FORMING)
         self.assertIn("still carries", self.interrupt(running))
+        let_go(node)
         node.wait_ready()

@@ -5,13 +5,20 @@ import subprocess
 from pathlib import Path
 from random import Random
 
+from e2d.archive.bbolt.writer import open_for_writing
+from e2d.archive.change_log import LogName
+from e2d.archive.replay import Replay
+from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.log_reading import LogReader, append_checksum
+from simulation.snapshot_store import MemorySnapshotStore
 from tests.harness.bare import BareEtcd
-from tests.harness.clusters import long
 from tests.harness.histories import b64, rows, write_history
 from tests.harness.lines import on_each_line
 from tests.harness.load import Gateway
 from tests.harness.logged import LogCase
 from tests.harness.restores import command
+from tests.options import long
+from tests.snapshots.changes.logged import result
 
 ROUNDS = 6
 ACTIONS = 300
@@ -82,6 +89,59 @@ class ReplayTests(LogCase):
         self.addCleanup(restored.close)
         answers = [restored.call("/v3/lease/timetolive", ID=e) for e in (1, -2, 3)]
         self.assertEqual([e.get("grantedTTL") for e in answers], ["700", "800", None])
+
+    def put_and_delete(self, node):
+        """Store a revision that deletes its last put. Only an open range can."""
+        puts = [{"request_put": {"key": b64(key)}} for key in (b"a", b"z")]
+        delete = {"request_delete_range": {"key": b64(b"z"), "range_end": b64(b"\0")}}
+        answer = self.gateway.call("/v3/kv/txn", success=[*puts, delete])
+        revision = int(answer["header"]["revision"])
+        self.stored(revision, node)
+        return revision
+
+    @long
+    def test_deleted_put_in_snapshot(self, etcd) -> None:
+        """A snapshot lacks the put that the next segment names."""
+        _, node = self.one(etcd)
+        self.stored(self.gateway.put("logged", "x"), node)
+        revision = self.put_and_delete(node)
+        last = self.gateway.put("last", "x")
+        self.stored(last, node)
+        # A copy is compacted, so that the segment is certainly the older of the two.
+        copy = self.boot(etcd, self.fetch(node, f"--revision={revision}")[0])
+        copy.ctl("compact", "--physical", str(revision))
+        path = Path(self.mktemp()).absolute()
+        copy.ctl("snapshot", "save", str(path))
+        self.replay_onto(path, revision, last)
+        node.ctl("compact", "--physical", str(revision))
+        answers = hash_at(node, last), keys_at(self.gateway, last)
+        self.assert_answers(self.boot(etcd, path), last, *answers)
+
+    def replay_onto(self, path, revision, target) -> None:
+        """Apply the stored log to a snapshot that etcdctl has saved."""
+        store = MemorySnapshotStore()
+        for each in self.objects():
+            name = str(each.relative_to(self.store))
+            result(store.write(name, each.read_bytes()))
+        with path.open("r+b") as file:
+            replay = Replay(open_for_writing(file), revision, target)
+            reader = LogReader(store, SnapshotKeys())
+            result(reader.replay(replay, LogName.parse(name).folder))
+            file.truncate(replay.finish())
+            append_checksum(file)
+
+    @long
+    def test_deleted_put(self, etcd) -> None:
+        """The log goes on after a compaction has removed the put that it ends with."""
+        _, node = self.one(etcd)
+        self.stored(self.gateway.put("logged", "x"), node)
+        node.ctl("compact", "--physical", str(self.put_and_delete(node)))
+        last = self.gateway.put("last", "x")
+        self.stored(last, node)
+        path, _ = self.fetch(node, f"--revision={last}")
+        self.assertEqual(len(list(self.store.glob("*/*/*.snap"))), 1)
+        answers = hash_at(node, last), keys_at(self.gateway, last)
+        self.assert_answers(self.boot(etcd, path), last, *answers)
 
     def boot(self, etcd, snapshot):
         """A bare etcd, from what its tool makes of a snapshot."""

@@ -9,10 +9,12 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, ClusterTestCase, long
+from tests.harness.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.daemon import E2D, Outcome
 from tests.harness.load import Gateway, GatewayError
+from tests.harness.maintained import hold_restart, let_go
 from tests.harness.watching import until
+from tests.options import long
 
 
 def command(node: Node) -> list[str]:
@@ -120,6 +122,7 @@ class TroubleTests(ClusterTestCase):
         nodes = self.cluster().found()
         for node in nodes:
             set_flag(node, 256)
+            hold_restart(node)
         with subprocess.Popen(
             command(nodes[0]), env=nodes[0].environment(), stderr=subprocess.DEVNULL
         ) as ordering:
@@ -127,6 +130,7 @@ class TroubleTests(ClusterTestCase):
             ordering.kill()
         for node in nodes:
             node.kill()
+            let_go(node)
             node.start()
         nodes[0].wait_ready()
         done = roll(nodes[0])

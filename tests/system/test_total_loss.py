@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, Cluster, long
+from tests.harness.clusters import FORMING, Cluster
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line
 from tests.harness.restores import (
@@ -21,6 +21,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.s3_server import CREDENTIALS
+from tests.options import long
 
 
 def lost(cluster: Cluster) -> list[Node]:
@@ -42,8 +43,11 @@ class NewAddressTests(RestoreTestCase):
         lost(cluster)
         nodes = elsewhere(cluster, snapshot=plain, recovery={"after": "10s"})
         start(*nodes)
-        await_code(nodes[0], "E2D-W23", "unless n1 or n2 or n3")
         self.assert_restored(cluster, *nodes)
+        decisions = json.loads(nodes[0].get("/decisions")[1])["decisions"]
+        plans = [each["plan"] for each in decisions]
+        reasons = [each["reason"] for each in plans if each["code"] == "E2D-W23"]
+        self.assertIn("unless n1 or n2 or n3", str(reasons))
 
     def test_no_compression(self) -> None:
         """The silence of ``recovery.after`` fences the old voters."""

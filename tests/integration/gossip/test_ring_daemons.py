@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -24,10 +25,11 @@ from tests.harness.etcds import find_lines
 from tests.harness.gopeers import oldest_peer
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
+from tests.options import scaled
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 OTHER = "EBESExQVFhcYGRobHB0eHw=="
-LONG_SECONDS = 40.0
+LONG_SECONDS = scaled(40)
 
 
 class RingTestCase(DaemonTestCase):
@@ -73,7 +75,7 @@ class RingTestCase(DaemonTestCase):
     def await_ranks(
         self, nodes: Iterable[Daemon], seconds: float = LONG_SECONDS, **ranks: str
     ) -> None:
-        """Until each of them has said so, if only once: the dead are forgotten soon."""
+        """Until each of them has said so."""
         waiting = list(nodes)
 
         def told() -> bool:
@@ -81,6 +83,18 @@ class RingTestCase(DaemonTestCase):
             return not waiting
 
         until(f"the ring is {ranks}", told, seconds)
+
+    def await_gone(self, nodes: Iterable[Daemon], rank: str, words: str) -> None:
+        """Until each has logged this of n3, which has this rank until it is dropped."""
+
+        def told(node: Daemon) -> bool:
+            events = "\n".join(re.findall(r"n3 at \S+ (.*)", node.log()))
+            _, logged, later = events.rpartition(words)
+            third = {} if "is dropped" in later else {"n3": rank}
+            ranks = {"n1": "alive", "n2": "alive", **third}
+            return bool(logged) and self.ranks(node) == ranks
+
+        until(f"n3 {words}", lambda: all(map(told, nodes)), LONG_SECONDS)
 
 
 class RingTests(RingTestCase):
@@ -111,7 +125,7 @@ class RingTests(RingTestCase):
         """SIGKILL is death to the others, and it is the same node afterwards."""
         first, second, third = self.three()
         third.kill()
-        self.await_ranks((first, second), n1="alive", n2="alive", n3="dead")
+        self.await_gone((first, second), "dead", "is declared dead")
         third.start()
         self.await_ranks((first, second, third), n1="alive", n2="alive", n3="alive")
 
@@ -119,7 +133,7 @@ class RingTests(RingTestCase):
         """A node that is told to stop says that it leaves."""
         first, second, third = self.three()
         self.assertEqual(third.stop(), 0)
-        self.await_ranks((first, second), n1="alive", n2="alive", n3="left")
+        self.await_gone((first, second), "left", "left the gossip ring cleanly")
         self.assertNotIn("n3 at", _deaths(first.log()))
 
     def test_a_node_that_stands_still(self) -> None:
@@ -129,11 +143,11 @@ class RingTests(RingTestCase):
         """
         first, second, third = self.three()
         third.send(signal.SIGSTOP)
-        self.await_ranks((first, second), n1="alive", n2="alive", n3="dead")
-        self.await_ranks((first, second), 60.0, n1="alive", n2="alive")
+        self.await_gone((first, second), "dead", "is declared dead")
+        self.await_ranks((first, second), scaled(60), n1="alive", n2="alive")
         third.send(signal.SIGCONT)
         everybody = {"n1": "alive", "n2": "alive", "n3": "alive"}
-        self.await_ranks((first, second, third), 15.0, **everybody)
+        self.await_ranks((first, second, third), scaled(15), **everybody)
         self.assertEqual(_deaths(third.log()), "")
 
     def test_remembered_peers(self) -> None:

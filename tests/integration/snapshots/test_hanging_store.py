@@ -15,11 +15,10 @@ from botocore.config import Config
 
 from twisted.internet import reactor  # noqa: TID251 - real threads
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.trial.unittest import TestCase
 
 from e2d.snapshots.stores.s3_client import MultipartUpload
 from e2d.tap.threads import StoreThreads
-from tests.harness.clusters import long
+from tests.harness.cases import TestCase
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.discovery_sources import serve
 from tests.harness.etcds import EtcdLine
@@ -28,6 +27,7 @@ from tests.harness.load import Gateway
 from tests.harness.s3_proxy import FaultyProxy, hang
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 MEGABYTES = 40
 """More than the parts of an upload and the buffers of gRPC hold."""
@@ -61,9 +61,9 @@ class DefragmentTests(DaemonTestCase):
         proxy.faults = {"part": repeat(hang)}
         node.serve()
         until("a part hangs", lambda: "part" in proxy.seen)
-        done = node.etcdctl("defrag", "--command-timeout=45s", seconds=60)
+        done = node.etcdctl("defrag", "--command-timeout=45s", seconds=scaled(60))
         self.assertEqual(done.code, 0, done.err)
-        self.assertIn(" hangs: ", str(node.status()["warnings"]))
+        node.wait_status("it warns", lambda said: " hangs: " in str(said["warnings"]))
         proxy.faults = {}
         proxy.over.set()
         node.wait_status("it is saved", lambda said: said["snapshots"]["taken"])

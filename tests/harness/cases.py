@@ -1,0 +1,36 @@
+"""The base classes of all tests with real processes."""
+
+from __future__ import annotations
+
+from twisted.trial import unittest
+
+from tests.options import QUICK, scaled
+
+__all__ = ["SynchronousTestCase", "TestCase"]
+
+
+class _SkippedWhenQuick:
+    """:cvar smoke: whether the quick run includes the tests of this class."""
+
+    smoke = False
+
+    def getSkip(self) -> tuple[bool, str | None]:
+        """Whether trial skips this test, and why."""
+        skipped, reason = super().getSkip()  # type: ignore[misc]
+        if skipped or self.smoke or not QUICK:
+            return skipped, reason
+        packaged = type(self).__module__.startswith("tests.debian.")
+        target = "deb-test" if packaged else "test-integration"
+        return True, f"real processes: name the module, or run `make {target}`"
+
+
+class SynchronousTestCase(_SkippedWhenQuick, unittest.SynchronousTestCase):
+    """A test with real processes that needs no reactor."""
+
+
+class TestCase(_SkippedWhenQuick, unittest.TestCase):
+    """A test with real processes that may use the reactor."""
+
+    def getTimeout(self) -> float:
+        """Trial's limit for this test, scaled like all others."""
+        return scaled(super().getTimeout())

@@ -1,0 +1,88 @@
+"""How much a run tests, and how long it waits. See ``docs/testing.rst``."""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+from pathlib import Path
+from typing import TypeVar
+
+__all__ = ["CORES", "LONG", "QUICK", "ROUNDS", "examples", "long", "scaled", "thorough"]
+
+T = TypeVar("T")
+
+_WORDS = {"": 0, "no": 0, "false": 0, "off": 0, "yes": 1, "true": 1, "on": 1}
+
+
+def _count(name: str) -> int:
+    """The whole number in a variable of the environment. "Yes" is 1, and unset is 0."""
+    text = os.environ.get(name, "")
+    if text.isdecimal():
+        return int(text)
+    if text.lower() not in _WORDS:
+        sys.exit(f"{name}={text} is not understood: use 0 for no, or 1 for yes")
+    return _WORDS[text.lower()]
+
+
+def _time_scale() -> float:
+    text = os.environ.get("E2D_TIME_SCALE") or "1"
+    try:
+        scale = float(text)
+    except ValueError:
+        scale = math.nan
+    if not 1 <= scale <= 100:
+        sys.exit(f"E2D_TIME_SCALE={text} is not understood: use a number from 1 to 100")
+    return scale
+
+
+def _names_all_tests(argument: str) -> bool:
+    return argument == "tests" or Path(os.path.realpath(argument)) == _TESTS
+
+
+_TESTS = Path(__file__).resolve().parent
+_TIME_SCALE = _time_scale()
+
+if any(map(_names_all_tests, sys.argv[1:])):
+    # The workers of ``trial --jobs`` inherit the environment, but not the arguments.
+    os.environ.setdefault("E2D_QUICK", "1")
+
+CORES = len(os.sched_getaffinity(0))
+"""The number of cores that this process may use."""
+
+ROUNDS = _count("E2D_LONG")
+"""The factor for the seeds of the long run, or 0 outside of it."""
+
+LONG = ROUNDS > 0
+"""Whether every test runs at its full length."""
+
+QUICK = _count("E2D_QUICK") > 0 and not LONG
+"""Whether this is ``make test`` or ``trial tests``."""
+
+
+def scaled(seconds: float) -> float:
+    """
+    A time limit for something that must happen, multiplied by ``E2D_TIME_SCALE``.
+
+    Only a failing test waits this long. Do not scale a time that is meant to run out.
+    """
+    return seconds * _TIME_SCALE
+
+
+def examples(count: int) -> int:
+    """The number of seeds or random examples to try: a tenth in the quick run."""
+    return math.ceil(count / 10) if QUICK else count
+
+
+def long(test: T) -> T:
+    """Leave a test or a class to the long run."""
+    if not LONG:
+        test.skip = "a long test: set E2D_LONG=1"  # type: ignore[attr-defined]
+    return test
+
+
+def thorough(test: T) -> T:
+    """Leave a test or a class that computes for seconds out of the quick run."""
+    if QUICK:
+        test.skip = "many seeds or mutants: run `make test-seeds`"  # type: ignore[attr-defined]
+    return test
