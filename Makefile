@@ -4,15 +4,20 @@
 PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
-# How many processes of tests run at once, in test-integration beside one cluster. Those
-# wait for most of their time, but more on two cores turn seconds into minutes now and then.
-JOBS ?= 2
+# How many processes of tests run at once.
+cores := $(shell nproc)
+JOBS ?= $(cores)
+# The tests start Python hundreds of times: each module is compiled once.
+unexport PYTHONDONTWRITEBYTECODE
 export PYTHON VENV
 
 bin := $(VENV)/bin
 trial := $(bin)/python -m twisted.trial
 run_tests := $(bin)/python scripts/run-tests
-pip := $(bin)/python -m pip install -q --disable-pip-version-check
+# Unlike the option, these variables also pin what pip installs to build a package.
+constraints := tests/constraints.txt
+pip := PIP_CONSTRAINT=$(constraints) PIP_BUILD_CONSTRAINT=$(constraints) \
+	$(bin)/python -m pip install -q --disable-pip-version-check
 
 modules_in = $(subst /,.,$(basename $(sort $(wildcard $(1:%=tests/%/test_*.py)))))
 simulations := $(call modules_in,simulation)
@@ -21,20 +26,21 @@ units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
 	$(patsubst %,tests/%/__init__.py,debian harness integration simulation system),\
 	$(wildcard tests/*/__init__.py))) \
 	$(patsubst tests/%.py,tests.%,$(wildcard tests/test_*.py))
-# The few integration tests that `make test` runs: one real process of a kind.
-SMOKE := tests.integration.daemon.test_smoke tests.integration.daemon.test_readme
-# Those that only wait for the timers of gossip or etcd.
-IDLE := $(addprefix tests.integration.gossip.test_ring_,failures membership interop) \
-	$(addprefix tests.integration.etcd.test_,peers learners) \
-	tests.integration.daemon.test_slowness
-integration := $(filter-out $(SMOKE) $(IDLE),$(call modules_in,integration/*))
+# The tests with real processes that `make test` runs. Their classes set `smoke`.
+smoke := tests.system.test_smoke $(addprefix tests.integration.daemon.test_,smoke readme)
+real := $(call modules_in,system integration/*)
+# A short package comes first, for an early result, and then those that take longest.
+first := tests.model $(smoke) tests.simulation tests.snapshots tests.convergence
+quick := $(first) $(filter-out $(first),$(units))
+# The modules that `make test` shortens: see tests/options.py.
+seeded = $(sort $(simulations) $(subst /,.,$(basename $(shell grep -rlE --include='test_*.py' \
+	--exclude-dir=integration '^from (hypothesis|tests.options .*(examples|thorough))' tests))))
 benchmarks := $(wildcard benchmarks/*.py)
 
 # The parts of test-long, and what each runs. A new module with real processes is in
 # `clusters`, unless its name fits another part.
 computing := simulations recoveries endurance e2db
 parts := $(computing) maintenance snapshots restores agent large clusters package
-real := $(call modules_in,system integration/*)
 system = $(filter $(1:%=tests.system.test_%),$(real))
 long_recoveries := $(addprefix tests.simulation.test_,recoveries maintenance)
 long_simulations := $(filter-out $(long_recoveries),$(simulations))
@@ -52,6 +58,7 @@ long_package := tests.debian $(call modules_in,integration/packaging)
 long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
+.PHONY: test-seeds test-release coverage
 .PHONY: demo setup programs long-programs deb-test deb-test-short $(parts:%=test-long-%)
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -61,23 +68,32 @@ help:  ## this list
 		| awk -F'|' '{ printf "%-24s %s\n", $$1, $$2 }'
 
 run: $(VENV)/.installed-run  ## a single node on loopback, data in ./data (CONFIG=file)
-	@etcd=$$(scripts/fetch-etcd | tail -n 1) && test -n "$$etcd" \
+	@etcd=$$($(bin)/python scripts/fetch-etcd --config="$(CONFIG)") \
 	&& echo "run: etcdctl and etcd are in $$etcd; stop with Ctrl-C" >&2 \
 	&& PATH="$$etcd:$$PATH" exec $(bin)/e2d run $(if $(CONFIG),-c "$(CONFIG)")
 
-# With etcd 3.7 if the tests have built it: e2d warns of known bugs in Debian's.
 demo: $(VENV)/.installed-run  ## three nodes on loopback, with backups and things to try
-	@etcd=$$(PATH="$(built_etcd):$$PATH" scripts/fetch-etcd | tail -n 1) \
-	&& test -n "$$etcd" && PATH="$$etcd:$$PATH" exec $(bin)/python scripts/demo
-built_etcd := $(CURDIR)/build/etcd/3.7/usr/bin
+	@etcd=$$($(bin)/python scripts/fetch-etcd) \
+	&& PATH="$$etcd:$$PATH" exec $(bin)/python scripts/demo
 
-test: $(VENV)/.installed-test  ## unit tests, simulation, smoke tests (minutes)
-	@$(with_etcd) $(run_tests) --jobs $(JOBS) --whole --once --limit 30 \
-		$(simulations) $(units) $(SMOKE)
+test: $(VENV)/.installed-test  ## unit tests, a few seeds of each simulation, smoke tests
+	@$(with_etcd) E2D_QUICK=1 $(run_tests) --jobs $(JOBS) --whole --once $(quick)
+
+test-seeds: $(VENV)/.installed-test  ## the other seeds, and the mutants
+	@$(run_tests) --jobs $(JOBS) --once --limit 30 $(seeded)
+
+coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
+coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/coverage
+	@$(with_etcd) $(bin)/coverage run -m twisted.trial --reporter=text tests
+	@$(bin)/coverage report
+	@$(bin)/coverage html
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
-	@$(with_etcd) $(run_tests) --jobs $(JOBS) $(integration) \
-		--in-turn tests.system $(addprefix --idle ,$(IDLE))
+	@$(with_etcd) $(run_tests) --jobs $(JOBS) $(filter-out $(smoke),$(real))
+
+test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
+	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) --jobs $(JOBS) \
+		--no-skips --limit 30 $(shell grep '^tests' tests/release.txt)
 
 test-long:  ## every test at its full length, and fuzzing (hours)
 	@$(MAKE) --no-print-directory --keep-going RUNS=1000000 $(parts:%=test-long-%) fuzz
@@ -85,9 +101,10 @@ test-long:  ## every test at its full length, and fuzzing (hours)
 test-long-NAME:  ## one part of that; typed as it is, their names
 	@printf 'make test-long-%s\n' $(parts)
 
-# Real clusters wait for most of their time.
-$(parts:%=test-long-%): JOBS = 6
-$(computing:%=test-long-%) test-long-package: JOBS = 2
+# Real processes wait for most of their time. scripts/run-tests limits the clusters.
+waiting := $(filter-out $(computing) package,$(parts))
+test-integration: JOBS = $(shell expr 2 \* $(cores))
+test-release $(waiting:%=test-long-%): JOBS = $(shell expr $(cores) + 1)
 minutes = 60
 test-long-large: minutes = 240
 $(parts:%=test-long-%): test-long-%: $(VENV)/.installed-test long-programs
@@ -99,8 +116,7 @@ fuzz: $(VENV)/.installed-test  ## look for what decoding cannot bear (RUNS=30000
 	@scripts/fuzz $(VENV) $(RUNS)
 
 # The tests use every line of etcd below build/etcd, and else the one on PATH.
-with_etcd = etcd=$$(scripts/fetch-etcd --all | tail -n 1) && test -n "$$etcd" \
-	&& PATH="$$etcd:$$PATH"
+with_etcd = etcd=$$($(bin)/python scripts/fetch-etcd --all) && PATH="$$etcd:$$PATH"
 
 # Those that have the time use one more line of etcd, built with Go, real peers of the
 # gossip ring, nft for networks that translate addresses, and a server of S3. Where one of
@@ -113,6 +129,7 @@ programs:
 	@scripts/fetch-nft || test -z "$$CI"
 	@scripts/fetch-seaweedfs || test -z "$$CI"
 	@scripts/fetch-axe || test -z "$$CI"
+	@scripts/fetch-conda "$(CURDIR)/build/actionlint" actionlint actionlint || test -z "$$CI"
 	@test -e build/promtool || scripts/fetch-debs trixie build/promtool promtool \
 		|| test -z "$$CI"
 	@test -e build/prometheus || scripts/fetch-debs trixie build/prometheus prometheus \
@@ -130,12 +147,14 @@ setup: $(VENV)/.installed-check
 	@touch $(VENV)/.installed-test
 
 python_files := $(wildcard e2d simulation tests benchmarks twisted docs)
+python_scripts := $(addprefix scripts/,run-tests build-manuals demo fetch-etcd)
 check: $(VENV)/.installed-check  ## style, types, layers, documentation
-	$(bin)/ruff check $(python_files) scripts/run-tests scripts/build-manuals scripts/demo
-	$(bin)/ruff format --check $(python_files) scripts/run-tests scripts/build-manuals scripts/demo
+	$(bin)/ruff check $(python_files) $(python_scripts)
+	$(bin)/ruff format --check $(python_files) $(python_scripts)
 	$(bin)/mypy e2d simulation twisted/plugins $(benchmarks) $(wildcard benchmarks/*/*.py) \
 		scripts/run-tests tests/e2db/typed_usage.py
 	$(bin)/mypy scripts/demo
+	$(bin)/mypy scripts/fetch-etcd
 	$(bin)/lint-imports --no-logo
 	@$(MAKE) --no-print-directory docs
 	$(bin)/towncrier build --draft --version next >/dev/null
@@ -160,7 +179,7 @@ deb-test-short: $(VENV)/.installed-test
 venv: $(VENV)/.installed-run  ## the virtual environment alone
 
 clean:  ## removes what was built; keeps ./data and what was downloaded
-	rm -rf build/docs build/apidocs build/deb build/ci build/tests build/fuzz
+	rm -rf build/docs build/apidocs build/deb build/ci build/tests build/fuzz build/coverage
 	rm -rf build/lib build/bdist.* *.egg-info
 	rm -rf _trial_temp* .mypy_cache .ruff_cache .import_linter_cache .hypothesis
 	find $(python_files) -name __pycache__ -prune -exec rm -rf {} +
@@ -170,7 +189,7 @@ clean:  ## removes what was built; keeps ./data and what was downloaded
 $(VENV)/.installed-run: extras :=
 $(VENV)/.installed-test: extras := [test]
 $(VENV)/.installed-check: extras := [test,check]
-$(VENV)/.installed-%: setup.cfg pyproject.toml scripts/make-venv
+$(VENV)/.installed-%: setup.cfg pyproject.toml $(constraints) scripts/make-venv
 	@scripts/make-venv $(VENV)
 	@echo "venv: installing e2d$(extras) into $(VENV)" >&2
 	@$(pip) -e ".$(extras)"

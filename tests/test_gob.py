@@ -14,6 +14,7 @@ import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import GOB_LIMITS
 from tests.gossip.samples import seen
+from tests.options import examples
 
 # Written by Go: struct {A int}{1}, and one with a field of every kind.
 _A_IS_1 = "12ff8f030102ff90000101010141010400000005ff90010200"
@@ -227,14 +228,14 @@ _CUT_OFF = "cut off"
 class AnyBytesTests(SynchronousTestCase):
     """Random and damaged streams."""
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(st.binary(max_size=300))
     @example(b"")
     def test_any_bytes(self, data: bytes) -> None:
         """Any bytes are a structure, or refused with the one error that there is."""
         _decode_or_refuse(data)
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(st.data())
     def test_damaged(self, data: st.DataObject) -> None:
         """Damaged payloads are decoded, or refused with a `GobError`."""
@@ -283,7 +284,7 @@ class EncodeTests(SynchronousTestCase):
         self.assertRaises(AssertionError, encode, structure, {"B": 1})
         self.assertRaises(AssertionError, encode, structure, {"A": "1"})
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(
         st.fixed_dictionaries(
             {},

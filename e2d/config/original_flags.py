@@ -51,8 +51,10 @@ _OTHER_VARIABLES = frozenset(
         "LOSSES",
         "PICTURES",
         "PORTS",
+        "QUICK",
         "SEED",
         "SOAK_MINUTES",
+        "TIME_SCALE",
     ]
 )
 """Variables of the original's unit, of etcds that e2d started, and of tests."""

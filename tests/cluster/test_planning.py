@@ -121,6 +121,7 @@ from tests.cluster.builders import (
     withdrawn,
     without_node,
 )
+from tests.options import examples, thorough
 
 T = TypeVar("T")
 Draw = Callable[[st.SearchStrategy[T]], T]
@@ -436,8 +437,8 @@ SEEN = st.one_of(seen(), disturbed(), disturbed(), unfounded())
 SLOW = [HealthCheck.too_slow, HealthCheck.data_too_large]
 """A busy machine is no failure, and an observation is large."""
 
-QUICK = settings(max_examples=60, deadline=None, suppress_health_check=SLOW)
-THOROUGH = settings(QUICK, max_examples=200)
+QUICK = settings(max_examples=examples(60), deadline=None, suppress_health_check=SLOW)
+THOROUGH = settings(QUICK, max_examples=examples(200))
 
 CHANGES = AddMember | PromoteLearner | RemoveMember | UpdatePeerURL
 BY_PEOPLE = {RemovalReason.SURPLUS, RemovalReason.ASKED}
@@ -613,6 +614,7 @@ class PropertyTests(SynchronousTestCase):
         self.assertTrue(0.0 < plan(Situation(*given)).look_again <= 5.0)
 
 
+@thorough
 class StrategyTests(SynchronousTestCase):
     """The properties are worth what is generated."""
 

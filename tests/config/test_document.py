@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config import ConfigurationError, load
 from tests.config.loading import HOST, beta, loaded, refused, warned
+from tests.options import examples
 
 _PIECES = [
     *"{}[]:-,&*!|>'\"%@`#? \n\tab01<~.",
@@ -64,7 +65,7 @@ class BoundsTests(SynchronousTestCase):
         self.assertEqual(1, len(said))
         self.assertLess(len(said[0]), 200)
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.text())
     def test_any_text(self, text: str) -> None:
         """Any text loads or raises ConfigurationError."""
@@ -73,7 +74,7 @@ class BoundsTests(SynchronousTestCase):
         except ConfigurationError:
             return
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.lists(st.sampled_from(_PIECES)).map("".join))
     def test_nearly_yaml(self, text: str) -> None:
         """Texts that are nearly YAML load or raise ConfigurationError."""

@@ -312,7 +312,7 @@ class OtherVariablesTests(OriginalFlagsTestCase):
 
     def test_our_own(self) -> None:
         """What e2d and its tests use themselves is not warned of."""
-        pattern = re.compile(r"environ(?:\.get\(|\[)\s*\"(E2D_\w+)\"")
+        pattern = re.compile(r"(?:environ\.get\(|environ\[|_count\()\s*\"(E2D_\w+)\"")
         own = {
             name
             for path in TESTS.rglob("*.py")

@@ -20,6 +20,7 @@ from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_document, changed_keys
 from tests.config.golden import valid_files
 from tests.config.loading import HOST, HOSTLESS, loaded
+from tests.options import examples
 
 _MASKED = "gossip: {keys: [MDEyMzQ1Njc4OWFiY2RlZg==]}"
 
@@ -103,7 +104,7 @@ class RoundTripTests(SynchronousTestCase):
                 again = _with_gossip(again, made.configuration)
             self.assertEqual(made.configuration, again, path.name)
 
-    @settings(max_examples=60)
+    @settings(max_examples=examples(60))
     @given(_files())
     def test_any_file(self, document: dict[str, object]) -> None:
         """Any file, shown and loaded, means the same."""

@@ -145,8 +145,7 @@ class NodesCase(SynchronousTestCase):
 
     def end(self) -> None:
         """Every loop is stopped, and nothing of it is left."""
-        for host in tuple(self.nodes):
-            self.die(host)
+        self.die(*self.nodes)
 
     def start(self, **changes: object) -> str:
         """
@@ -188,22 +187,24 @@ class NodesCase(SynchronousTestCase):
         times = [call.getTime() for call in self.clock.getDelayedCalls()]
         return min(times, default=float("inf"))
 
-    def die(self, host: str) -> None:
-        """A machine is gone, without a word."""
-        node = self.nodes.pop(host)
-        self.world.kill(host)
-        self._forget(node)
+    def die(self, *hosts: str) -> None:
+        """Machines are gone, without a word."""
+        for host in hosts:
+            self.world.kill(host)
+        self._forget(*map(self.nodes.pop, hosts))
 
     def kill(self, host: str) -> None:
         """Only e2d is gone: its etcd runs on."""
         self._forget(self.nodes.pop(host))
 
-    def _forget(self, node: Node) -> None:
-        node.server.abandon()
-        self.ring.kill(node.membership)
-        stopping = node.service.stopService()
+    def _forget(self, *nodes: Node) -> None:
+        for node in nodes:
+            node.server.abandon()
+            self.ring.kill(node.membership)
+        stops = [node.service.stopService() for node in nodes]
         self.run_for(10)
-        self.successResultOf(stopping)
+        for stop in stops:
+            self.successResultOf(stop)
 
     def stopped(self, host: str) -> None:
         """A clean stop: of the loop, then of etcd, then of the ring."""

@@ -13,11 +13,11 @@ from pathlib import Path
 from shutil import rmtree
 from typing import Any
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, must, run, source_copy, workshop
 from tests.harness.machines import Machine, Network
 from tests.harness.watching import until
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 DEBIAN = ROOT / "build/debian/root"
@@ -94,14 +94,14 @@ class Host:
     def reboot(self) -> None:
         """Shut it down in order, and boot it."""
         self.attempt("systemctl reboot")
-        self._process.wait(timeout=120)
+        self._process.wait(timeout=scaled(120))
         self.boot()
 
     def destroy(self) -> None:
         """Cut its power, and remove its disk."""
         if self._process.poll() is None:
             os.kill(self._init, signal.SIGKILL)
-        self._process.wait(timeout=60)
+        self._process.wait(timeout=scaled(60))
         rmtree(self._directory)
 
     def attempt(self, script: str) -> Outcome:
@@ -119,7 +119,7 @@ class Host:
     def wait(self, script: str) -> None:
         """Wait until lines of shell succeed."""
         try:
-            until(script, lambda: self.attempt(script).code == 0, 120.0, poll=0.5)
+            until(script, lambda: self.attempt(script).code == 0, scaled(120), poll=0.5)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.journal()}") from None
 

@@ -9,7 +9,7 @@ from simulation.certificates import TestAuthority
 from tests.debian.hosts import APT, DebianTestCase, Host, package
 from tests.debian.manual import commands
 from tests.docs.pages import blocks
-from tests.harness.clusters import long
+from tests.options import long
 
 CONFIG = "/etc/e2d/e2d.yaml"
 PKI = "/etc/kubernetes/pki/etcd"

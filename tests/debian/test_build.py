@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from tests.debian.hosts import SHARED, DebianTestCase, builder, package
-from tests.harness.clusters import long
 from tests.harness.environments import workshop
+from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 
@@ -68,6 +68,7 @@ class LibraryTests(DebianTestCase):
         self.assert_pass(
             "api", "archive", "cli", "config", "convergence", "discovery", "etcd",
             "gossip", "pki", "snapshots",
+            "test_private_names", "integration.etcd.test_private_names",
             "integration.etcd.test_etcd_client", "integration.snapshots.test_drill",
             "system.test_issued_certificates", "system.test_snapshots",
         )  # fmt: skip
@@ -85,7 +86,7 @@ class LibraryTests(DebianTestCase):
         host.sh("mount --bind /var/tmp /tmp")
         failed = []
         for each in modules:
-            trial = "timeout 290 python3 -m twisted.trial --reporter=text"
+            trial = f"timeout {scaled(290):g} python3 -m twisted.trial --reporter=text"
             done = host.attempt(
                 f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
             )

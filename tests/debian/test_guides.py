@@ -9,9 +9,9 @@ import yaml
 
 from tests.debian.hosts import SHARED, DebianTestCase, Host, package
 from tests.docs.pages import blocks
-from tests.harness.clusters import long
 from tests.harness.manual import Reader, Shell
 from tests.harness.s3_server import CREDENTIALS, s3_missing, start_s3
+from tests.options import long
 
 NUMBERS = (15, 16, 17)
 

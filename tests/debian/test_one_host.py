@@ -8,7 +8,7 @@ import re
 from tests.debian.hosts import APT, DebianTestCase, Host, package
 from tests.debian.manual import commands, follow
 from tests.docs.pages import blocks
-from tests.harness.clusters import long
+from tests.options import long
 
 CONFIG = "/etc/e2d/e2d.yaml"
 GET = "etcdctl get kept --print-value-only"

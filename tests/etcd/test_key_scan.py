@@ -21,6 +21,7 @@ from e2d.etcd import key_scan
 from e2d.etcd.key_scan import RETRIES, RETRY_SECONDS, Counted, KeyScan, count_keys
 from e2d.interfaces import EtcdRefused, EtcdUnavailable, IEtcdClient, KeyValue, Page
 from e2d.model import Revision
+from tests.options import examples
 
 MANY = 60_000
 LARGE = bytes(1_500_000)
@@ -105,7 +106,7 @@ class ScanTests(SynchronousTestCase):
         self.assertLess(len(index.walked), 2 * MANY / key_scan.PAGE_KEYS)
         self.assertLess(sum(each > 10_000 for each in index.walked), 25)
 
-    @settings(max_examples=30)
+    @settings(max_examples=examples(30))
     @given(
         st.sets(
             st.tuples(

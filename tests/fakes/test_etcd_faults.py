@@ -18,6 +18,7 @@ from e2d.model import Absent, ChildFailed
 from simulation.etcd.server import WorldServer
 from simulation.etcd.world import EtcdWorld
 from tests.fakes.worlds import founding
+from tests.options import examples
 
 NAMES = ("n1", "n2", "n3")
 
@@ -118,7 +119,7 @@ class FaultTests(SynchronousTestCase):
         """
         If no disk is lost, no write is, and in the end all members have all writes.
         """
-        for seed in range(20):
+        for seed in range(examples(20)):
             cluster = run_with_faults(seed, starts_empty=False, disks=0)
             self.assertGreater(len(cluster.world.writes), 20)
             self.assertEqual(cluster.world.lost_writes(), ())
@@ -129,7 +130,7 @@ class FaultTests(SynchronousTestCase):
 
     def test_one_disk(self) -> None:
         """Nothing is lost with one disk whose member never comes back."""
-        for seed in range(20):
+        for seed in range(examples(20)):
             cluster = run_with_faults(seed, starts_empty=False, disks=1)
             self.assertEqual(cluster.world.lost_writes(), ())
             self.assertEqual(cluster.most, 1)

@@ -30,6 +30,7 @@ from simulation.contracts.membership import announcement
 from simulation.network.hosts import MemoryNetwork
 from tests.gossip.rings import PORT, Node, RingTestCase, ring_settings, where
 from tests.gossip.streams import Raw
+from tests.options import examples
 
 FRAMING = Framing(label=b"e2d")
 LABEL = FRAMING.label_header
@@ -109,7 +110,7 @@ class HostileTests(RingTestCase):
         self.assertEqual(node.leftovers(), [])
 
     @given(st.lists(st.binary(max_size=100), max_size=5))
-    @settings(max_examples=40)
+    @settings(max_examples=examples(40))
     def test_any_packets(self, packets: list[bytes]) -> None:
         """Any bytes, with our label before them."""
         node = a_node()
@@ -120,7 +121,7 @@ class HostileTests(RingTestCase):
         self.outlives(node)
 
     @given(st.lists(_messages, min_size=1, max_size=10))
-    @settings(max_examples=60)
+    @settings(max_examples=examples(60))
     def test_any_messages(self, messages: list[object]) -> None:
         """Any well-formed messages, whatever their content."""
         node = a_node()
@@ -129,7 +130,7 @@ class HostileTests(RingTestCase):
         self.outlives(node)
 
     @given(st.lists(st.binary(min_size=1, max_size=60), max_size=5), st.booleans())
-    @settings(max_examples=40)
+    @settings(max_examples=examples(40))
     def test_any_stream(self, pieces: list[bytes], labelled: bool) -> None:
         """Any bytes on a connection."""
         node = a_node()

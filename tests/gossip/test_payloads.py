@@ -28,6 +28,7 @@ from e2d.model import (
     UndecodableMeta,
 )
 from tests.gossip.samples import GOSSIP, META, NEWBORN, REPORT, metas, seen
+from tests.options import examples
 
 OWN = Payloads(None)
 MIXED = Payloads(GossipCompatibility.ORIGINAL)
@@ -113,7 +114,7 @@ class MetadataTests(SynchronousTestCase):
         OWN.metadata(longer, GOSSIP)
         self.assertRaises(MetadataTooLong, OWN.check_largest_metadata, longer, GOSSIP)
 
-    @settings(max_examples=60)
+    @settings(max_examples=examples(60))
     @given(metas(), metas())
     def test_checked_once(self, first: NodeMeta, later: NodeMeta) -> None:
         """What was checked at the start is carried ever after."""
@@ -163,14 +164,14 @@ class MetadataTests(SynchronousTestCase):
             assert isinstance(meta, UndecodableMeta)
             self.assertIn(reason, meta.reason)
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=520))
     def test_any_bytes(self, metadata: bytes) -> None:
         """Reading metadata raises nothing, whatever the bytes."""
         for ring in (OWN, MIXED):
             ring.read_metadata(metadata)
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(metas())
     def test_round_trip(self, meta: NodeMeta) -> None:
         """Nodes of ours read each other, among themselves and with originals."""
@@ -223,7 +224,7 @@ class StateTests(SynchronousTestCase):
         )
         self.assertIsNone(MIXED_0_4.read_state(b""))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=100))
     def test_any_bytes(self, state: bytes) -> None:
         """Any bytes are read, or refused with the one error that there is."""

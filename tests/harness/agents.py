@@ -12,8 +12,9 @@ from tests.harness.etcds import Etcds
 from tests.harness.lines import newest
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.watching import until
+from tests.options import scaled
 
-SECONDS = 120.0
+SECONDS = scaled(120)
 
 
 class Agent(Daemon):

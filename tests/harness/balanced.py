@@ -29,6 +29,7 @@ from tests.harness.daemon import E2D
 from tests.harness.machines import Machine, Network, namespaces_missing
 from tests.harness.manual import Reader, shell_at
 from tests.harness.watching import until
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = ["BALANCER", "BalancedCase"]
@@ -273,7 +274,7 @@ class BalancedCase(ClusterTestCase):
             env=self._variables(),
             capture_output=True,
             text=True,
-            timeout=60.0,
+            timeout=scaled(60),
             check=True,
         ).stdout
 

@@ -10,10 +10,12 @@ from pathlib import Path
 
 from attrs import define, field
 
+from tests.harness.etcds import PATIENT
 from tests.harness.ports import free_block
+from tests.options import scaled
 
 ROOT = Path(__file__).parents[2]
-READY_SECONDS = 60.0
+READY_SECONDS = scaled(60)
 
 
 def binary(line: str, name: str) -> Path:
@@ -90,14 +92,14 @@ class BareEtcd:
             [
                 binary(self.line, "etcdctl"),
                 f"--endpoints=127.0.0.1:{self.port}",
-                "--command-timeout=20s",
+                *PATIENT,
                 *arguments,
             ],
             env={"ETCDCTL_API": "3"},
             check=True,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=scaled(60),
         ).stdout
 
     def kill(self) -> None:

@@ -18,6 +18,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from e2d.interfaces import IDaemonReactor
+from tests.options import scaled
 
 __all__ = [
     "Child",
@@ -34,7 +35,7 @@ T = TypeVar("T")
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
-END_SECONDS = 30.0
+END_SECONDS = scaled(30)
 """The longest that the kernel may take to end a process that was killed."""
 
 

@@ -16,10 +16,11 @@ from attrs import field, frozen
 
 from simulation.certificates import TestAuthority
 from tests.harness.daemon import LOG_TAIL, Daemon, Outcome
-from tests.harness.etcds import STEADY, EtcdLine
+from tests.harness.etcds import PATIENT, STEADY, EtcdLine
 from tests.harness.machines import HERE, Machine
 from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE, until
+from tests.options import scaled
 
 __all__ = ["Node", "Places", "Tls"]
 
@@ -84,12 +85,9 @@ UNSETTLED = re.compile(
 )
 """What etcd says of a request during an election, or where it is too busy."""
 
-INSISTING = 60.0
+INSISTING = scaled(60)
 """Seconds for which a request is made again that met an election, and which a stop may
 take in one."""
-
-PATIENT = ("--dial-timeout=10s", "--command-timeout=20s")
-"""Of etcdctl: by default it gives a login two seconds, and a request five."""
 
 
 class Node(Daemon):

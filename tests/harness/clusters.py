@@ -8,11 +8,10 @@ remembered, so that a test can ask at its end whether a node still has all of it
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.harness.cluster_node import Node, Places, Tls
 from tests.harness.daemon import DaemonTestCase
@@ -20,17 +19,17 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import newest
 from tests.harness.load import Writers
 from tests.harness.watching import until
+from tests.options import scaled
 
-__all__ = ["FORMING", "POLL", "RESEATING", "Cluster", "ClusterTestCase", "long"]
+__all__ = ["FORMING", "POLL", "RESEATING", "Cluster", "ClusterTestCase"]
 
-T = TypeVar("T")
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 
-FORMING = 120.0
+FORMING = scaled(120)
 """Seconds: the longest that nodes may take to found a cluster, or to join one."""
 
-REMOVAL = 150.0
+REMOVAL = scaled(150)
 """Seconds: the longest until a dead member is removed, ``evictAfter`` included."""
 
 RESEATING = REMOVAL + FORMING
@@ -221,7 +220,7 @@ class Cluster:
             until(
                 f"{node.name} has looked {count} times",
                 lambda node=node, turns=turns: (node.turns() or 0) >= turns + count,  # type: ignore[misc]
-                60.0 + count * 10.0,
+                scaled(60 + count * 10),
                 POLL,
             )
 
@@ -260,13 +259,6 @@ class Cluster:
             yield writers
         assert writers.count(), "nothing was written"
         self.written.update(writers.acknowledged)
-
-
-def long(test: T) -> T:
-    """Leave a test to ``E2D_LONG``: shorter ones and the simulation show the same."""
-    if "E2D_LONG" not in os.environ:
-        test.skip = "a minute; set E2D_LONG"  # type: ignore[attr-defined]
-    return test
 
 
 _NOTHING: dict[str, Any] = {"cluster": {"member": None}}

@@ -23,11 +23,11 @@ from typing import IO, Any
 import yaml
 from attrs import frozen
 
-from twisted.trial.unittest import TestCase
-
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE, arguments_of, get, is_running, until
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = [
@@ -75,7 +75,7 @@ class Daemon:
     """
 
     keeps_breadcrumb = True
-    answers_within = 20.0
+    answers_within = scaled(20)
 
     def __init__(self, etcd: EtcdLine, /, **keys: Any) -> None:  # noqa: ANN401 - YAML
         self.etcd = etcd

@@ -7,15 +7,15 @@ from functools import cache
 from typing import Annotated
 from uuid import uuid4
 
-from twisted.trial.unittest import TestCase
-
 from e2d import e2db
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Etcds
 from tests.harness.lines import newest
+from tests.options import scaled
 
-PATIENCE = 120
+PATIENCE = round(scaled(120))
 """Seconds for what must happen. Only a test that fails waits so long."""
 
 QUICK = {"heartbeat-interval": "10", "election-timeout": "100"}

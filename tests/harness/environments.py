@@ -19,6 +19,7 @@ from pathlib import Path
 
 from attrs import frozen
 
+from tests.options import scaled
 from tests.packaging.tree import ROOT, lines, setup_cfg
 
 __all__ = [
@@ -40,7 +41,7 @@ _MADE_HERE = shutil.ignore_patterns(
     "*dropin.cache*",
 )  # fmt: skip
 OFFLINE = ("-q", "--no-deps", "--no-index", "--no-build-isolation")
-TIMEOUT = 300.0
+TIMEOUT = scaled(300)
 
 
 @frozen(kw_only=True)

@@ -8,7 +8,6 @@ peer is one such process. It reports events and takes commands, which
 
 from __future__ import annotations
 
-import os
 import subprocess
 from functools import cache, partial
 from pathlib import Path
@@ -20,6 +19,7 @@ from e2d.interfaces import IDaemonReactor
 from tests.harness.children import Child
 from tests.harness.commanded import CommandedPeer, PeerSettings
 from tests.harness.lines import on_each
+from tests.options import LONG, scaled
 
 __all__ = [
     "GoPeer",
@@ -78,7 +78,11 @@ def find_peers() -> tuple[PeerLine, ...]:
     found = {"0.2": PeerLine("0.2", None)}
     for binary in (_ROOT / "build" / "gopeer").glob("*/gopeer"):
         answer = subprocess.run(
-            [binary, "-version"], capture_output=True, text=True, timeout=30, check=True
+            [binary, "-version"],
+            capture_output=True,
+            text=True,
+            timeout=scaled(30),
+            check=True,
         )
         name = binary.parent.name
         found[name] = PeerLine(name, binary, answer.stdout.strip())
@@ -103,7 +107,7 @@ def on_each_peer(cls: C) -> C:
 
 def on_newest_peer(cls: C) -> C:
     """As ``on_each_peer``, but for the newest alone unless ``E2D_LONG`` is set."""
-    return on_each(find_peers() if "E2D_LONG" in os.environ else find_peers()[-1:], cls)
+    return on_each(find_peers() if LONG else find_peers()[-1:], cls)
 
 
 class GoPeer(CommandedPeer):

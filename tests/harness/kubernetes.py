@@ -16,11 +16,12 @@ from tests.harness.cluster_node import Tls
 from tests.harness.machines import HERE, Machine
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = ["SETTLING", "Kubernetes", "kubernetes_missing"]
 
-SETTLING = 240.0
+SETTLING = scaled(240)
 """Seconds: the longest that a start may take, or the controllers to do something."""
 
 _PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kubectl")

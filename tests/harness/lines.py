@@ -12,6 +12,7 @@ from zlib import crc32
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.etcds import EtcdLine, find_lines
+from tests.options import LONG
 
 __all__ = [
     "Line",
@@ -30,6 +31,8 @@ BUILT = "3.7"
 
 ONLY_LONG = "3.6"
 """CI has no time for a fourth line."""
+
+NO_ETCD = "no etcd: put one on PATH, or run scripts/fetch-etcd"
 
 
 class Line(Protocol):
@@ -53,7 +56,7 @@ def lines() -> tuple[EtcdLine, ...]:
     """
     wanted = os.environ.get("E2D_ETCD_LINES", "").split()
     every = find_lines()
-    if not wanted and BUILT in every and "E2D_LONG" not in os.environ:
+    if not wanted and BUILT in every and not LONG:
         wanted = [name for name in every if name != ONLY_LONG]
     found = [each for each in every.values() if not wanted or each.name in wanted]
     _say_which(found, every)
@@ -84,13 +87,19 @@ def number(line: EtcdLine) -> tuple[int, ...]:
 
 
 def newest() -> EtcdLine:
-    """The newest line that is at hand."""
-    return [each for each in lines() if each.missing is None][-1]
+    """The newest line that is at hand. Without any etcd, the test is skipped."""
+    if not _at_hand():
+        raise SkipTest(NO_ETCD)
+    return _at_hand()[-1]
+
+
+def _at_hand() -> list[EtcdLine]:
+    return [line for line in lines() if line.missing is None]
 
 
 def line_at_hand(name: str) -> EtcdLine:
     """A line that a test needs: it is skipped without."""
-    found = [each for each in lines() if each.name == name and each.missing is None]
+    found = [line for line in _at_hand() if line.name == name]
     if not found:
         raise SkipTest(f"no etcd {name}")
     return found[0]
@@ -111,9 +120,12 @@ def on_newest_line(cls: C) -> C:
 
     ``E2D_LONG`` spreads such classes over all lines: the name of each chooses one.
     """
-    if "E2D_LONG" not in os.environ:
+    at_hand = _at_hand()
+    if not at_hand:
+        cls.skip = NO_ETCD
+        return cls
+    if not LONG:
         return on_each([newest()], cls)
-    at_hand = [each for each in lines() if each.missing is None]
     chosen = crc32(f"{cls.__module__}.{cls.__name__}".encode()) % len(at_hand)
     return on_each([at_hand[chosen]], cls)
 

@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from tests.options import scaled
+
 __all__ = ["Gateway", "GatewayError", "Load", "Writers"]
 
 RETRY = 0.02
@@ -34,7 +36,7 @@ class Gateway:
     """
 
     def __init__(
-        self, port: int, timeout: float = 30.0, tls: ssl.SSLContext | None = None
+        self, port: int, timeout: float = scaled(30), tls: ssl.SSLContext | None = None
     ) -> None:
         self._connection = (
             http.client.HTTPConnection("127.0.0.1", port, timeout=timeout)

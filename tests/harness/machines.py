@@ -27,6 +27,7 @@ from pathlib import Path
 
 from attrs import define, field
 
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = ["HERE", "Machine", "Network", "namespaces_missing", "translation_missing"]
@@ -65,7 +66,7 @@ def _run(*command: str, stdin: str = "") -> None:
         check=True,
         capture_output=True,
         text=True,
-        timeout=30.0,
+        timeout=scaled(30),
     )
 
 
@@ -216,7 +217,7 @@ class Network:
 
     def close(self) -> None:
         """End whatever runs there, and leave nothing."""
-        self._keeper.communicate(timeout=30.0)
+        self._keeper.communicate(timeout=scaled(30))
 
     @property
     def _switch(self) -> str:

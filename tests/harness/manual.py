@@ -9,9 +9,8 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from tests.docs.pages import Command, blocks, commands
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import RESEATING
 from tests.harness.machines import Machine

@@ -7,8 +7,9 @@ from typing import Any, TypeVar
 
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import SkipTest, TestCase
+from twisted.trial.unittest import SkipTest
 
+from tests.harness.cases import TestCase
 from tests.harness.commanded import PATIENT, CommandedPeer, PeerSettings
 from tests.harness.events import Observed
 from tests.harness.gopeers import GoPeer, PeerLine

@@ -13,15 +13,17 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, must, run, workshop
 from tests.harness.watching import until
+from tests.options import scaled
 
 __all__ = ["PodmanTestCase", "build"]
 
 BASE = "localhost/debian:13"
-BUILD_SECONDS = 1200.0
+BUILD_SECONDS = scaled(1200)
 
 
 @cache

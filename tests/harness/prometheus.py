@@ -14,9 +14,8 @@ from urllib.parse import urlencode
 
 import yaml
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from tests.docs.pages import DOCS, blocks
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.children import dying_with_parent
 from tests.harness.ports import free_ports
 from tests.harness.watching import get, until

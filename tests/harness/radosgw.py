@@ -15,6 +15,7 @@ from tests.harness.children import dying_with_parent
 from tests.harness.ports import free_ports
 from tests.harness.s3_server import CREDENTIALS, S3Server
 from tests.harness.watching import get, until
+from tests.options import LONG, scaled
 
 __all__ = ["radosgw_missing", "shared_radosgw"]
 
@@ -58,7 +59,7 @@ rgw frontends = beast endpoint={gateway}
 
 def radosgw_missing() -> str | None:
     """Why its tests are skipped."""
-    if "E2D_LONG" not in os.environ:
+    if not LONG:
         return "half a minute; set E2D_LONG"
     found = (PROGRAMS / "radosgw").exists()
     return None if found else "no radosgw: run scripts/fetch-radosgw"
@@ -120,7 +121,7 @@ class _Runner:
             env=self.environment,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=scaled(60),
             check=False,
         )
         assert done.returncode == 0, done.stderr

@@ -19,6 +19,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from tests.harness.s3_server import CREDENTIALS, REGION
+from tests.options import scaled
 
 __all__ = [
     "FaultyProxy",
@@ -79,7 +80,7 @@ class _Handler(BaseHTTPRequestHandler):
 
         Signatures cover the headers, ``Host`` too, so none is changed.
         """
-        store = http.client.HTTPConnection(self.server.proxy.behind, timeout=60)
+        store = http.client.HTTPConnection(self.server.proxy.behind, timeout=scaled(60))
         store.putrequest(
             self.command, self.path, skip_host=True, skip_accept_encoding=True
         )

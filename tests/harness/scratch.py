@@ -12,7 +12,6 @@ from typing import Any, TypeVar, cast
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
-from twisted.trial.unittest import TestCase
 
 from e2d.config import HostFacts, load
 from e2d.config.configuration import Configuration
@@ -29,6 +28,7 @@ from e2d.model import (
 from e2d.tap.backups.restoring import make_restorer
 from e2d.tap.backups.tools import make_tools
 from e2d.tap.threads import SnapshotThreads
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Etcds, Node
 from tests.harness.watching import PATIENCE, arguments_of
 

@@ -25,6 +25,7 @@ from e2d.rpc.methods import AUTHENTICATE, PUT, RANGE, Method
 from tests.harness.cluster_node import Node
 from tests.harness.s3_proxy import Fault, FaultyProxy, spoil
 from tests.harness.watching import until
+from tests.options import scaled
 
 __all__ = ["SteadyWriter", "WatchedStore", "Write", "meanwhile"]
 
@@ -100,7 +101,7 @@ class SteadyWriter:
     def next_write(self) -> Write:
         """Wait for a write that begins from now on."""
         known = len(self.writes) + 1
-        return until("etcd takes a write", lambda: self.writes[known:], 300.0)[0]
+        return until("etcd takes a write", lambda: self.writes[known:], scaled(300))[0]
 
     def keys(self) -> set[bytes]:
         """Those of its keys that the cluster has."""

@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 from e2d.model import Address
 from tests.harness.children import within
 from tests.harness.ports import free_ports
+from tests.options import scaled
 
 __all__ = ["SilentListener", "Stranger", "dial", "shout"]
 
@@ -69,7 +70,9 @@ class Stranger(Protocol):
 
 async def dial(address: Address) -> Stranger:
     """Connect to a peer."""
-    endpoint = TCP4ClientEndpoint(reactor, address.host, address.port, timeout=30)
+    endpoint = TCP4ClientEndpoint(
+        reactor, address.host, address.port, timeout=scaled(30)
+    )
     stranger = await endpoint.connect(Factory.forProtocol(Stranger))
     return cast("Stranger", stranger)
 

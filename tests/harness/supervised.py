@@ -39,18 +39,13 @@ from e2d.model import (
     Revision,
 )
 from tests.harness.ports import free_block
+from tests.options import scaled
 
 T = TypeVar("T")
 
 PORTS = 5
 
 ROOT = Path(__file__).resolve().parents[2]
-
-
-def etcds() -> dict[str, str]:
-    """Every real etcd at hand, by its line: ``{"3.5": ".../usr/bin/etcd"}``."""
-    found = sorted((ROOT / "build" / "etcd").glob("*/usr/bin/etcd"))
-    return {path.parents[2].name: str(path) for path in found}
 
 
 def options(**changes: object) -> EtcdOptions:
@@ -150,7 +145,7 @@ class Node:
         url = f"http://127.0.0.1:{self.port}/v3/{path}"
         try:
             response = await treq.post(
-                url, json.dumps(body).encode(), timeout=30, persistent=False
+                url, json.dumps(body).encode(), timeout=scaled(30), persistent=False
             )
             return json.loads(await response.content())
         except (
@@ -183,7 +178,10 @@ class Node:
         )
 
     async def until(
-        self, supervisor: EtcdSupervisor, wanted: type[ChildState], seconds: float = 60
+        self,
+        supervisor: EtcdSupervisor,
+        wanted: type[ChildState],
+        seconds: float = scaled(60),
     ) -> ChildState:
         """The supervisor's state, once it is of a kind; at most so long."""
         reached: Deferred[None] = Deferred()

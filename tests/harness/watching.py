@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
 
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = [
@@ -26,7 +27,7 @@ __all__ = [
 
 T = TypeVar("T")
 
-PATIENCE = 60.0
+PATIENCE = scaled(60)
 """Seconds: the longest that anything is waited for, on a machine that is busy."""
 
 POLL = 0.02

@@ -1,7 +1,6 @@
 """Three agents poll a simulated etcd, while others do things to it."""
 
 import contextlib
-import os
 from datetime import UTC, datetime
 from importlib import import_module
 from random import Random
@@ -19,6 +18,7 @@ from e2d.support.loop_state import LoopState
 from simulation.etcd.changes import FakeChangeSource
 from simulation.etcd.world import EtcdWorld
 from tests.fakes.worlds import founding
+from tests.options import LONG, examples, thorough
 from tests.simulation.changed import load_changed
 
 NAMES = ("n1", "n2", "n3")
@@ -26,7 +26,7 @@ MODULES = [
     "cluster.backups.agents",
     *(f"agent.{e}" for e in ("address", "duties", "election", "identity", "monitor")),
 ]
-SEEDS = range(300 if "E2D_LONG" in os.environ else 8)
+SEEDS = range(300 if LONG else examples(8))
 TAKEOVER_SECONDS = 14
 
 
@@ -189,21 +189,25 @@ class AgentTests(SynchronousTestCase):
             for seed in range(30):
                 Run(parts, seed).play()
 
+    @thorough
     def test_no_mark(self) -> None:
         """A delete looks like a wipe."""
         edit = "await self._mark(keys.lineage)", "pass"
         self.assert_caught("no agent writes", "agent.identity", *edit)
 
+    @thorough
     def test_store_ignored(self) -> None:
         """An agent that starts accepts any etcd."""
         edit = "store.clusters if store else ()", "()"
         self.assert_caught("wiped|second lineage|no agent", "agent.monitor", *edit)
 
+    @thorough
     def test_stale_key(self) -> None:
         """A writer that fails under NOSPACE keeps its key."""
         edit = "await self.leave()", "pass"
         self.assert_caught("no agent writes", "agent.election", *edit)
 
+    @thorough
     def test_prunes_when_full(self) -> None:
         """Alarms are ignored."""
         self.assert_caught("pruning", "agent.duties", "not seen.alarms and ", "")

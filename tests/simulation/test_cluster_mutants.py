@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.cluster.parts import DaemonParts
 from simulation.cluster.scenario import ClusterScenario
 from simulation.etcd.data_directory import FakeDataDirectory
+from tests.options import LONG, thorough
 from tests.simulation.cluster_mutants import (
     DISK_MUTANTS,
     MUTANTS,
@@ -17,7 +18,6 @@ from tests.simulation.cluster_mutants import (
 )
 from tests.simulation.mutants import MUTANTS as SWIM_MUTANTS
 from tests.simulation.trying import (
-    LONG,
     failing_seeds,
     failures,
     not_noticed_by,
@@ -52,6 +52,7 @@ def noticed_unchanged(mutant: ClusterMutant) -> str | None:
     return None if found is None else f"{found[0]} notices it, though it is unchanged"
 
 
+@thorough
 class ClusterMutantTests(SynchronousTestCase):
     """The simulated clusters notice wrong rules."""
 

@@ -25,6 +25,7 @@ from simulation.cluster.ring import MakeRing, instant_ring
 from simulation.cluster.scenario import ClusterScenario, keep_one_node, unconverged
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.swim.simulation import PropertyViolated
+from tests.options import thorough
 from tests.simulation.trying import SeedScenario, failing_seeds, some_seeds
 
 
@@ -124,6 +125,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertGreater(sum("wall clock" in line for line in wrong), 2)
         self.assertEqual(wrong, trace(8, walls=0.0, faults=faults))
 
+    @thorough
     def test_the_same_on_gossip(self) -> None:
         """The same seed gives the same run in the daemon's own ring, too."""
         self.assertEqual(trace(7, gossip_ring), trace(7, gossip_ring))
@@ -149,6 +151,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertIsNotNone(self.successResultOf(getting))
         simulation.end()
 
+    @thorough
     def test_a_late_removal_of_who_is_back(self) -> None:
         """A member whose late removal takes effect when it is back joins anew."""
         simulation = formed(2, 5)
@@ -275,6 +278,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertEqual(len(simulation.world.clusters), 1)
         simulation.end()
 
+    @thorough
     def test_one_that_says_the_address_of_the_only_holder(self) -> None:
         """
         A node that advertises the address of the only node with data does not replace
@@ -341,6 +345,7 @@ class MoveTests(SynchronousTestCase):
         """It announces its new address, and no member is removed."""
         self.moves(formed(1, 3), 5.0)
 
+    @thorough
     def test_on_gossip(self) -> None:
         """
         The same holds in the daemon's own ring, which reserves the name for the old
@@ -382,6 +387,7 @@ class MoveTests(SynchronousTestCase):
         """
         self.two_that_do_not_find_each_other(instant_ring)
 
+    @thorough
     def test_one_after_the_other_on_gossip(self) -> None:
         """The same holds in the daemon's own ring."""
         self.two_that_do_not_find_each_other(gossip_ring)
@@ -404,6 +410,7 @@ class MoveTests(SynchronousTestCase):
 class PauseTests(SynchronousTestCase):
     """A pause of one node holds for all nodes."""
 
+    @thorough
     def test_who_was_started_a_moment_ago_heeds_it(self) -> None:
         """
         A daemon that has just started respects a pause that it has not heard of yet.
@@ -446,10 +453,12 @@ class SeedTests(SynchronousTestCase):
         """The usual cluster."""
         self.none_fails(ClusterScenario(size=3), some_seeds(3, 100))
 
+    @thorough
     def test_three_nodes_on_gossip(self) -> None:
         """The usual cluster, in the daemon's own ring; see `on_gossip`."""
         self.none_fails(on_gossip(3), some_seeds(1, 50))
 
+    @thorough
     def test_five_nodes_on_gossip(self) -> None:
         """A larger cluster in the daemon's own ring."""
         self.none_fails(on_gossip(5), some_seeds(1, 20))
@@ -465,15 +474,18 @@ class SeedTests(SynchronousTestCase):
         """
         self.none_fails(on_gossip(1), some_seeds(6, 100))
 
+    @thorough
     def test_five_nodes(self) -> None:
         """A larger cluster."""
         self.none_fails(ClusterScenario(size=5), some_seeds(1, 30))
 
+    @thorough
     def test_three_nodes_in_a_heavy_storm(self) -> None:
         """A fault every seven seconds."""
         scenario = ClusterScenario(size=3, fault_rate=0.15)
         self.none_fails(scenario, some_seeds(1, 25))
 
+    @thorough
     def test_three_nodes_that_are_set_back(self) -> None:
         """Snapshots of machines are restored, and nothing is lost."""
         faults = (
@@ -486,6 +498,7 @@ class SeedTests(SynchronousTestCase):
         scenario = ClusterScenario(size=3, fault_rate=0.1, faults=faults)
         self.none_fails(scenario, some_seeds(2, 25))
 
+    @thorough
     def test_who_acts_stands_still(self) -> None:
         """
         The acting node pauses just before it removes a member that then comes back.
@@ -496,6 +509,7 @@ class SeedTests(SynchronousTestCase):
         )
         self.none_fails(scenario, some_seeds(2, 25))
 
+    @thorough
     def test_three_nodes_that_move(self) -> None:
         """Machines that move stay members."""
         faults = (
@@ -509,6 +523,7 @@ class SeedTests(SynchronousTestCase):
         scenario = ClusterScenario(size=3, fault_seconds=300.0, faults=faults)
         self.none_fails(scenario, some_seeds(2, 25))
 
+    @thorough
     def test_a_removal_lands_when_its_member_is_back(self) -> None:
         """
         A removal takes effect when its member is back, and a majority is left all the
@@ -520,6 +535,7 @@ class SeedTests(SynchronousTestCase):
         )
         self.none_fails(scenario, some_seeds(1, 25))
 
+    @thorough
     def test_founders(self) -> None:
         """
         Founders are lost, cut off or stopped between their acknowledgement and the
@@ -531,6 +547,7 @@ class SeedTests(SynchronousTestCase):
         )
         self.none_fails(scenario, some_seeds(3, 25))
 
+    @thorough
     def test_three_nodes_that_lose_too_many_disks(self) -> None:
         """
         After too many lost disks there is no second cluster beside data of the first.

@@ -10,6 +10,7 @@ from simulation.cluster.daemon import Host
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd import process as etcd_process
 from simulation.etcd.process import BootstrapFailed
+from tests.options import thorough
 
 
 class CorrectedFounderTests(SynchronousTestCase):
@@ -51,6 +52,7 @@ class CorrectedFounderTests(SynchronousTestCase):
             simulation.move(host)
             simulation.start(host)
 
+    @thorough
     def test_one_that_moved(self) -> None:
         """The others serve, and make it a member at its new address."""
         simulation = self.founded(1)
@@ -70,6 +72,7 @@ class CorrectedFounderTests(SynchronousTestCase):
             self.assertEqual(plan.code, "E2D-W19")
             self.assertIn("set peerAddr back to", plan.remedy or "")
 
+    @thorough
     def test_names(self) -> None:
         """A new ``overrideName`` does not change the founding that they agreed on."""
         simulation = self.founded(3)
@@ -98,6 +101,7 @@ class MovedFounderTests(SynchronousTestCase):
                 return host
         raise self.failureException("nobody agreed to anything")
 
+    @thorough
     def test_comes_back_elsewhere(self) -> None:
         """It has started nothing, and becomes a member at its new address."""
         simulation = ClusterSimulation(seed=1, size=3)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.bootstrap.agreement import BootstrapRecords, BootstrapRules
 from e2d.model import BootstrapProposal, BootstrapRecord
+from tests.options import LONG, thorough
 from tests.simulation.founding_search import (
     Alone,
     EveryoneCounts,
@@ -16,8 +16,6 @@ from tests.simulation.founding_search import (
     Search,
     report,
 )
-
-LONG = bool(os.environ.get("E2D_LONG"))
 
 
 class FoundingTests(SynchronousTestCase):
@@ -53,10 +51,12 @@ class FoundingTests(SynchronousTestCase):
         ]
         self.assertEqual(quorums, [True, True])
 
+    @thorough
     def test_three_nodes_and_a_lost_disk(self) -> None:
         """Two foundings; messages are lost, late or doubled, and a disk is lost."""
         self.never_two_clusters(Search(nodes=3, foundings=2, losses=1), 95_060)
 
+    @thorough
     def test_four_nodes(self) -> None:
         """With a fourth node foundings overlap only in part."""
         self.never_two_clusters(Search(nodes=4, foundings=2, losses=0), 44_389)
@@ -89,6 +89,7 @@ class FoundingTests(SynchronousTestCase):
         self.never_two_clusters(Search(nodes=3, foundings=2, losses=2), 555_972)
         self.never_two_clusters(Search(nodes=3, foundings=3, losses=0), 731_758)
 
+    @thorough
     def test_changed_sizes_with_other_rules(self) -> None:
         """Mutants: a cluster of one is founded beside a cluster of three."""
         for rules in (Alone, EveryoneCounts):
@@ -97,14 +98,17 @@ class FoundingTests(SynchronousTestCase):
             )
             self.two_clusters(search)
 
+    @thorough
     def test_by_name(self) -> None:
         """Mutant: a node that lost its disk comes back with its old id."""
         self.two_clusters(Search(nodes=3, foundings=2, losses=1, by_name=True))
 
+    @thorough
     def test_alone(self) -> None:
         """Mutant: a node that withdrew is free at once."""
         self.two_clusters(Search(nodes=4, foundings=2, losses=0, rules=Alone))
 
+    @thorough
     def test_everyone_counts(self) -> None:
         """Mutant: a node starts once it has heard that all founders are bound."""
         search = Search(nodes=4, foundings=2, losses=0, rules=EveryoneCounts)

@@ -19,9 +19,10 @@ from simulation.recovery.faults import KILLS
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.recovery_mutants import changed_parts
-from tests.simulation.trying import LONG, failing_seeds
+from tests.simulation.trying import failing_seeds
 
 SOON = 30.0
 """Seconds from a termination until another node votes."""
@@ -228,6 +229,7 @@ class GoneTests(SynchronousTestCase):
 
     timeout = 3600.0
 
+    @thorough
     def test_scenarios(self) -> None:
         """The invariants hold, and the cluster comes back with no operator."""
         failed = [

@@ -6,8 +6,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.backups.moves import MOVES
 from simulation.backups.running import moves_of, run
+from tests.options import LONG, thorough
 from tests.simulation.history_mutants import MUTANTS, HistoryMutant
-from tests.simulation.trying import LONG, failures
+from tests.simulation.trying import failures, sample
 
 SEEDS = range(5000) if LONG else [*range(22), 805, 1862, 2588, 2740, 2823, 3028, 4164]
 """The last ones have found rare faults."""
@@ -40,8 +41,11 @@ class HistoryTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """Answers are true, the listing and the promises hold, and little is kept."""
-        self.assertEqual(failures(story_of, {f"seed {e}": e for e in SEEDS}), [])
+        self.assertEqual(
+            failures(story_of, {f"seed {e}": e for e in sample(SEEDS)}), []
+        )
 
+    @thorough
     def test_all_moves(self) -> None:
         """The seeds make each kind of move."""
         made = {name for seed in SEEDS for name, _ in moves_of(seed)}
@@ -51,6 +55,7 @@ class HistoryTests(SynchronousTestCase):
         """A seed tells the same story each time."""
         self.assertEqual(run(1), run(1))
 
+    @thorough
     def test_mutants(self) -> None:
         """Each fault that is put back violates the invariant that is about it."""
         self.assertEqual(failures(unnoticed, {e.name: e for e in MUTANTS}), [])

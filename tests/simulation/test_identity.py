@@ -22,7 +22,7 @@ from e2d.model import ClusterID, MemberID, NodeID, Pause
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
-from tests.harness.clusters import long
+from tests.options import long, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import some_seeds
 
@@ -255,26 +255,32 @@ class IdentityTests(SynchronousTestCase):
         for seed in some_seeds(1, 10):
             RecoveryScenario(story).run(seed)
 
+    @thorough
     def test_overwritten(self) -> None:
         """See `overwritten`."""
         self.holds(overwritten)
 
+    @thorough
     def test_raised(self) -> None:
         """See `raised`."""
         self.holds(raised)
 
+    @thorough
     def test_while_stopped(self) -> None:
         """See `while_stopped`."""
         self.holds(while_stopped)
 
+    @thorough
     def test_without_records(self) -> None:
         """See `without_records`."""
         self.holds(without_records)
 
+    @thorough
     def test_disks_disagree(self) -> None:
         """See `disks_disagree`."""
         self.holds(disks_disagree)
 
+    @thorough
     def test_one_wrong_disk(self) -> None:
         """See `one_wrong_disk`."""
         self.holds(one_wrong_disk)
@@ -301,11 +307,13 @@ class IdentityTests(SynchronousTestCase):
         """See `crowded`."""
         RecoveryScenario(crowded).run(0)
 
+    @thorough
     def test_mirrored(self) -> None:
         """See `mirrored`."""
         self.holds(mirrored)
 
 
+@thorough
 class IdentityMutantTests(SynchronousTestCase):
     """The stories notice a rule that is left out."""
 

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.api.metrics import ReportCollector
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.fake_daemon import FakeDaemon
+from tests.options import thorough
 
 ALARM = 'e2d_plan_code{code="E2D-H14"} 1.0'
 
@@ -62,6 +63,7 @@ class TwoClustersTests(SynchronousTestCase):
         self.assertEqual(alarming(simulation), names)
         simulation.end()
 
+    @thorough
     def test_nothing_is_changed(self) -> None:
         """Neither cluster removes or adds a member, and no data is set aside."""
         simulation = met(2)
@@ -80,6 +82,7 @@ class TwoClustersTests(SynchronousTestCase):
         self.assertIs(fresh.machine.process is None, True)
         simulation.end()
 
+    @thorough
     def test_one_gives_way(self) -> None:
         """Once an operator has decided, the other cluster goes on by itself."""
         simulation = met(3)

@@ -12,12 +12,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.cluster.full import FullCluster
 from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, thorough
 from tests.simulation import maintenance_stories as stories
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
 from tests.simulation.maintenance_stories import STORIES, Story, tell
 from tests.simulation.test_restarts import ALL_WANT, NO_LOCK
-from tests.simulation.trying import LONG
 
 CHANGES = "cluster.membership.changes"
 DEFRAG = "cluster.maintenance.defrag"
@@ -161,22 +161,26 @@ MUTANTS = {
 class StoryTests(SynchronousTestCase):
     """The invariants hold, and the cluster ends writable and without a lock."""
 
+    @thorough
     def test_faults(self) -> None:
         """Each story, with faults."""
         for number, story in enumerate(STORIES):
             for seed in range(30) if LONG else [number]:
                 tell(story, seed)
 
+    @thorough
     def test_stories_of_mutants(self) -> None:
         """It is the mutants that break them. The last test has the others."""
         alone = (each for each in MUTANTS.values() if ALL_WANT not in each.edits)
         for story, seed in dict.fromkeys((each.story, each.seed) for each in alone):
             tell(story, seed)
 
+    @thorough
     def test_learner_is_needed(self) -> None:
         """A full learner that waits for its vote holds up neither order nor repair."""
         tell(stories.voter_lost, 4)
 
+    @thorough
     def test_lost_when_full(self) -> None:
         """One of three voters, or two of five, are replaced without an operator."""
         for seed in (1, 5):
@@ -190,22 +194,27 @@ class StoryTests(SynchronousTestCase):
         """Nor is this."""
         tell(partial(stories.dies_in_its_turn, "restarts"), 1)
 
+    @thorough
     def test_reboot_in_defragmentation(self) -> None:
         """This is one."""
         tell(stories.reboot_in_defrag, 1)
 
+    @thorough
     def test_seen_to_die(self) -> None:
         """A death that the leader's e2d saw keeps no seat."""
         tell(stories.seen_to_die, 3)
 
+    @thorough
     def test_forgotten_stop_when_full(self) -> None:
         """A new e2d on the leader allows for a clean stop that it has not seen."""
         tell(partial(stories.reboot_when_full, forgotten=True), 3)
 
+    @thorough
     def test_forgotten_stop_in_defragmentation(self) -> None:
         """Also for that of the member whose turn it is."""
         tell(partial(stories.reboot_in_defrag, forgotten=True), 3)
 
+    @thorough
     def test_the_confirmation_is_enough(self) -> None:
         """Under the alarm, nodes that all want to go first restart one at a time."""
         parts = changed(ALL_WANT)
@@ -213,6 +222,7 @@ class StoryTests(SynchronousTestCase):
             tell(stories.all_restart, seed, parts)
 
 
+@thorough
 class MutantTests(SynchronousTestCase):
     """Each part of the rule is needed."""
 

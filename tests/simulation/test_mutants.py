@@ -8,8 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.swim.scenario import RingScenario
 from simulation.swim.simulation import MakeSwim
+from tests.options import LONG, thorough
 from tests.simulation.mutants import DRIVING_MUTANTS, MUTANTS, Mutant
-from tests.simulation.trying import LONG, failures, not_noticed_by, noticed_by
+from tests.simulation.trying import failures, not_noticed_by, noticed_by
 
 QUICK = 20
 """Mutants that need more seeds than this are tried in the long run only."""
@@ -32,6 +33,7 @@ def unnoticed_driving(mutant: tuple[RingScenario, frozenset[str]]) -> str | None
     return not_noticed_by(scenario, 60, properties)
 
 
+@thorough
 class MutantTests(SynchronousTestCase):
     """The simulated rings notice wrong rules."""
 

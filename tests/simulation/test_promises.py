@@ -14,7 +14,7 @@ from simulation.cluster.simulation import WALL_ERROR
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import SCENARIOS
 from simulation.swim.simulation import PropertyViolated
-from tests.harness.clusters import long
+from tests.options import long, thorough
 from tests.simulation.trying import some_seeds
 
 
@@ -72,6 +72,7 @@ class PromiseTests(SynchronousTestCase):
         for seed in some_seeds(1, 4):
             promises_in("log_troubled", seed)
 
+    @thorough
     def test_news_is_late(self) -> None:
         """The check notices a node that takes the writer's last word for current."""
         self.patch(change_log, "NEWS_SECONDS", 0.0)

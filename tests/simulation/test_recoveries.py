@@ -12,9 +12,16 @@ from twisted.trial.unittest import SynchronousTestCase
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.recovery.scenarios import SCENARIOS
 from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, thorough
 from tests.simulation.log_mutants import LOG_MUTANTS
 from tests.simulation.recovery_mutants import MUTANTS, RecoveryMutant
-from tests.simulation.trying import LONG, failing_seeds, failures, some_seeds, story_of
+from tests.simulation.trying import (
+    failing_seeds,
+    failures,
+    sample,
+    some_seeds,
+    story_of,
+)
 
 SEEDS = some_seeds(1, 15)
 """Of each scenario: in the long run, through the 15 dead majorities of five."""
@@ -85,7 +92,7 @@ class ScenarioTests(SynchronousTestCase):
         """In the ring in which news takes no time."""
         tried = {
             f"{name}, seed {seed}": (name, seed)
-            for name in (SCENARIOS if LONG else SHORT)
+            for name in (SCENARIOS if LONG else sample(SHORT))
             for seed in SEEDS
         }
         self.assertEqual(failures(failed, tried), [])
@@ -98,6 +105,7 @@ class ScenarioTests(SynchronousTestCase):
             self.assertEqual(failing_seeds(scenario, range(5 if LONG else 1)), [], name)
 
 
+@thorough
 class CorrectedTests(SynchronousTestCase):
     """Seeds that have shown a defect."""
 
@@ -114,6 +122,7 @@ class CorrectedTests(SynchronousTestCase):
         self.assertEqual(SCENARIOS["generation_skipped"].run(0), 2)
 
 
+@thorough
 class MutantTests(SynchronousTestCase):
     """The scenarios notice wrong rules."""
 

@@ -19,9 +19,9 @@ from simulation.cluster.parts import REAL_PARTS, DaemonParts
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import ClusterSimulation, keys_of
 from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, examples, thorough
 from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
-from tests.simulation.trying import LONG
 
 FAULTS = (
     "kill_e2d",
@@ -169,13 +169,14 @@ def roll_with_faults(seed: int, parts: DaemonParts) -> None:
 class SeededTests(SynchronousTestCase):
     """Daemons are killed and frozen, and requests are slow, late and lost."""
 
-    seeds = range(60 if LONG else 2)
+    seeds = range(60 if LONG else examples(2))
 
     def test_one_at_a_time(self) -> None:
         """The order is carried out all the same."""
         for seed in self.seeds:
             roll_with_faults(seed, REAL_PARTS)
 
+    @thorough
     def test_the_lock_is_enough(self) -> None:
         """Nodes that all want to go first restart one at a time."""
         parts = changed(ALL_WANT)
@@ -233,6 +234,7 @@ class OrderTests(SynchronousTestCase):
         keys = keys_of(*roll.simulation.world.clusters.values())
         self.assertIn("restart its etcd", str(keys and keys.change))
 
+    @thorough
     def test_not_back(self) -> None:
         """No other member restarts, though one could; not after its removal either."""
         roll, _ = self.under_way(5)

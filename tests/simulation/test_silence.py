@@ -19,6 +19,7 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.invariants import ClusterInvariants
 from simulation.cluster.scenario import unconverged
 from simulation.cluster.simulation import ClusterSimulation
+from tests.options import thorough
 
 
 def codes(hosts: Sequence[Host]) -> set[str | None]:
@@ -81,6 +82,7 @@ class BoundTests(SynchronousTestCase):
                     self.simulation.cut(one, other)
                     self.simulation.cut(other, one)
 
+    @thorough
     def test_cut_off(self) -> None:
         """The others serve elsewhere; it withdraws, and stays bound."""
         self.simulation.run(2 * self.simulation.policy.bootstrap_timeout)
@@ -92,6 +94,7 @@ class BoundTests(SynchronousTestCase):
         self.assertEqual(len(self.simulation.world.clusters), 1)
         self.assertEqual(codes(self.rest), {Code.NO_SEAT.value})
 
+    @thorough
     def test_switched_off(self) -> None:
         """The others are switched off, and come back with their data."""
         switch_off(self.simulation, *self.founders)
@@ -103,6 +106,7 @@ class BoundTests(SynchronousTestCase):
         self.simulation.run(60.0)
         self.assertEqual(len(self.simulation.world.clusters), 1)
 
+    @thorough
     def test_it_falls_silent_itself(self) -> None:
         """
         Its acknowledgement counts until another ``discovery.bootstrapTimeout`` has
@@ -114,6 +118,7 @@ class BoundTests(SynchronousTestCase):
         self.assertEqual(codes(self.rest), {Code.AGREEING.value})
         self.assertEqual(len(self.simulation.world.clusters), 1)
 
+    @thorough
     def test_a_person_decides(self) -> None:
         """
         The others' disks are lost for good, and an operator moves its directory away.

@@ -10,6 +10,7 @@ from e2d.swim.effects import Event
 from simulation.swim.faults import FaultInjector
 from simulation.swim.scenario import RingScenario
 from simulation.swim.simulation import SimulatedHost, SwimSimulation, Watch
+from tests.options import thorough
 from tests.simulation.trying import SeedScenario, failing_seeds, some_seeds
 
 
@@ -80,6 +81,7 @@ class SeedTests(SynchronousTestCase):
         """A fault every two seconds."""
         self.none_fails(RingScenario(size=3, fault_rate=0.5), some_seeds(20, 500))
 
+    @thorough
     def test_thirty_nodes(self) -> None:
         """A larger ring, in which not every peer is told everything at once."""
         self.none_fails(RingScenario(size=30, fault_rate=0.4), some_seeds(1, 20))

@@ -9,6 +9,7 @@ from functools import partial
 from twisted.trial.unittest import SynchronousTestCase
 
 from simulation.swim.simulation import PropertyViolated
+from tests.options import thorough
 from tests.simulation import trying
 from tests.simulation.trying import (
     SeedScenario,
@@ -62,6 +63,7 @@ class TryingTests(SynchronousTestCase):
         self.assertRaises(ZeroDivisionError, failures, lambda n: str(1 / n), cases)
 
 
+@thorough
 class CoresTests(SynchronousTestCase):
     """`failures_on_cores`: see Note [A process for some dozens]."""
 

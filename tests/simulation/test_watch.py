@@ -19,9 +19,10 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
 from simulation.swim.simulation import PropertyViolated
+from tests.options import LONG, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.test_gone import in_cloud, terminate
-from tests.simulation.trying import LONG, failing_seeds
+from tests.simulation.trying import failing_seeds, sample
 
 SHORT, SINGLE, THREE_MINUTES = (30, 35), (38, 42), (180, 185)
 """Seconds from the start of the new nodes to the commit."""
@@ -217,11 +218,12 @@ class WatchTests(SynchronousTestCase):
         """Each ends with one cluster."""
         failed = [
             f"{name}, {story}"
-            for name, scenario in SCENARIOS.items()
+            for name, scenario in sample(SCENARIOS.items())
             for story in failing_seeds(scenario, range(10 if LONG else 1))
         ]
         self.assertEqual(failed, [])
 
+    @thorough
     def test_older_release(self):
         """Its heartbeat says that the next one takes a minute."""
         self.patch(heartbeats, "HEARTBEAT_SECONDS", 60.0)

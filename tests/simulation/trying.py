@@ -11,7 +11,6 @@ rest.
 
 from __future__ import annotations
 
-import os
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
@@ -23,20 +22,20 @@ from typing import Generic, Protocol, TypeVar, cast
 from attrs import define
 
 from simulation.swim.simulation import PropertyViolated
+from tests.options import CORES, LONG, ROUNDS, examples
 
 __all__ = [
-    "LONG",
     "SeedScenario",
     "failing_seeds",
     "failures",
     "failures_on_cores",
     "not_noticed_by",
     "noticed_by",
+    "sample",
     "some_seeds",
     "story_of",
 ]
 
-LONG = bool(os.environ.get("E2D_LONG"))
 
 MOST = 32
 """Cases for each process."""
@@ -64,7 +63,12 @@ class SeedScenario(Protocol):
 
 def some_seeds(short: int, long: int) -> range:
     """So many seeds. With ``E2D_LONG=10`` they are ten times those of the long run."""
-    return range(long * max(1, int(os.environ["E2D_LONG"])) if LONG else short)
+    return range(long * ROUNDS if LONG else examples(short))
+
+
+def sample(cases: Collection[_T]) -> list[_T]:
+    """All cases, or in the quick run the first few."""
+    return list(cases)[: examples(len(cases))]
 
 
 def failing_seeds(scenario: SeedScenario, seeds: Iterable[int]) -> list[str]:
@@ -83,8 +87,7 @@ def failures(attempt: Attempt[_T], cases: Mapping[str, _T]) -> list[str]:
     :param cases: by names for people.
     """
     if LONG:
-        cores = len(os.sched_getaffinity(0))
-        return failures_on_cores(attempt, cases, cores)
+        return failures_on_cores(attempt, cases, CORES)
     told = ((name, attempt(case)) for name, case in cases.items())
     return [f"{name}: {story}" for name, story in told if story is not None]
 

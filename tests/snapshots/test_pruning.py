@@ -14,6 +14,7 @@ from e2d.archive.retention import RetentionPolicy, expired_snapshots
 from e2d.interfaces import ObjectPage, RemovalDenied, StoreError
 from e2d.snapshots.pruning import Pruner
 from tests.archive.test_retention import FOLDER
+from tests.options import examples
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.stores.test_listing import ShortPages
 
@@ -133,7 +134,7 @@ class TroubleTests(SynchronousTestCase):
 class PageTests(SynchronousTestCase):
     """A page at a time has the result of a whole listing."""
 
-    @settings(max_examples=60, deadline=None, database=None, derandomize=True)
+    @settings(max_examples=examples(60), deadline=None, database=None, derandomize=True)
     @given(
         st.lists(st.integers(0, 30_000), min_size=1, max_size=40, unique=True),
         st.builds(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import os
 from collections.abc import Callable
 from random import Random
 
@@ -17,10 +16,11 @@ from e2d.snapshots.drill import service as drills
 from e2d.snapshots.drill.room import Room
 from e2d.snapshots.fetching import SnapshotFetcher
 from tests.harness.trends import Sample, growth, table
+from tests.options import LONG
 from tests.snapshots.drill.test_service import PLENTY, DrillCase
 from tests.snapshots.saved import Saving
 
-DAYS = 400 if "E2D_LONG" in os.environ else 4
+DAYS = 400 if LONG else 4
 HOUR, DAY = 3600.0, 86400.0
 INTERVAL = HOUR
 RETENTION = RetentionPolicy(last=10, hourly=24, daily=7, weekly=8)
@@ -63,7 +63,7 @@ class YearsTests(DrillCase):
             if day % 36 == 0:
                 samples.append(self.sample(day))
         self.assertGreater(self.drills.report().passed, 0.8 * DAYS)
-        if "E2D_LONG" in os.environ:
+        if LONG:
             print(f"\n{table(samples)}", flush=True)  # noqa: T201 - the result
             allowed = {
                 "objects": 8,

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.swim import lzw
 from e2d.swim.errors import Fault, WireError
+from tests.options import examples
 from tests.swim.codes import noise, packed, strangers, zeros
 from tests.swim.outcomes import lines, peak_bytes, refusal
 
@@ -197,7 +198,7 @@ class DecompressTests(SynchronousTestCase):
         usual = lines(lambda: lzw.decompress(literals, MOST))
         self.assertLess(work / 1000, usual / 250)
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=300))
     def test_anything(self, compressed: bytes) -> None:
         """Any bytes give no more than is accepted, or are refused."""

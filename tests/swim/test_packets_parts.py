@@ -15,6 +15,7 @@ from e2d.swim.fields import pack_fields
 from e2d.swim.limits import DEFAULT_LIMITS, Limits
 from e2d.swim.messages import UnknownMessage, UserMessage
 from e2d.swim.packets import Framing, Unpacked
+from tests.options import examples
 from tests.swim.framed import (
     ONE,
     ONE_BYTES,
@@ -203,7 +204,7 @@ class LimitTests(SynchronousTestCase):
         self.assertEqual(unpack(packet)[1], (Fault.MALFORMED,))
         self.assertLess(peak_bytes(lambda: unpack(packet)), 10 << 20)
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(
         st.binary(max_size=300)
         | st.lists(st.binary(max_size=60), min_size=1, max_size=9).map(

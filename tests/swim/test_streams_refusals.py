@@ -22,6 +22,7 @@ from e2d.swim.messages import (
 )
 from e2d.swim.packets import Framing
 from e2d.swim.streams import StreamReader
+from tests.options import examples
 from tests.swim.framed import (
     ACK,
     BLUE,
@@ -166,7 +167,7 @@ class RefusedTests(SynchronousTestCase):
         """A request that is not acceptable gets no reply."""
         self.assertEqual(self.refused(b"\x00\x81\xa5SeqNo\xff"), Fault.FIELD)
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(
         st.binary(max_size=300)
         | st.tuples(st.integers(0, 13), st.binary(max_size=300)).map(

@@ -27,6 +27,7 @@ from e2d.swim.messages import (
     UserMessage,
     Versions,
 )
+from tests.options import examples
 from tests.swim.outcomes import refusal
 from tests.swim.strategies import ERROR_REPLIES, EXCHANGES, PACKET_MESSAGES
 
@@ -243,7 +244,7 @@ class PropertyTests(SynchronousTestCase):
         except WireError as error:
             self.assertIn(error.fault, {Fault.TRUNCATED, Fault.MALFORMED})
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(
         st.binary(max_size=300)
         | st.tuples(st.integers(0, 13), st.binary(max_size=300)).map(
@@ -258,7 +259,7 @@ class PropertyTests(SynchronousTestCase):
             return
         self.assertEqual(wire.decode(wire.encode(message)), message)
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(MESSAGES, st.data())
     def test_damaged(self, message: Message, data: st.DataObject) -> None:
         """A message with one changed byte is decoded or refused, too."""

@@ -6,11 +6,11 @@ import signal
 
 from e2d.cluster.etcd_keys import encode_lineage
 from tests.harness.agents import SECONDS, AgentTestCase, keys_of, restore, wipe
-from tests.harness.clusters import long
 from tests.harness.daemon import TWISTD
 from tests.harness.lines import on_each_line
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.watching import until
+from tests.options import long
 
 BOTH = {"first": "1", "second": "2"}
 BUMP = ("--bump-revision=1000000000", "--mark-compacted")

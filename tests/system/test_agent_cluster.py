@@ -6,12 +6,12 @@ import signal
 from contextlib import ExitStack
 
 from tests.harness.agents import SECONDS, AgentTestCase, keys_of, wipe
-from tests.harness.clusters import long
 from tests.harness.etcds import STEADY
 from tests.harness.lines import line_at_hand
 from tests.harness.load import Writers
 from tests.harness.tunnels import Tunnel
 from tests.harness.watching import until
+from tests.options import long
 
 
 def only_writer(agents):

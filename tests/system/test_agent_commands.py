@@ -5,9 +5,9 @@ import shlex
 
 from e2d.cluster.etcd_keys import encode_lineage
 from tests.harness.agents import AgentTestCase, keys_of, restore, wipe
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D
 from tests.harness.lines import line_at_hand, on_each_line
+from tests.options import long
 
 BOTH = {"first": "1", "second": "2"}
 ALL = ("--prefix", "")

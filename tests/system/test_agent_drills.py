@@ -3,10 +3,10 @@
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from tests.harness.agents import AgentTestCase
-from tests.harness.clusters import long
 from tests.harness.lines import line_at_hand, on_each_line
 from tests.harness.load import Gateway
 from tests.integration.snapshots.test_drill import ONCE, passed
+from tests.options import long, scaled
 
 BY_HAND = ("snapshot", "verify", "--drill")
 
@@ -105,7 +105,9 @@ class NoEtcdTests(Case):
 
     def drill_with(self, agent, field):
         """The status of drills, once a field is set."""
-        status = agent.wait_status(field, lambda s: s["snapshots"]["drill"][field], 90)
+        status = agent.wait_status(
+            field, lambda s: s["snapshots"]["drill"][field], scaled(90)
+        )
         return status["snapshots"]["drill"]
 
     def skips(self, binary, words):

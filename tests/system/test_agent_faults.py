@@ -6,12 +6,12 @@ from datetime import UTC, datetime, timedelta
 
 from tests.harness.agents import SECONDS, AgentTestCase, wipe
 from tests.harness.children import dying_with_parent
-from tests.harness.clusters import long
 from tests.harness.load import Gateway
 from tests.harness.ports import free_ports
 from tests.harness.s3_proxy import FaultyProxy, hang
 from tests.harness.s3_server import CREDENTIALS, shared_s3
 from tests.harness.watching import until
+from tests.options import long
 
 
 def await_words(agent, words):

@@ -6,10 +6,10 @@ import re
 from e2d.agent.identity import mark_of
 from tests.docs.pages import blocks
 from tests.harness.agents import SECONDS
-from tests.harness.clusters import long
 from tests.harness.kubeadm import LEAVES, PKI, KubeadmTestCase
 from tests.harness.manual import Reader
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 MAPS = "/registry/configmaps/default/"
 
@@ -216,7 +216,12 @@ class RoutineTests(Case):
         for each in LEAVES:
             node.kubeadm(f"certs renew {each}")
         check = "openssl x509 -in old.crt -checkend 0"
-        until("it expires", lambda: "will expire" in node.shell(check).stdout, 90, 1)
+        until(
+            "it expires",
+            lambda: "will expire" in node.shell(check).stdout,
+            scaled(90),
+            1,
+        )
         self.assertEqual(node.status()["warnings"], [])
         node.sh("e2d snapshot save")
 

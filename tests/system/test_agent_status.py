@@ -10,13 +10,13 @@ from e2d.cluster.etcd_keys import DrillRecord, encode_drill
 from e2d.tap.clock import wall_clock
 from tests.harness import s3_proxy
 from tests.harness.agents import SECONDS, AgentTestCase, restore, wipe
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D
 from tests.harness.hooks import appending_to, events_in
 from tests.harness.load import Gateway
 from tests.harness.prometheus import PROMETHEUS, Prometheus
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import until
+from tests.options import long
 
 NOT_ITS_WORK = r"pid 0|safe to stop|gossip|would take|voters up|etcd's process|serving"
 

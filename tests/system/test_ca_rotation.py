@@ -16,18 +16,12 @@ from pathlib import Path
 from e2d.etcd.certs.pem_files import load_authority
 from e2d.pki.issuing import certificate_pem, extend_authority
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import (
-    FORMING,
-    KEY,
-    POLL,
-    Cluster,
-    ClusterTestCase,
-    long,
-)
+from tests.harness.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase
 from tests.harness.daemon import E2D
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.restores import await_code, command
 from tests.harness.watching import until
+from tests.options import long
 from tests.system.test_issued_certificates import certs, give_ca, start, verify
 from tests.system.test_rolling_restart import answers
 

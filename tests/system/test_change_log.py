@@ -5,12 +5,13 @@ import os
 from datetime import UTC, datetime
 from random import Random
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.histories import rows, write_history
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.logged import LogCase
 from tests.harness.restores import command, lose, start
 from tests.harness.watching import until
+from tests.options import long
 
 
 class ReplayCase(LogCase):

@@ -4,12 +4,13 @@ import json
 from contextlib import suppress as ignoring
 from random import Random
 
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import GatewayError
 from tests.harness.logged import PASSWORD, LogCase
 from tests.harness.restores import command, newest_version
 from tests.harness.watching import until
+from tests.options import long, scaled
 from tests.system.test_change_log import write_history
 
 UNSET = {"interval": None, "continuous": {}}
@@ -156,5 +157,5 @@ class DefaultTests(DrillCase):
             self.put(cluster, nodes[0])
             return backups(writer)["newest"]["age_seconds"] > 130
 
-        until("the snapshot is two minutes old", is_old, 400, 5)
+        until("the snapshot is two minutes old", is_old, scaled(400), 5)
         self.assertNotIn("E2D-W38", str([each.view()["warnings"] for each in nodes]))

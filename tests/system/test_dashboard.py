@@ -8,11 +8,12 @@ from typing import Any
 
 from e2d import __version__
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, Cluster, ClusterTestCase, long
+from tests.harness.clusters import FORMING, Cluster, ClusterTestCase
 from tests.harness.lines import newest
 from tests.harness.ports import free_ports
 from tests.harness.prometheus import PANELS, PROMETHEUS, Dashboard, Prometheus
 from tests.harness.watching import until
+from tests.options import long
 
 Screen = dict[str, Any]
 

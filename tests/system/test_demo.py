@@ -15,10 +15,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from twisted.trial.unittest import SynchronousTestCase
-
-from tests.harness.clusters import FORMING, long
+from tests.harness.cases import SynchronousTestCase
+from tests.harness.clusters import FORMING
 from tests.harness.watching import PATIENCE, get, is_running, processes_of, until
+from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 CTRL_C = b"\x03"
@@ -163,7 +163,7 @@ class DemoTests(SynchronousTestCase):
         until(
             "db1 warns",
             lambda: "disk of db2 is slow" in str(demo.status()["warning_details"]),
-            180,
+            scaled(180),
         )
 
     def test_interrupted_start(self) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import long
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.manual import Reader, shell_of
 from tests.harness.restores import (
@@ -17,6 +16,7 @@ from tests.harness.restores import (
     save,
     start,
 )
+from tests.options import long
 
 
 def damage(node: Node) -> None:

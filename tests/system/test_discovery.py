@@ -7,9 +7,10 @@ import time
 from twisted.names import dns
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import KEY, ClusterTestCase, long
+from tests.harness.clusters import KEY, ClusterTestCase
 from tests.harness.discovery_sources import DigitalOcean, NameServer
 from tests.harness.machines import Network, namespaces_missing
+from tests.options import long
 
 HOSTS = {number: f"10.77.0.{number}" for number in (1, 2, 3)}
 
@@ -28,7 +29,7 @@ class DiscoveryTests(ClusterTestCase):
     def form(self, discovery: dict, variables: dict | None = None) -> None:
         """Start three nodes with the default timings, and write to their cluster."""
         self.nodes = self.cluster(
-            discovery=discovery, evictAfter="5m", gossip={"keys": [KEY]}
+            discovery=discovery, evictAfter="1h", gossip={"keys": [KEY]}
         )
         self.nodes.variables = variables or {}
         for number in HOSTS:

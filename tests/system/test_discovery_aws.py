@@ -6,9 +6,10 @@ from pathlib import Path
 
 from tests.harness.aws import IMAGE, TAGS, Cloud, now
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import KEY, Cluster, long
+from tests.harness.clusters import KEY, Cluster
 from tests.harness.machines import namespaces_missing
 from tests.harness.watching import until
+from tests.options import long, scaled
 from tests.system.test_networks import NetworkTestCase
 
 
@@ -37,7 +38,7 @@ class CloudTests(NetworkTestCase):
     def live(self, **discovery: object) -> None:
         """Form, replace an instance long before ``evictAfter``, and lose the API."""
         cluster = self.cluster(
-            discovery=discovery, evictAfter="5m", gossip={"keys": [KEY]}
+            discovery=discovery, evictAfter="1h", gossip={"keys": [KEY]}
         )
         del cluster.keys["healthCheckInterval"]
         ids = dict(enumerate(self.cloud.group(3), start=1))
@@ -59,7 +60,11 @@ class CloudTests(NetworkTestCase):
         two.crash()
         two.start()
         for node in (one, two, four):
-            until("it misses the API", lambda n=node: "not look up" in n.log(), 120.0)
+            until(
+                "it misses the API",
+                lambda n=node: "not look up" in n.log(),
+                scaled(120),
+            )
         cluster.await_voters("n1", "n2", "n4")
         cluster.write(two)
         cluster.check(one, two, four)

@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, ClusterTestCase, long
+from tests.harness.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.watching import until
+from tests.options import long
 
 
 class DrillTests(ClusterTestCase):

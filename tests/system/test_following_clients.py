@@ -10,9 +10,10 @@ from collections.abc import Callable, Mapping
 
 from tests.docs.pages import commands
 from tests.harness.balanced import BALANCER, BalancedCase
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.kubernetes import SETTLING, Kubernetes, kubernetes_missing
 from tests.harness.watching import until
+from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 GO = """package main
@@ -121,7 +122,7 @@ class FollowingTests(BalancedCase):
                 ["nice", "go", *words.split()],
                 cwd=sources,
                 env={**os.environ, **offline},
-                timeout=600.0,
+                timeout=scaled(600),
                 check=True,
             )
         self.go_on({"Go": self.start("go", self.outside, "go/follow")})

@@ -12,11 +12,12 @@ from http import HTTPStatus
 from http.client import HTTPException
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import FORMING, RESEATING, ClusterTestCase, long
+from tests.harness.clusters import FORMING, RESEATING, ClusterTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.ports import free_ports
 from tests.harness.watching import get, until
+from tests.options import long, scaled
 
 REFUSED = "(?i)certificate.required|bad.certificate"
 
@@ -70,7 +71,7 @@ class SingleNodeRestartTests(ClusterTestCase):
 
     def test_restart(self) -> None:
         """It is the same member, with all data."""
-        cluster = self.cluster(evictAfter="5m")
+        cluster = self.cluster(evictAfter="1h")
         first, second, third = cluster.found()
         cluster.write(first)
         before = first.identity()
@@ -111,7 +112,7 @@ class NodeReplacementUsedPeerAddrTests(ClusterTestCase):
         The old one has just died, and would be kept for long: it is removed because
         its address is somebody else's now.
         """
-        cluster = self.cluster(evictAfter="5m")
+        cluster = self.cluster(evictAfter="1h")
         first, second, third = cluster.found()
         cluster.write(first)
         first.crash()
@@ -156,14 +157,14 @@ class SecurityConfigTests(ClusterTestCase):
         url = f"https://{place}/version"
         context = ssl.create_default_context(cafile=node.keys["caCert"])
         with self.assertRaisesRegex(OSError, REFUSED):
-            urllib.request.urlopen(url, timeout=30, context=context)
+            urllib.request.urlopen(url, timeout=scaled(30), context=context)
         # It answers those who have one.
         leaf = node.keys["certs"]["peer"]
         context.load_cert_chain(leaf["cert"], leaf["key"])
-        with urllib.request.urlopen(url, timeout=30, context=context) as answer:
+        with urllib.request.urlopen(url, timeout=scaled(30), context=context) as answer:
             self.assertEqual(answer.status, HTTPStatus.OK)
         with self.assertRaises((OSError, HTTPException)):
-            urllib.request.urlopen(f"http://{place}/version", timeout=30)
+            urllib.request.urlopen(f"http://{place}/version", timeout=scaled(30))
 
 
 class ReadExistingNameTests(ClusterTestCase):
@@ -222,4 +223,4 @@ class MetricsDisableAuthTests(ClusterTestCase):
         url = f"https://{node.endpoint}/version"
         context = ssl.create_default_context(cafile=node.keys["caCert"])
         with self.assertRaisesRegex(OSError, REFUSED):
-            urllib.request.urlopen(url, timeout=30, context=context)
+            urllib.request.urlopen(url, timeout=scaled(30), context=context)

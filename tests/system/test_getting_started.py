@@ -6,9 +6,8 @@ import os
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from tests.docs.pages import blocks
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.lines import newest
 from tests.harness.machines import Network, namespaces_missing
 from tests.harness.manual import Reader, shell_at

@@ -6,8 +6,9 @@ import json
 from pathlib import Path
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import KEY, long
+from tests.harness.clusters import KEY
 from tests.harness.restores import RestoreTestCase, lose, save, start
+from tests.options import long
 
 
 @long

@@ -10,13 +10,14 @@ from pathlib import Path
 
 from e2d.status.events.senders import NEW_SECONDS
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.full import FullTestCase
 from tests.harness.hooks import appending_to, events_in
 from tests.harness.load import Gateway
 from tests.harness.maintained import own_tools
 from tests.harness.restores import command, elsewhere, lose, save, start
 from tests.harness.watching import until
+from tests.options import long
 
 ETCD = '#!/bin/sh\n[ -e {broken} -a "$1" != --version ] && exit 1\nexec {etcd} "$@"\n'
 

@@ -9,7 +9,7 @@ from e2d.archive.names import ClusterFolder
 from e2d.cluster.etcd_keys import encode_lineage
 from e2d.etcd.data.records import read_identity
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.releases import install
 from tests.harness.restores import (
     RestoreTestCase,
@@ -20,6 +20,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 KEY = "/.e2d/lineage"
 FOREIGN = encode_lineage("f" * 16, 7).decode()

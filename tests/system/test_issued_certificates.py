@@ -7,9 +7,10 @@ import time
 
 from e2d.pki.keys import KEY_TYPES
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import Cluster, ClusterTestCase, long
+from tests.harness.clusters import Cluster, ClusterTestCase
 from tests.harness.daemon import E2D
 from tests.harness.lines import lines
+from tests.options import long
 
 
 def certs(node: Node, *words: str) -> None:

@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness.agents import AgentTestCase
-from tests.harness.clusters import long
 from tests.harness.kubernetes import SETTLING, Kubernetes, kubernetes_missing
 from tests.harness.logged import LOGGED, LogCase
 from tests.harness.machines import HERE
 from tests.harness.manual import Reader, shell_at
 from tests.harness.restores import command
 from tests.harness.watching import until
+from tests.options import long
 
 SHOP = """
 apiVersion: v1

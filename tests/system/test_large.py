@@ -23,14 +23,14 @@ from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
 from tests.harness.cluster_node import UNSETTLED
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D
 from tests.harness.restores import RestoreTestCase, lose, record_of, set_aside, start
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 MB, GB = 10**6, 10**9
 
-PATIENCE = 3600.0
+PATIENCE = scaled(3600)
 """Seconds for any wait, so that only the time limits of e2d itself are tested."""
 
 VALUE_BYTES = 4000

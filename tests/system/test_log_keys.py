@@ -4,12 +4,13 @@ import re
 import subprocess
 from pathlib import Path
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import newest
 from tests.harness.logged import LOGGED, LogCase
 from tests.harness.manual import shell_of
 from tests.harness.releases import install
 from tests.harness.restores import await_code, command, lose
+from tests.options import long
 
 
 @long

@@ -9,13 +9,14 @@ from pathlib import Path
 
 from e2d.snapshots.drill.room import free_room
 from tests.archive.bbolt.test_writer import rows_of
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.disks import small_disk
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway
 from tests.harness.logged import LOGGED
 from tests.harness.undoing import UndoCase
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 MB = 1_000_000
 
@@ -94,7 +95,9 @@ class LargeChangeTests(LargeCase):
             self.skipTest("it needs 12 GB of memory")
         flags = {"max-request-bytes": str(4 * MB)}
         self.begin(etcd, quotaBackendBytes="4GiB", extraArgs=flags)
-        with self.at_once(seconds=600):  # syncs wait behind gigabytes of etcd's writes
+        with self.at_once(
+            seconds=scaled(600)
+        ):  # syncs wait behind gigabytes of etcd's writes
             for _ in range(740):
                 self.write({b"/k/1": bytes(1_500_000), b"/k/2": bytes(1_500_000)})
         found = self.told("history", "--prefix=/k/", "--limit=1000")

@@ -12,20 +12,21 @@ from contextlib import contextmanager
 from random import Random
 
 from tests.harness.children import freeze, thaw
-from tests.harness.clusters import FORMING, KEY, long
+from tests.harness.clusters import FORMING, KEY
 from tests.harness.histories import rows
 from tests.harness.logged import LOGGED, LogCase
 from tests.harness.s3_proxy import hang, refuse
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.steady import SteadyWriter
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 REFUSE = refuse(503, "ServiceUnavailable")
 
 OUTAGE = 15.0
 """Seconds: long enough that a write to the store counts as stalled."""
 
-TAKEOVER = 300.0
+TAKEOVER = scaled(300)
 
 
 @long
@@ -198,7 +199,9 @@ class TakeoverTests(LogCase):
             idle = self.requests_in(65)
             return not any("/changes/" in url for _, url in idle) and idle
 
-        idle = until("a minute passes without a request for the log", merged, 200.0)
+        idle = until(
+            "a minute passes without a request for the log", merged, scaled(200)
+        )
         others = Counter(each for each in idle if not each[1].endswith("/head.json"))
         # Twice a minute, each node lists the store and reads the last three manifests.
         manifests = min(3, len(self.listing(self.nodes[0])["snapshots"]))

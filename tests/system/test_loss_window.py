@@ -17,13 +17,14 @@ from itertools import cycle, islice, pairwise
 from math import inf
 from random import Random
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import newest
 from tests.harness.logged import LogCase
 from tests.harness.restores import lose, start
 from tests.harness.s3_proxy import forward, refuse
 from tests.harness.steady import SteadyWriter, meanwhile
 from tests.harness.watching import until
+from tests.options import long
 
 ROUNDS = int(os.environ.get("E2D_LOSSES", "5"))
 

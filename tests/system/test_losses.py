@@ -2,26 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import signal
 
 from tests.harness.advice import follow
 from tests.harness.cluster_node import UNSETTLED, Node
-from tests.harness.clusters import (
-    FORMING,
-    POLL,
-    RESEATING,
-    Cluster,
-    ClusterTestCase,
-    long,
-)
+from tests.harness.clusters import FORMING, POLL, RESEATING, Cluster, ClusterTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Load
 from tests.harness.watching import until
+from tests.options import LONG, long, scaled
 
-LONG = "E2D_LONG" in os.environ
 PASSWORD = "correct horse"
 
 
@@ -67,7 +59,7 @@ class ColdStartTests(ClusterTestCase):
         cluster.write(nodes[2])
         for each in nodes:
             each.send(signal.SIGTERM)
-        self.assertEqual([each.wait(60.0) for each in nodes], [0, 0, 0])
+        self.assertEqual([each.wait(scaled(60)) for each in nodes], [0, 0, 0])
         self._start_two(cluster)
         cluster["n3"].start()
         cluster.await_voters("n1", "n2", "n3")
@@ -127,7 +119,7 @@ class LostVolumeTests(ClusterTestCase):
 
     def test_all_of_it(self) -> None:
         """If all its data is lost, it is removed and added again."""
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         first, _second, third = cluster.found()
         cluster.write(first)
         old = third.identity()
@@ -140,7 +132,7 @@ class LostVolumeTests(ClusterTestCase):
     @long
     def test_data_of_etcd(self) -> None:
         """If only etcd's data is lost, it does not bootstrap a new cluster either."""
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         first, _second, third = cluster.found()
         cluster.write(first)
         old = third.identity()
@@ -177,11 +169,18 @@ class KilledDaemonTests(ClusterTestCase):
                 dead.update(e.name for e in (first, second) if e.misses("n3"))
                 return len(dead) == 2
 
-            until("n3 is dead to both", dead_to_both, 60.0, POLL)
+            until("n3 is dead to both", dead_to_both, scaled(60), POLL)
             for each in (first, second):
-                until("n3 is missed", lambda e=each: self._missed(e, "n3"), 60.0, POLL)  # type: ignore[misc]
+                until(
+                    "n3 is missed",
+                    lambda e=each: self._missed(e, "n3"),
+                    scaled(60),
+                    POLL,
+                )  # type: ignore[misc]
             cluster.await_voters("n1", "n2", "n3", on=[first, second])
-            until("its etcd serves on", lambda: load.done > served + 100, 60.0, POLL)
+            until(
+                "its etcd serves on", lambda: load.done > served + 100, scaled(60), POLL
+            )
             third.start()
             cluster.await_voters("n1", "n2", "n3")
         self.assertEqual(third.identity(), identity)

@@ -6,7 +6,7 @@ from itertools import repeat
 from typing import Any
 
 from tests.harness.advice import change, code_of
-from tests.harness.clusters import FORMING, POLL, Cluster, long
+from tests.harness.clusters import FORMING, POLL, Cluster
 from tests.harness.restores import (
     RestoreTestCase,
     lose,
@@ -17,6 +17,7 @@ from tests.harness.restores import (
 from tests.harness.s3_proxy import FaultyProxy, cut, only_for, refuse, unlist
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.watching import until
+from tests.options import long
 
 
 @long

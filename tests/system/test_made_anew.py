@@ -8,14 +8,9 @@ from pathlib import Path
 
 from tests.harness.advice import change, code_of, move_away
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import (
-    FORMING,
-    POLL,
-    Cluster,
-    ClusterTestCase,
-    long,
-)
+from tests.harness.clusters import FORMING, POLL, Cluster, ClusterTestCase
 from tests.harness.watching import until
+from tests.options import long
 
 
 class FoundingTests(ClusterTestCase):

@@ -13,13 +13,14 @@ import time
 from functools import cache
 from threading import Thread
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.full import VALUE
 from tests.harness.lines import newest
 from tests.harness.load import GatewayError
 from tests.harness.maintained import MaintainedTestCase, copies, listens
 from tests.harness.restores import command
 from tests.harness.watching import is_running, until
+from tests.options import long
 
 STOPPED, COPYING, BETWEEN = "stopped", "copying", "between turns"
 """Moments. The others are words that e2d logs each time, as it does not its steps."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.clusters import FORMING, RESEATING, long
+from tests.harness.clusters import FORMING, RESEATING
 from tests.harness.lines import newest, on_each_line
 from tests.harness.maintained import (
     MaintainedTestCase,
@@ -19,6 +19,7 @@ from tests.harness.maintained import (
 )
 from tests.harness.restores import command
 from tests.harness.watching import until
+from tests.options import long
 
 MB = 1_000_000
 

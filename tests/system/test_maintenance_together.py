@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from twisted.trial.unittest import SkipTest
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import newest, on_each_line
 from tests.harness.maintained import (
     MaintainedTestCase,
@@ -22,6 +22,7 @@ from tests.harness.restores import command
 from tests.harness.s3_proxy import FaultyProxy, hang
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.watching import until
+from tests.options import long
 from tests.packaging.tree import ROOT
 from tests.tarballs import extract
 

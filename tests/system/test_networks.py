@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import POLL, RESEATING, Cluster, ClusterTestCase, long
+from tests.harness.clusters import POLL, RESEATING, Cluster, ClusterTestCase
 from tests.harness.machines import (
     Machine,
     Network,
@@ -15,6 +15,7 @@ from tests.harness.machines import (
 )
 from tests.harness.restores import await_code, command, set_aside
 from tests.harness.watching import until
+from tests.options import long
 
 
 def sources(node: Node) -> int:

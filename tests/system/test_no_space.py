@@ -5,12 +5,13 @@ import json
 import shutil
 import signal
 
-from tests.harness.clusters import FORMING, RESEATING, long
+from tests.harness.clusters import FORMING, RESEATING
 from tests.harness.full import VALUE, FullTestCase
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import GatewayError
 from tests.harness.restores import command
 from tests.harness.watching import until
+from tests.options import long
 
 QUOTA = {"quotaBackendBytes": "16MiB"}
 PASSWORD = "not a secret"

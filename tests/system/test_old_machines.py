@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, Cluster, long
+from tests.harness.clusters import FORMING, POLL, Cluster
 from tests.harness.manual import Reader, shell_of
 from tests.harness.restores import (
     RestoreTestCase,
@@ -22,6 +22,7 @@ from tests.harness.restores import (
 )
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.watching import until
+from tests.options import long
 
 LOGIN = {"auth": {"user": "root", "password": "secret"}}
 GONE = ("--gone", "n1,n2,n3", "--yes")

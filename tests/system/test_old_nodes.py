@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.harness.advice import change, follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, long
+from tests.harness.clusters import FORMING, POLL
 from tests.harness.restores import (
     RestoreTestCase,
     await_code,
@@ -16,6 +16,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 
 class OldNodesTestCase(RestoreTestCase):

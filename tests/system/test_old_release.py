@@ -7,12 +7,13 @@ from urllib.parse import urlsplit
 from attrs import evolve
 
 from e2d.archive.change_log import LogName
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.logged import LogCase
 from tests.harness.releases import roll_back, upgrade
 from tests.harness.restores import command, lose, newest_version, save, start
 from tests.harness.s3_server import CREDENTIALS, shared_s3
 from tests.harness.watching import until
+from tests.options import long
 
 FEW = {"retention": {"last": 2, "hourly": 0, "daily": 0}}
 

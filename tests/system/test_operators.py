@@ -6,17 +6,11 @@ import json
 import re
 
 from tests.harness.cluster_node import UNSETTLED, Node, Places
-from tests.harness.clusters import (
-    FORMING,
-    POLL,
-    RESEATING,
-    Cluster,
-    ClusterTestCase,
-    long,
-)
+from tests.harness.clusters import FORMING, POLL, RESEATING, Cluster, ClusterTestCase
 from tests.harness.daemon import Outcome
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
+from tests.options import long
 
 STOPS = 3
 """How many leaders are stopped, at the most, until one has time to hand over."""
@@ -43,7 +37,7 @@ class AddressTests(ClusterTestCase):
 
     def test_a_new_address(self) -> None:
         """The node stays the same member, whose address is updated."""
-        cluster = self.cluster(evictAfter="5m")
+        cluster = self.cluster(evictAfter="1h")
         first, _second, third = cluster.found()
         cluster.write(first)
         identity = third.identity()
@@ -64,7 +58,7 @@ class AddressTests(ClusterTestCase):
     @long
     def test_all_addresses_change(self) -> None:
         """One that has its old one again, and leads, is enough for all (E2D-H21)."""
-        cluster = self.cluster(evictAfter="5m")
+        cluster = self.cluster(evictAfter="1h")
         nodes = cluster.found()
         cluster.write(nodes[0])
         before = _peer_urls(nodes[0], "n1")
@@ -187,7 +181,7 @@ class WishTests(ClusterTestCase):
 
     def test_replace_and_remove(self) -> None:
         """A replaced member leaves once another has caught up, and stays away."""
-        cluster = self.cluster(evictAfter="5m")
+        cluster = self.cluster(evictAfter="1h")
         first, _second, third = cluster.found()
         cluster.write(first)
         self.said(first, "member", "replace", "n3", "--yes")

@@ -4,12 +4,12 @@ import re
 import shlex
 
 from e2d.cluster.etcd_keys import RESTART
-from tests.harness.clusters import long
 from tests.harness.lines import newest
 from tests.harness.logged import LOGGED
 from tests.harness.manual import shell_at
 from tests.harness.restores import await_code, command, lose
 from tests.harness.undoing import UndoCase
+from tests.options import long
 
 
 def shell_without_defaults(node):

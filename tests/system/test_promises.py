@@ -1,10 +1,11 @@
 """What the status of a real node says about a total loss."""
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import newest
 from tests.harness.logged import LogCase
 from tests.harness.restores import lose
 from tests.harness.watching import until
+from tests.options import long
 
 
 @long

@@ -8,9 +8,10 @@ from contextlib import closing
 
 from tests.harness.advice import code_of, follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, RESEATING, ClusterTestCase, long
+from tests.harness.clusters import FORMING, POLL, RESEATING, ClusterTestCase
 from tests.harness.load import Gateway
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 
 class DamagedTests(ClusterTestCase):
@@ -45,7 +46,9 @@ class DamagedTests(ClusterTestCase):
             gateway.call("/v3/maintenance/alarm", **body)
         finding = f"the keys of {leader.name} differ"
         for each in nodes:
-            each.wait_status(finding, lambda it: finding in str(it["warnings"]), 120)
+            each.wait_status(
+                finding, lambda it: finding in str(it["warnings"]), scaled(120)
+            )
         self.assertIn(finding, blamed.e2d("status").out)
         leader.ctl("alarm", "disarm")
         leader.wait_status("its end", lambda it: finding not in str(it["warnings"]))
@@ -65,9 +68,16 @@ class DamagedTests(ClusterTestCase):
         told = json.loads(leader.ctl("get", "scene/0003", "--write-out=json"))
         leader.ctl("compact", str(told["header"]["revision"]))
         for each in (leader, node, other):
-            until("the alarm", lambda each=each: code_of(each) == "E2D-H11", 60.0, POLL)
+            until(
+                "the alarm",
+                lambda each=each: code_of(each) == "E2D-H11",
+                scaled(60),
+                POLL,
+            )
         finding = f"the keys of {node.name} differ"
-        other.wait_status(finding, lambda it: finding in str(it["warnings"]), 120)
+        other.wait_status(
+            finding, lambda it: finding in str(it["warnings"]), scaled(120)
+        )
         told = follow(leader, "E2D-H11", "etcdctl endpoint hashkv --cluster").out
         hashes = dict(line.split(", ")[:2] for line in told.splitlines())
         odd = hashes.pop(f"http://{node.endpoint}")

@@ -12,7 +12,7 @@ from e2d.archive.manifest import decode_heartbeat, encode_heartbeat
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.codes import Code
 from tests.harness.cluster_node import Places
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.daemon import E2D
 from tests.harness.histories import rows
 from tests.harness.lines import newest, on_each_line
@@ -22,6 +22,7 @@ from tests.harness.restores import await_code, command, lose, start
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
+from tests.options import long
 
 LOGIN = {"user": "root", "password": PASSWORD}
 

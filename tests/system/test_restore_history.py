@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.disks import small_disk
 from tests.harness.lines import newest, on_each_line
 from tests.harness.logged import LogCase
 from tests.harness.restores import command, lose
+from tests.options import long
 
 
 class HistoryCase(LogCase):

@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 
 from e2d.model import OrderKind
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, Cluster, long
+from tests.harness.clusters import FORMING, Cluster
 from tests.harness.daemon import E2D
 from tests.harness.restores import (
     RestoreTestCase,
@@ -26,6 +26,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 MOST_CHANGES = 12
 """Between two kills. A restore that begins anew gets to its commit with fewer."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from tests.harness.advice import follow
-from tests.harness.clusters import long
 from tests.harness.ports import free_ports
 from tests.harness.restores import (
     RestoreTestCase,
@@ -15,6 +14,7 @@ from tests.harness.restores import (
     set_aside,
     start,
 )
+from tests.options import long
 
 
 @long

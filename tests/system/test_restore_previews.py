@@ -5,11 +5,11 @@ from __future__ import annotations
 import time
 from datetime import UTC, datetime, timedelta
 
-from tests.harness.clusters import long
 from tests.harness.lines import newest
 from tests.harness.logged import LogCase
 from tests.harness.restores import command, lose
 from tests.harness.watching import until
+from tests.options import long
 
 
 @long

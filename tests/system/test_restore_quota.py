@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, Cluster, long
+from tests.harness.clusters import FORMING, Cluster
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.harness.load import Gateway
@@ -22,6 +22,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 SMALL = {"quotaBackendBytes": "2MiB"}
 

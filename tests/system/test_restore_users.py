@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import Cluster, long
+from tests.harness.clusters import Cluster
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line
 from tests.harness.releases import LAST, install
 from tests.harness.restores import RestoreTestCase, command, lose, save
+from tests.options import long
 
 LOGIN = {"auth": {"user": "root", "password": "secret"}}
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import threading
 import time
@@ -23,16 +22,17 @@ from e2d.model import (
     SeenPosition,
 )
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import POLL, RESEATING, Cluster, ClusterTestCase, long
+from tests.harness.clusters import POLL, RESEATING, Cluster, ClusterTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError, Writers
 from tests.harness.watching import until
+from tests.options import LONG, long, scaled
 
 LOOKS = 4
 """Of others at a member, while it writes: two that succeed are enough."""
 
-ROUNDS = 5 if "E2D_LONG" in os.environ else 1
+ROUNDS = 5 if LONG else 1
 """How often two members are killed while they write."""
 
 RETRY = 0.02
@@ -81,7 +81,7 @@ class SetBackTests(SetBackCase):
         with cluster.writing(through) as writers:
             before = writers.count()
             node.start()
-            until("its data is set aside", lambda: aside(node), 120.0, POLL)
+            until("its data is set aside", lambda: aside(node), scaled(120), POLL)
             cluster.await_voters("n1", "n2", "n3", seconds=RESEATING)
             self.assertGreater(writers.count(), before)
         self.assertEqual(node.identity()[0], old[0])
@@ -104,18 +104,18 @@ class NeededTests(SetBackCase):
         through, node, other = cluster.leader_first()
         self._set_back(cluster, node, through)
         other.kill()
-        until("it is missed", lambda: through.misses(other.name), 60.0, POLL)
+        until("it is missed", lambda: through.misses(other.name), scaled(60), POLL)
         node.start()
 
         def halts() -> bool:
             plan = (node.view() or {"plan": {"code": None}})["plan"]
             return bool(plan["code"] == "E2D-H19")
 
-        until("it halts", halts, 120.0, POLL)
-        until("its etcd has ended", lambda: not node.etcds(), 60.0, POLL)
+        until("it halts", halts, scaled(120), POLL)
+        until("its etcd has ended", lambda: not node.etcds(), scaled(60), POLL)
         self.assertEqual(aside(node), [])
         other.start()
-        until("its data is set aside", lambda: aside(node), 120.0, POLL)
+        until("its data is set aside", lambda: aside(node), scaled(120), POLL)
         cluster.await_voters("n1", "n2", "n3", seconds=RESEATING)
         cluster.check(*cluster.nodes.values())
 
@@ -222,7 +222,7 @@ class HealthyTests(ClusterTestCase):
             until(
                 "much was written, and seen",
                 lambda: writers.count() > 100 and watcher.progress > 5,
-                120.0,
+                scaled(120),
                 0.01,
             )
             node.crash()
@@ -250,7 +250,7 @@ class HealthyTests(ClusterTestCase):
         """The last reported index, and the last entry of the log after a kill."""
         watcher = Watcher(node)
         with watcher.watching():
-            until("it was asked", lambda: watcher.asked > 50, 60.0, 0.01)
+            until("it was asked", lambda: watcher.asked > 50, scaled(60), 0.01)
         node.crash()
         last = watcher.last
         assert last is not None

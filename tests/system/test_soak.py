@@ -37,6 +37,7 @@ from tests.harness.s3_proxy import (
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.trends import Sample, growth, table
 from tests.harness.watching import until
+from tests.options import LONG
 
 MINUTES = int(os.environ.get("E2D_SOAK_MINUTES", "30"))
 
@@ -85,7 +86,7 @@ A merge is tried once a minute, so it could meet the same fault each time.
 class SoakTests(ClusterTestCase):
     """Nothing grows with time."""
 
-    skip = s3_missing() if "E2D_LONG" in os.environ else "30 minutes; set E2D_LONG"
+    skip = s3_missing() if LONG else "30 minutes; set E2D_LONG"
 
     def setUp(self) -> None:
         """Start the cluster, with a proxy before its store."""

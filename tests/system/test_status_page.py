@@ -16,13 +16,14 @@ from twisted.trial.unittest import SkipTest
 
 from tests.harness.browser import NARROW, WIDE, Browser, browser_missing
 from tests.harness.cluster_node import Places
-from tests.harness.clusters import FORMING, RESEATING, long
+from tests.harness.clusters import FORMING, RESEATING
 from tests.harness.full import VALUE, FullTestCase
 from tests.harness.load import GatewayError
 from tests.harness.restores import command, lose, start
 from tests.harness.s3_proxy import FaultyProxy, forward, hang, only_for, refuse
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.watching import until
+from tests.options import LONG, long
 
 HOSTILE = "</bdi><script>alert(1)</script>"
 TAB, ENTER = "\ue004", "\ue007"
@@ -62,7 +63,7 @@ class PageCase(FullTestCase):
         """Nothing is wrong with the page as it is now, on any screen."""
         browser, pictures = self.browser, os.environ.get("E2D_PICTURES")
         looks = [(NARROW, "dark"), (WIDE, "light")]
-        if "E2D_LONG" in os.environ:
+        if LONG:
             looks = [(NARROW, "light"), (WIDE, "dark"), *looks]
         for size, scheme in looks:
             browser.show_as(size, scheme)

@@ -13,7 +13,7 @@ from attrs import frozen
 
 from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, Cluster, long
+from tests.harness.clusters import FORMING, POLL, Cluster
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError, Writers
@@ -29,6 +29,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 
 def kill_under_writes(

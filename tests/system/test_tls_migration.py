@@ -15,18 +15,12 @@ from e2d.cli.certs.tls_migration import migration_document
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import (
-    FORMING,
-    KEY,
-    POLL,
-    Cluster,
-    ClusterTestCase,
-    long,
-)
+from tests.harness.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase
 from tests.harness.daemon import E2D
 from tests.harness.lines import line_at_hand
 from tests.harness.load import Gateway
 from tests.harness.watching import until
+from tests.options import long
 from tests.system.test_rolling_restart import answers, write
 
 NO_KEYS = {"profile": "local"}

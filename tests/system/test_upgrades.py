@@ -8,11 +8,12 @@ import textwrap
 from pathlib import Path
 
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, POLL, Cluster, ClusterTestCase, long
+from tests.harness.clusters import FORMING, POLL, Cluster, ClusterTestCase
 from tests.harness.daemon import E2D
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand
 from tests.harness.watching import get, until
+from tests.options import long
 
 MANUAL = (Path(__file__).parents[2] / "docs/upgrading-etcd.rst").read_text()
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 from urllib.request import Request, urlopen
 
 from e2d import __version__
-from tests.harness.clusters import FORMING, KEY, long
+from tests.harness.clusters import FORMING, KEY
 from tests.harness.load import Load
 from tests.harness.logged import LogCase
 from tests.harness.manual import Reader, shell_of
@@ -13,6 +13,7 @@ from tests.harness.releases import FIRST, LAST, install
 from tests.harness.restores import command, lose, start
 from tests.harness.steady import SteadyWriter
 from tests.harness.watching import until
+from tests.options import long
 
 OLD_VERSION = "0.1.0"
 REEXEC, LOOK, SAVE, CHECK = 1, 2, 3, 4

@@ -2,12 +2,13 @@
 
 from urllib.request import Request, urlopen
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import newest
 from tests.harness.logged import LOGGED, LogCase
 from tests.harness.releases import install
 from tests.harness.restores import command, start
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 
 def warnings(node, code):
@@ -19,7 +20,7 @@ def warnings(node, code):
 def page(node):
     """The source of its status page."""
     request = Request(f"http://127.0.0.1:{node.api}/", headers={"Accept": "text/html"})
-    with urlopen(request, timeout=10) as answer:  # noqa: S310 - the URL is http
+    with urlopen(request, timeout=scaled(10)) as answer:  # noqa: S310 - the URL is http
         return answer.read().decode()
 
 

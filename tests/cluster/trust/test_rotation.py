@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 
 from attrs import evolve
@@ -34,6 +33,7 @@ from tests.cluster.builders import (
     status,
     with_node,
 )
+from tests.options import LONG, thorough
 
 LATER = 1 << 40
 BOTH = CAFile(
@@ -132,9 +132,10 @@ class RotationTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """Nodes accept each other at all times, and all reach the goal."""
-        seeds = range(2000 if "E2D_LONG" in os.environ else 40)
+        seeds = range(2000 if LONG else 40)
         self.assertEqual({RotationSimulation(each).run() for each in seeds}, set(Stage))
 
+    @thorough
     def test_mutants(self) -> None:
         """The simulation notices each condition that is left out."""
         for name, believe in {

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.config.sections.gossip import parse_ring_key, parse_ring_keys
+from tests.options import examples
 
 
 class KeyTests(SynchronousTestCase):
@@ -43,7 +44,7 @@ class KeyTests(SynchronousTestCase):
         self.assertEqual("must be base64 or hexadecimal", self.refused("ä" * 32))
         self.assertEqual("must be base64 or hexadecimal", self.refused("abc"))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(st.sampled_from([16, 24, 32]), st.data())
     def test_any_key(self, length: int, data: st.DataObject) -> None:
         """Every key can be written in either form."""

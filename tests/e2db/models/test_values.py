@@ -31,6 +31,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.e2db import Index, InvalidValue, PrimaryKey, Required
 from e2d.e2db.models.records import to_json
 from tests.e2db.layouts import layout_of, round_trip
+from tests.options import examples
 
 Level = Enum("Level", {"HIGH": 10, "LOW": -1, "MIDDLE": 9})
 Rights = Flag("Rights", "READ WRITE")
@@ -86,7 +87,7 @@ def key_of(hint, value) -> bytes:
 class ScalarTests(SynchronousTestCase):
     """Properties of the types that can be indexed."""
 
-    @settings(max_examples=30)
+    @settings(max_examples=examples(30))
     @given(st.fixed_dictionaries(ORDERED))
     def test_round_trip(self, values) -> None:
         """A value comes back, and a migration may return it as it is."""
@@ -96,7 +97,7 @@ class ScalarTests(SynchronousTestCase):
             dump = layout_of(model_with(kind)).model.field("value").type.dump
             self.assertEqual(dump(value), to_json(value))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.sampled_from(list(ORDERED)), st.data())
     def test_order(self, kind, data) -> None:
         """Keys are equal and ordered as values are, whatever follows. None is first."""

@@ -14,6 +14,7 @@ import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.e2db.original.format import OriginalTable
 from e2d.gob import FieldType, Structure, encode
 from tests.e2db.original_fixture import FIELD_SECRET, TABLE_SECRETS, original_keys
+from tests.options import examples
 
 KEYS = original_keys()
 AT = datetime(2020, 7, 8, 9, 10, 11, 123456, UTC)
@@ -244,7 +245,7 @@ def damaged(draw: st.DrawFn, *keys: bytes) -> bytes:
 class AnyBytesTests(SynchronousTestCase):
     """Any bytes are read, or refused with a `ValueError` of one line."""
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(
         st.binary()
         | st.binary().map(lambda rest: b"ENCRYPTED:" + rest)
@@ -257,7 +258,7 @@ class AnyBytesTests(SynchronousTestCase):
         except ValueError as error:
             self.assertNotIn("\n", str(error))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary() | damaged(b"/Account/_table"))
     def test_definition(self, value: bytes) -> None:
         """That holds for a definition."""

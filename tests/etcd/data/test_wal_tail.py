@@ -16,6 +16,7 @@ from e2d.etcd.data.wal_tail import TAIL_RECORDS, read_tail
 from e2d.model import LogPosition
 from tests.etcd import original
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
+from tests.options import examples
 
 
 def at(term: int, index: int) -> LogPosition:
@@ -169,7 +170,7 @@ class DamagedTests(Tails):
             log.state(term, 4)
         self.assertIsNone(self.tail(log))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=200), st.integers(0, 400), st.booleans())
     def test_any_bytes(self, block: bytes, size: int, over: bool) -> None:
         """Any bytes after the head, or a part of it, raise no error."""
@@ -180,7 +181,7 @@ class DamagedTests(Tails):
         (self.path / name).write_bytes(content)
         self.tail()
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.lists(st.tuples(st.integers(0, 250), st.integers(0, 255)), max_size=3))
     def test_changed(self, changes: list[tuple[int, int]]) -> None:
         """Nor does any change in the log, and no false entry is returned."""

@@ -18,6 +18,7 @@ from e2d.gossip.codec.arrays import (
     unpack,
 )
 from e2d.gossip.codec.errors import PayloadError
+from tests.options import examples
 
 
 class UnpackTests(SynchronousTestCase):
@@ -99,7 +100,7 @@ class UnpackTests(SynchronousTestCase):
         error = self.assertRaises(PayloadError, unpack, b"\x91" * 16384, 2, 16384)
         self.assertIn("not MessagePack", str(error))
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(st.binary(max_size=70))
     def test_any_bytes(self, data: bytes) -> None:
         """Any bytes are values, or refused with the one error that there is."""

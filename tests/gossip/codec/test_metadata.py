@@ -20,6 +20,7 @@ from e2d.gossip.codec.metadata import (
 )
 from e2d.model import NodeMeta, NodeStatus
 from tests.gossip.samples import META, NEWBORN, metas
+from tests.options import examples
 
 _GOLDEN = (
     "9c01"
@@ -110,7 +111,7 @@ class FormatTests(SynchronousTestCase):
             [field.name for field in fields(NodeMeta)],
         )
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(metas())
     def test_round_trip(self, meta: NodeMeta) -> None:
         """Decoding gives the same metadata, whole or inside an original's."""
@@ -170,7 +171,7 @@ class RefusalTests(SynchronousTestCase):
         self.assertEqual(reason, self.refused(10, None))
         self.assertEqual(reason, self.refused(10, 0))
 
-    @settings(max_examples=500)
+    @settings(max_examples=examples(500))
     @given(st.data())
     def test_any_bytes(self, data: st.DataObject) -> None:
         """Any bytes, and any damage to real ones, end in the one error there is."""

@@ -24,6 +24,7 @@ from e2d.model import (
 from e2d.model.maintenance import MaintenanceReport, ReportedRestart
 from e2d.model.summary import NodeSummary
 from tests.gossip.samples import INVITATION, PEER_STATE, PROPOSAL, peer_states
+from tests.options import examples
 
 NAMES = [
     *("data", "member", "size", "bootstrap_record", "store", "paused", "unanswered"),
@@ -59,7 +60,7 @@ class ReadingTests(SynchronousTestCase):
         reason: str = str(error)
         return reason
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(peer_states())
     def test_round_trip(self, state: PeerState) -> None:
         """Decoding gives the same state."""
@@ -277,7 +278,7 @@ class ReadingTests(SynchronousTestCase):
         ):
             self.refused(invitation_with(position, value))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(
         st.recursive(
             st.none() | st.booleans() | st.integers() | st.text() | st.binary(),

@@ -19,6 +19,7 @@ from e2d.gossip.codec.reports import (
 )
 from e2d.model import MemberID, NodeID, NodeName, PeerReport, Voter
 from tests.gossip.samples import INVITATION, LARGEST, PEER_STATE, REPORT, reports
+from tests.options import examples
 
 _GOLDEN = "9601c40800112233445566ff0301a26e31a4626c7565"
 _OLDER_STANDING = (
@@ -78,13 +79,13 @@ class FormatTests(SynchronousTestCase):
         other = bytes.fromhex(_GOLDEN.replace("9601", "9602"))
         self.assertRaisesRegex(PayloadError, "in format 2", decode_report, other)
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(reports())
     def test_round_trip(self, report: PeerReport) -> None:
         """Any report is read as it was written."""
         self.assertEqual(report, decode_report(encode_report(report)))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=100))
     def test_any_bytes(self, data: bytes) -> None:
         """Any bytes are a report, or refused with the one error that there is."""
@@ -218,7 +219,7 @@ class OrderTests(SynchronousTestCase):
         self.assertTrue(self.book.store(evolve(REPORT, sequence=2)))
         self.assertEqual(1024, len(self.book.all()))
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(
         st.lists(
             st.tuples(st.integers(0, 3), st.integers(0, 3)), min_size=1, max_size=12

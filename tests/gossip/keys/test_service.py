@@ -18,11 +18,11 @@ from e2d.gossip.keys.service import RingKeysService
 from e2d.interfaces import IRingKeys, KeyChangeRefused
 from e2d.model import KeyName, KeySurvey, name_key
 from tests.gossip.key_nodes import GRACE, KeyNode, KeyRing
+from tests.options import LONG, examples
 
 T = TypeVar("T")
 
 A, B, C = (bytes([number]) * 32 for number in (1, 2, 3))
-LONG = bool(os.environ.get("E2D_LONG"))
 
 
 class KeyChangesTests(SynchronousTestCase):
@@ -296,7 +296,7 @@ class SimulationTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """No packet is lost, whatever happens."""
-        for seed in range(400 if LONG else 25):
+        for seed in range(400 if LONG else examples(25)):
             self.assertIsNone(self.run_seed(seed, RingKeysService))
 
 

@@ -22,6 +22,7 @@ from e2d.gossip.original.messages import (
 )
 from e2d.model import NodeName, NodeStatus
 from tests.gossip.samples import seen, texts
+from tests.options import examples
 
 
 def _text(sample: dict[str, object], name: str) -> str:
@@ -70,7 +71,7 @@ def _one(name: str, kind: FieldType, value: object) -> bytes:
 class CodecTests(SynchronousTestCase):
     """Their possible content."""
 
-    @settings(max_examples=200)
+    @settings(max_examples=examples(200))
     @given(
         st.builds(
             OriginalMember,
@@ -87,7 +88,7 @@ class CodecTests(SynchronousTestCase):
         """Any metadata is read as it was written."""
         self.assertEqual(member, decode_member(encode_member(member)))
 
-    @settings(max_examples=100)
+    @settings(max_examples=examples(100))
     @given(texts(), st.sampled_from(OriginalStatus), st.binary(max_size=300))
     def test_statuses_round_trip(
         self, name: str, status: OriginalStatus, extra: bytes
@@ -96,7 +97,7 @@ class CodecTests(SynchronousTestCase):
         message = StatusMessage(name=name, status=status, extra=extra)
         self.assertEqual(message, decode_status(encode_status(message)))
 
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=300))
     def test_any_bytes(self, data: bytes) -> None:
         """Any bytes are read, or refused with the one error that there is."""

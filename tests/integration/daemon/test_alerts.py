@@ -7,9 +7,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from tests.docs.pages import DOCS, blocks
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.prometheus import PANELS
 from tests.packaging.tree import ROOT
 

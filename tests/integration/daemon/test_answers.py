@@ -7,8 +7,7 @@ import subprocess
 import tempfile
 import threading
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.daemon import E2D
 from tests.harness.watching import PATIENCE
 from tests.integration.daemon.test_interrupts import ORDER, SlowDaemon

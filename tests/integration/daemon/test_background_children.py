@@ -14,7 +14,6 @@ from botocore.loaders import Loader
 from twisted.internet import reactor  # noqa: TID251 - real processes
 from twisted.internet.defer import Deferred
 from twisted.internet.process import ProcessReader
-from twisted.trial.unittest import TestCase
 
 from e2d.cli.version import _etcd_version
 from e2d.discovery.aws.credentials import _search
@@ -23,6 +22,7 @@ from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.snapshots.stores.s3_session import open_session
 from e2d.support.programs import Outcome, run_program
 from tests.config.loading import loaded
+from tests.harness.cases import TestCase
 from tests.harness.watching import is_running
 from tests.integration.discovery.test_providers import eventually
 

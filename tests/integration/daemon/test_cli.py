@@ -19,7 +19,6 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.python.failure import Failure
-from twisted.trial.unittest import TestCase
 
 import e2d
 from e2d.api.control_commands import (
@@ -41,6 +40,7 @@ from simulation.fake_daemon import (
     gossiping_report,
     ring_member,
 )
+from tests.harness.cases import TestCase
 
 ROOT = os.path.dirname(os.path.dirname(e2d.__file__))
 FIRST_LINE = "serving: healthy; n1 is the leader; 1 of 1 voter up"

@@ -6,9 +6,9 @@ import os
 import subprocess
 import sys
 
-from twisted.trial.unittest import TestCase
-
 import e2d
+from tests.harness.cases import TestCase
+from tests.options import scaled
 
 ROOT = os.path.dirname(os.path.dirname(e2d.__file__))
 
@@ -24,7 +24,7 @@ def run(
     return subprocess.run(
         ["/bin/sh", "-c", f'"$0" -m e2d {command} {redirection}', sys.executable],
         capture_output=True,
-        timeout=60,
+        timeout=scaled(60),
         check=False,
         input=text,
         encoding=encoding,

@@ -24,8 +24,8 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, Load, Writers
 from tests.harness.watching import is_running, until
+from tests.options import LONG, scaled
 
-LONG = "E2D_LONG" in os.environ
 ROUNDS = 50 if LONG else 10
 KEYS_PER_ROUND = 20
 ATTEMPTS = 20
@@ -110,9 +110,11 @@ class CrashRun:
         """Bring back what is not there, and let the clients write some more."""
         if not self._node.alive:
             self._node.start()
-        self._node.wait_ready(60)
+        self._node.wait_ready(scaled(60))
         enough = self._writers.count() + KEYS_PER_ROUND
-        until("more is acknowledged", lambda: self._writers.count() >= enough, 60)
+        until(
+            "more is acknowledged", lambda: self._writers.count() >= enough, scaled(60)
+        )
 
     # Each of these says whether its moment is really now.
 

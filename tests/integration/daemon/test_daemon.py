@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, TestCase
+from twisted.trial.unittest import SkipTest
 
 from tests.etcd.original import CLUSTER_ID, MEMBER_ID, NAME, unpack
+from tests.harness.cases import TestCase
 from tests.harness.daemon import E2D, TWISTD, Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine, find_lines
 from tests.harness.lines import number, on_each_line, on_newest_line

@@ -14,14 +14,15 @@ from random import Random
 from typing import TypeVar
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.trial.unittest import TestCase
 
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.model import DataState, HoldsMember, NeverWritten
 from simulation.contracts.data_directory import FOUNDING, STARTED
 from tests.harness.bare import ROOT, BareEtcd, binary
+from tests.harness.cases import TestCase
 from tests.harness.watching import until
+from tests.options import scaled
 
 T = TypeVar("T")
 
@@ -197,7 +198,7 @@ class VolumeTests(TestCase):
             check=False,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=scaled(60),
         )
         self.assertEqual(outcome.returncode, 0, outcome.stderr)
         return outcome.stdout.splitlines()

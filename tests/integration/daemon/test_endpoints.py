@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import ClusterTestCase, long
+from tests.harness.clusters import ClusterTestCase
 from tests.harness.daemon import E2D, Outcome
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each_line
@@ -20,6 +20,7 @@ from tests.harness.machines import Machine
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.integration.daemon.test_interrupts import SlowDaemon
+from tests.options import long, scaled
 
 
 class EndpointsCase(ClusterTestCase):
@@ -53,7 +54,7 @@ class EndpointsCase(ClusterTestCase):
             **keys,
         }
         (path := self.home / "client.yaml").write_text(yaml.safe_dump(document))
-        return node.run(*E2D, "endpoints", "-c", str(path), seconds=60.0)
+        return node.run(*E2D, "endpoints", "-c", str(path), seconds=scaled(60))
 
     def check_failed(self, done: Outcome, code: int, words: str) -> None:
         """It has printed one line of error, and nothing else."""
@@ -98,7 +99,7 @@ class LongTests(EndpointsCase):
         self.assertEqual((done.code, done.out), (0, self.urls(1, 2, 3)))
         for each in others:
             each.crash()
-        until("n1 has no list", lambda: n1.get("/endpoints")[0] == 503, 60.0)
+        until("n1 has no list", lambda: n1.get("/endpoints")[0] == 503, scaled(60))
         for done in (n1.e2d("endpoints"), self.as_client(n1, 1, 2)):
             self.assertEqual((done.code, done.out), (1, self.urls(1, 2, 3)))
             self.assertIn("out of date", done.err)

@@ -11,12 +11,11 @@ from collections.abc import Callable
 
 import click
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.exchange import NoAnswer, get, parse_answer
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.terminal import NotUnderstood, Unreachable
+from tests.harness.cases import SynchronousTestCase
 
 ANSWER = b'HTTP/1.0 200 OK\r\nContent-Length: 8\r\n\r\n{"a": 1}'
 

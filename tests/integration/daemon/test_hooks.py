@@ -8,12 +8,12 @@ import sys
 from pathlib import Path
 
 from tests.docs.pages import blocks
-from tests.harness.clusters import long
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.hooks import SECRET, Webhook, appending_to, events_in
 from tests.harness.lines import on_newest_line
 from tests.harness.watching import is_running, until
+from tests.options import long
 
 
 @on_newest_line

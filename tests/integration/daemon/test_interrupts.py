@@ -11,8 +11,7 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingUnixStreamServer
 from typing import Any
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.daemon import E2D
 from tests.harness.watching import PATIENCE
 from tests.status.test_document import full_report, sent

@@ -7,8 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from twisted.trial.unittest import TestCase
-
+from tests.harness.cases import TestCase
 from tests.harness.machines import namespaces_missing
 from tests.harness.watching import PATIENCE, is_running, until
 from tests.packaging.tree import ROOT

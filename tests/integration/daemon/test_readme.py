@@ -10,15 +10,17 @@ import sys
 import tempfile
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
 from tests.docs import pages
 from tests.docs.pages import Command
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import processes_of
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
-TIMEOUT = 180.0
+TIMEOUT = scaled(180)
 MARK = "---- example"
 CONFIGURATION = """\
 apiVersion: e2d.crit.sh/v1beta1
@@ -46,7 +48,7 @@ def example() -> list[Command]:
 def search_path() -> str:
     """``PATH`` with this environment's commands, and an etcd."""
     places = [Path(sys.executable).parent, *map(Path, os.get_exec_path())]
-    places += sorted((ROOT / "build" / "etcd").glob("3.[45]/usr/bin"))
+    places += sorted((ROOT / "build" / "etcd").glob("*/usr/bin"))
     if not any((place / "etcd").exists() for place in places):
         raise SkipTest("there is no etcd: see scripts/fetch-etcd")
     return ":".join(str(place) for place in places)
@@ -54,6 +56,8 @@ def search_path() -> str:
 
 class ReadmeTests(SynchronousTestCase):
     """What the README promises, to the letter."""
+
+    smoke = True
 
     def setUp(self) -> None:
         """An empty directory with a short name: a socket's path has a limit."""

@@ -9,15 +9,16 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from e2d.model import Address
-from tests.harness.clusters import ClusterTestCase, long
+from tests.harness.clusters import ClusterTestCase
 from tests.harness.hooks import appending_to, events_in
 from tests.harness.lines import newest
 from tests.harness.load import Load
 from tests.harness.restores import start
 from tests.harness.tunnels import Tunnel
 from tests.harness.watching import until
+from tests.options import long, scaled
 
-MINUTES = 300.0
+MINUTES = scaled(300)
 USUAL = {"heartbeat-interval": "100", "election-timeout": "1000"}
 
 

@@ -22,6 +22,8 @@ HEALTHY = '{"alive": true, "reason": null}\n'
 class SmokeTests(DaemonTestCase):
     """What a newcomer does in the first hour."""
 
+    smoke = True
+
     def test_serves_on_an_empty_directory(self, etcd: EtcdLine) -> None:
         """An empty directory becomes an etcd that takes and gives keys."""
         node = self.serving(etcd)

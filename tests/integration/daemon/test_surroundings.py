@@ -26,6 +26,7 @@ from tests.harness.lines import lines, on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.ports import free_ports
 from tests.harness.watching import is_running, until
+from tests.options import scaled
 
 MEGABYTE = 1024 * 1024
 NO_DAC_OVERRIDE = (
@@ -164,7 +165,7 @@ class PlaceTests(BrokenTestCase):
         self.assert_told(node, "ermission")
         for path in (database, database.parent):
             os.chown(path, 0, 0)
-        node.wait_ready(60)
+        node.wait_ready(scaled(60))
 
     def test_second_e2d(self, etcd: EtcdLine) -> None:
         """Exit code 1 and the first one's pid; the first notices nothing."""
@@ -331,7 +332,7 @@ class DataTests(BrokenTestCase):
         finally:
             foreign.send_signal(signal.SIGTERM)
             foreign.wait()
-        node.wait_ready(60)
+        node.wait_ready(scaled(60))
 
     def test_damaged_log(self, etcd: EtcdLine) -> None:
         """Damage is said to be damage; e2d stays up and changes nothing."""
@@ -361,7 +362,7 @@ class DataTests(BrokenTestCase):
             filler.unlink()
             enlarge = ["mount", "-o", "remount,size=400m", str(filler.parent)]
             subprocess.run(enlarge, check=True)
-            node.wait_ready(60)
+            node.wait_ready(scaled(60))
             self.assertEqual(node.stop(), 0)
 
     def test_disk_that_fills_up(self, etcd: EtcdLine) -> None:
@@ -380,7 +381,7 @@ class DataTests(BrokenTestCase):
                 node.start()
                 self.assert_told(node, "the disk is full")
             filler.unlink()
-            node.wait_ready(60)
+            node.wait_ready(scaled(60))
             self.assertEqual(Gateway(node.client).get("kept"), "yes")
             self.assertEqual(node.stop(), 0)
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from twisted.trial.unittest import TestCase
-
 from e2d.etcd.data.examination import DirectoryExaminer
 from e2d.model import HoldsMember
 from tests.etcd import original
 from tests.harness.bare import BareEtcd, binary
+from tests.harness.cases import TestCase
 
 
 class Takeover:

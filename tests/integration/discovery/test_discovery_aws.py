@@ -17,7 +17,6 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
-from twisted.trial.unittest import TestCase
 
 from e2d.config.sections.discovery import Discovery
 from e2d.discovery.aws import api, credentials
@@ -30,7 +29,8 @@ from e2d.support.services import Backoff
 from simulation.certificates import TestAuthority
 from tests.discovery.aws.test_answers import PAGE
 from tests.harness.aws import POLICY, REGION, TAGS, Answer, Asked, Cloud, error, now
-from tests.harness.clusters import long
+from tests.harness.cases import TestCase
+from tests.options import long
 
 GROUP = Discovery(type="aws/autoscaling-group")
 NAMED = evolve(GROUP, matches=(("name", "orders"),))

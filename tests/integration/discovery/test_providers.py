@@ -11,7 +11,6 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 from twisted.names import dns
-from twisted.trial.unittest import TestCase
 
 from e2d.discovery.http import Web
 from e2d.discovery.providers import make_provider
@@ -21,6 +20,7 @@ from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
 from e2d.model import Address, Instance, InstanceState
 from e2d.support.web import MAX_BODY_BYTES
 from tests.docs.pages import DOCS, blocks
+from tests.harness.cases import TestCase
 from tests.harness.discovery_sources import (
     TOKEN,
     DigitalOcean,

@@ -14,13 +14,13 @@ from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
 from e2d.rpc.methods import Method
-from tests.harness.clusters import long
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.database_users import LONG_TTL, ConcurrentTestCase, in_thread
 from tests.harness.databases import PATIENCE, QUICK, RawEtcd, User
 from tests.harness.etcds import Etcds, Security
 from tests.harness.lines import newest, on_each_line, on_newest_line
 from tests.harness.watching import until
+from tests.options import long
 
 PASSWORD = "secret"
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.lines import on_newest_line
 from tests.integration.e2db.test_manual import run_page
 

@@ -19,7 +19,6 @@ from e2d.model import Address
 from e2d.rpc import methods
 from e2d.rpc.channel import open_channel
 from e2d.rpc.errors import CallError
-from tests.harness.clusters import long
 from tests.harness.database_users import in_thread
 from tests.harness.databases import PATIENCE, QUICK, RawEtcd, User
 from tests.harness.etcds import Etcds, Node
@@ -34,6 +33,7 @@ from tests.integration.e2db.test_connecting import (
     read_once,
     sockets_to,
 )
+from tests.options import long
 
 LENIENT = {"strict-reconfig-check": "false", "bcrypt-cost": "4"}
 """Members may be changed at once, one after the other."""

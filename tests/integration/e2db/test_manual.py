@@ -5,9 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from tests.docs.pages import blocks
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.databases import PATIENCE, etcd_of
 from tests.harness.lines import on_each_line, on_newest_line
 from tests.packaging.tree import ROOT

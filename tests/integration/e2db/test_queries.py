@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import operator
-import os
 import tracemalloc
 from dataclasses import dataclass
 from itertools import islice
@@ -14,11 +13,11 @@ from typing import Annotated
 from e2d import e2db
 from e2d.e2db.connections import open_database
 from e2d.rpc import methods
-from tests.harness.clusters import long
 from tests.harness.databases import PATIENCE, DatabaseTestCase, User
 from tests.harness.lines import on_each_line
+from tests.options import LONG, long
 
-SEEDS = 3000 if "E2D_LONG" in os.environ else 60
+SEEDS = 3000 if LONG else 60
 TEXTS = ["", "a", "a b", "a#", "a$", "a%", "a/", "ab", "b", "\0", "é", "\U0010ffff"]
 NUMBERS = [-100, -9, -1, 0, 1, 9, 10, 11, 100]
 DOMAINS = {

@@ -81,8 +81,6 @@ async def collect(changes) -> list:
 class EventLoopTests(ConcurrentTestCase):
     """The same coroutines on both loops, beside a connection that blocks."""
 
-    timeout = PATIENCE
-
     def setUp(self) -> None:
         """Connect."""
         super().setUp()

@@ -5,8 +5,6 @@ from __future__ import annotations
 import socket
 from random import Random
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.e2db.errors import Unavailable
 from e2d.e2db.kv.client import Client
 from e2d.e2db.kv.connection import Connection
@@ -15,6 +13,7 @@ from e2d.e2db.kv.members import Members
 from e2d.e2db.kv.runtime import Blocking, Event
 from e2d.e2db.kv.search import Search
 from e2d.e2db.kv.settings import Endpoint, Settings
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.watching import until
 
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import sys
 from collections import Counter
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d import e2db
-from tests.harness.clusters import long
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.concurrency.simulation import Simulation
 from tests.harness.concurrency.workloads import WORKLOADS
 from tests.harness.databases import etcd_of
 from tests.harness.lines import newest, number, on_each_line
+from tests.options import long
 from tests.simulation.changed import load_changed, modules_in
 
 _COPIED = (

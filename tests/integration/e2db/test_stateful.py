@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from collections import deque
 from operator import methodcaller
 from uuid import uuid4
@@ -19,10 +18,9 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from twisted.trial.unittest import SynchronousTestCase
-
 import tests.properties  # noqa: F401 - sets up Hypothesis
 from e2d.e2db.models.layout import MAX_COPIED_BYTES
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.concurrency.audit import KEYS
 from tests.harness.concurrency.scheduler import NETWORK_FAULTS, Process, Scheduler
 from tests.harness.concurrency.simulation import RollBack
@@ -37,6 +35,7 @@ from tests.harness.concurrency.stores import (
 )
 from tests.harness.databases import PATIENCE, etcd_of
 from tests.harness.lines import on_newest_line
+from tests.options import LONG
 
 
 def _calls(name, /, *arguments, **keywords):
@@ -173,7 +172,7 @@ class StatefulTests(SynchronousTestCase):
         """Results, errors and raw keys agree after each step."""
         etcd = etcd_of(line)
         chosen = settings(
-            max_examples=200 if "E2D_LONG" in os.environ else 12,
+            max_examples=200 if LONG else 12,
             stateful_step_count=20,
             suppress_health_check=[HealthCheck.too_slow],
         )

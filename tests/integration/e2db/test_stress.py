@@ -12,7 +12,6 @@ from random import Random
 
 from e2d import e2db
 from tests.harness.children import dying_with_parent
-from tests.harness.clusters import long
 from tests.harness.concurrency import worker
 from tests.harness.concurrency.stores import Bank, Player, read_store
 from tests.harness.databases import (
@@ -25,6 +24,7 @@ from tests.harness.databases import (
 from tests.harness.etcds import Etcds
 from tests.harness.lines import newest, on_each_line
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 _DEFAULT_TIMEOUT = 15
 
@@ -164,7 +164,9 @@ class StressTests(StressTestCase):
         def pauses():
             for _ in range(3):
                 goal = added() + 2000
-                until("the counter grows", lambda n=goal: added() >= n, 180, 0.5)
+                until(
+                    "the counter grows", lambda n=goal: added() >= n, scaled(180), 0.5
+                )
                 yield 0
 
         # A wait is measured in the additions of the others, whatever their speed.

@@ -14,6 +14,7 @@ from e2d.e2db import Encrypted, Index, PrimaryKey, Required, Unique
 from e2d.e2db.models.schema import Schema
 from tests.harness.databases import PATIENCE, DatabaseTestCase
 from tests.harness.lines import on_each_line
+from tests.options import scaled
 
 Auto = Annotated[int, PrimaryKey(auto=True)]
 KEYS = [e2db.generate_key()]
@@ -167,7 +168,7 @@ class ExampleTests(TwinTestCase):
     def test_lock(self, line) -> None:
         """A named lock has one holder."""
         other = self.connect(line).lock("sync/node", timeout=0)
-        with self.connect(line).lock("sync/node", timeout=30):
+        with self.connect(line).lock("sync/node", timeout=scaled(30)):
             self.assertRaises(e2db.LockTimeout, other.acquire)
         with other:
             self.assertTrue(other.held)

@@ -5,10 +5,10 @@ from functools import partial
 from typing import Annotated
 
 from e2d import e2db
-from tests.harness.clusters import long
 from tests.harness.databases import PATIENCE, User
 from tests.harness.lines import on_newest_line
 from tests.harness.undoing import UndoCase
+from tests.options import long
 
 COUNT = 200
 

@@ -9,7 +9,6 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets need a real 
 from twisted.internet.defer import Deferred, execute, gatherResults, succeed
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
-from twisted.trial.unittest import TestCase
 
 from e2d.archive.rows import split_row
 from e2d.etcd.client.connection import Timeouts
@@ -20,10 +19,11 @@ from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from e2d.rpc.channel import GrpcChannel
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_client import EtcdClientContract
-from tests.harness.clusters import long
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Etcds, Node, shared
 from tests.harness.lines import lines
 from tests.harness.watching import loads
+from tests.options import long
 
 
 class ClientTestCase(TestCase):

@@ -14,15 +14,16 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets need a real 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
-from twisted.trial.unittest import TestCase
 
 from e2d.etcd.client.connection import Timeouts
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.interfaces import IEtcdClient
+from tests.harness.cases import TestCase
 from tests.harness.etcds import STEADY, EtcdLine, Etcds, Node
 from tests.harness.lines import lines
 from tests.harness.lockstep import FakeSide, RealSide
 from tests.harness.lockstep_run import Lockstep
+from tests.options import ROUNDS
 
 UNHEALTHY = 4.0
 """Seconds after a founding: etcd adds a member once it knew its peers for five."""
@@ -88,9 +89,7 @@ class Equivalence(TestCase):
         """Whatever is done to both, they answer alike."""
         seed = int(os.environ.get("E2D_SEED") or SystemRandom().randrange(1 << 32))
         print(f"E2D_SEED={seed}")  # noqa: T201 - to repeat it
-        return Deferred.fromCoroutine(
-            self._compare(seed, int(os.environ.get("E2D_LONG", "1")))
-        )
+        return Deferred.fromCoroutine(self._compare(seed, max(1, ROUNDS)))
 
 
 for _line in lines():

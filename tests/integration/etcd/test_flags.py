@@ -7,11 +7,11 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.config.etcd_flags import EXPERIMENTAL, GATES, GRADUATED, OWNED_FLAGS, known_as
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import number, on_each_line
+from tests.options import scaled
 
 _RECORDED = Path(__file__).resolve().parents[2] / "fixtures" / "etcd-flags-3.7.txt"
 
@@ -26,7 +26,7 @@ _ENDED = {"experimental-enable-v2v3"}
 def _help(line: EtcdLine) -> str:
     command = [line.binary("etcd"), "--help"]
     done = subprocess.run(
-        command, capture_output=True, text=True, timeout=30, check=False
+        command, capture_output=True, text=True, timeout=scaled(30), check=False
     )
     return done.stdout + done.stderr
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from e2d.pki.issuing import SERVER_AUTH
 from simulation.certificates import TestAuthority
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D, Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
+from tests.options import long
 
 RESTART = "run `e2d restart`"
 

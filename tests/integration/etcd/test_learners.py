@@ -9,7 +9,6 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets need a real 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
-from twisted.trial.unittest import TestCase
 
 from e2d.config.secret import Secret
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -17,12 +16,14 @@ from e2d.etcd.client.peers import EtcdPeers
 from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.interfaces import EtcdError, EtcdUnavailable, IEtcdClient
 from e2d.model import EtcdRole, EtcdStatus, MemberID
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Etcds, Node
 from tests.harness.lines import on_each_line
+from tests.options import scaled
 
 T = TypeVar("T")
 
-PATIENCE = 60.0
+PATIENCE = scaled(60)
 SNAPSHOTS = ("--snapshot-count=20", "--snapshot-catchup-entries=5")
 """Who joins is sent what there is, and not the log with all that was given so far."""
 

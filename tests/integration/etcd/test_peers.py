@@ -12,7 +12,6 @@ from twisted.internet.interfaces import IListeningPort
 from twisted.internet.ssl import DefaultOpenSSLContextFactory
 from twisted.internet.task import deferLater
 from twisted.python.threadpool import ThreadPool
-from twisted.trial.unittest import TestCase
 from twisted.web.resource import Resource
 from twisted.web.server import Site
 from twisted.web.static import Data
@@ -25,6 +24,7 @@ from e2d.interfaces import EtcdError
 from simulation.certificates import TestAuthority, TestLeaf
 from simulation.contracts.driving import driven
 from simulation.contracts.etcd_peers import EtcdPeersContract, EtcdPeersTests
+from tests.harness.cases import TestCase
 from tests.harness.etcds import (
     EtcdLine,
     Etcds,

@@ -12,7 +12,6 @@ from attrs import evolve
 
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import TestCase
 
 from e2d.config.secret import Secret
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -26,9 +25,10 @@ from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.model import Address, Serving
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Security
 from tests.harness.lines import on_newest_line
-from tests.harness.supervised import Node, etcds
+from tests.harness.supervised import Node
 
 LOGIN = Login("root", password=Secret("secret"))
 
@@ -45,7 +45,7 @@ class QuarantineTests(TestCase):
         self.addCleanup(score.write_text, score.read_text())
         self.path = Path(self.mktemp()).absolute()
         self.path.mkdir(mode=0o700)
-        self.node = Node(reactor, etcds()[line.name], str(self.path))
+        self.node = Node(reactor, line.binary("etcd"), str(self.path))
         security = Security.make(self.path)
         ca, leaf = str(security.authority.ca), security.server
         files = TLSFiles(ca=ca, cert=str(leaf.cert), key=str(leaf.key))

@@ -19,7 +19,6 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from twisted.internet.defer import Deferred, succeed
-from twisted.trial.unittest import TestCase
 
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
@@ -38,9 +37,11 @@ from e2d.model import (
 )
 from simulation.contracts.data_directory import FOUNDING, JOINING, STARTED, lost
 from tests.etcd.on_disk import ORIGINAL, write_database, write_log, write_snapshot
+from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Etcds, Node
 from tests.harness.lines import lines, on_each, on_each_line
 from tests.harness.watching import until
+from tests.options import scaled
 
 T = TypeVar("T")
 
@@ -362,7 +363,7 @@ class Learner(OnOneDisk):
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             text=True,
-            timeout=20,
+            timeout=scaled(20),
         ).stdout
 
     def restart_leader(self) -> None:

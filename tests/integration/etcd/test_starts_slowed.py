@@ -19,6 +19,7 @@ from tests.harness.etcds import EtcdLine, Etcds
 from tests.harness.lines import on_newest_line
 from tests.harness.watching import PATIENCE, is_running, until
 from tests.integration.etcd.test_starts import SNAPSHOTS, Learner
+from tests.options import LONG
 
 STEPS = (
     "openat,mkdirat,renameat,unlinkat,flock,pwrite64,fallocate,ftruncate,fsync,"
@@ -35,7 +36,7 @@ LAST = 1.5
 REMOVAL = 60.0
 """Seconds that a removal takes: longer than it takes a busy machine to see it."""
 
-KILLS = 15 if os.environ.get("E2D_LONG") else 2
+KILLS = 15 if LONG else 2
 SEED = int(os.environ.get("E2D_SEED", "1"))
 
 

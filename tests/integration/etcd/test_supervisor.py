@@ -15,7 +15,6 @@ from attrs import evolve
 
 from twisted.internet import reactor  # noqa: TID251 - real processes need the real one
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import SkipTest, TestCase
 
 from e2d.config.endpoints import Endpoint
 from e2d.config.sections.etcd import Metrics, MetricsDetail
@@ -31,8 +30,9 @@ from e2d.model import (
     Serving,
     Starting,
 )
-from tests.harness.lines import lines, newest
-from tests.harness.supervised import ROOT, Node, etcds
+from tests.harness.cases import TestCase
+from tests.harness.lines import line_at_hand, lines, newest
+from tests.harness.supervised import ROOT, Node
 
 
 def _is_running(pid: int) -> bool:
@@ -56,9 +56,7 @@ class Supervision:
 
     def setUp(self) -> None:
         """A data directory that nobody used."""
-        binary = etcds().get(self.line)
-        if binary is None:
-            raise SkipTest(f"no etcd {self.line} below build/etcd")
+        binary = line_at_hand(self.line).binary("etcd")
         # Each supervisor raises the score of its process, and here they share one.
         score = Path("/proc/self/oom_score_adj")
         self.addCleanup(score.write_text, score.read_text())
@@ -180,7 +178,10 @@ class LineTests(Supervision):
 class NewestTests(Supervision, TestCase):
     """What does not, on the newest line."""
 
-    line = newest().name
+    @property
+    def line(self) -> str:
+        """The name of the newest line."""
+        return newest().name
 
     @_async
     async def test_nothing_ties_etcd_to_e2d(self) -> None:

@@ -6,11 +6,11 @@ import signal
 import socket
 from http.client import HTTPConnection
 
-from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand, on_each_line
 from tests.harness.watching import get, until
+from tests.options import long, scaled
 
 
 def install(node: Daemon, etcd: EtcdLine, flags: dict[str, str] | None = None) -> None:
@@ -78,7 +78,7 @@ class AloneTests(RestartCase):
         wrapper.chmod(0o755)
         node.configure(etcd={**node.keys["etcd"], "binary": str(wrapper)})
         node.serve()
-        connection = HTTPConnection(node.endpoint, timeout=30)
+        connection = HTTPConnection(node.endpoint, timeout=scaled(30))
         self.addCleanup(connection.close)
         connection.request("PUT", "/v2/keys/left?value=over")
         self.assertEqual(connection.getresponse().status, 201)

@@ -16,8 +16,6 @@ from itertools import product
 from pathlib import Path
 from random import Random
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.gob import FieldType, GobError, Structure, decode, encode
 from e2d.gossip.original.messages import (
     GOB_LIMITS,
@@ -29,13 +27,14 @@ from e2d.gossip.original.messages import (
     encode_member,
     encode_status,
 )
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import workshop
+from tests.options import LONG, scaled
 
 _GO = shutil.which("go")
 _SOURCE = Path(__file__).parents[2] / "harness" / "gob" / "main.go"
-_SECONDS = 120.0
-_LONG = bool(os.environ.get("E2D_LONG"))
-_RANDOM = 20_000 if _LONG else 500
+_SECONDS = scaled(120)
+_RANDOM = 20_000 if LONG else 500
 _BATCH = 2000
 """Random types for one Go process, which gets slower with each type that it makes."""
 

@@ -25,6 +25,7 @@ from tests.harness.gopeers import (
 from tests.harness.peering import PeerTestCase
 from tests.harness.serfs import SERF_VERSIONS
 from tests.harness.watching import is_running, until
+from tests.options import scaled
 
 OLD, NEW = oldest_peer(), newest_peer()
 KEY_1, KEY_2 = bytes(range(16)), bytes(range(32))
@@ -60,7 +61,7 @@ class MixedTests(PeerTestCase):
         """New metadata arrives, with a new incarnation."""
         a, b, _ = await self.ring()
         for meta in (b"new", b"newer"):
-            await b.command("update-meta", data=meta, seconds=20)
+            await b.command("update-meta", data=meta, seconds=scaled(20))
             for each in (a, b):
                 updated = await each.event("update", about="b")
                 self.assertEqual(updated["node"].meta, meta)
@@ -87,7 +88,7 @@ class MixedTests(PeerTestCase):
     async def test_leave(self) -> None:
         """Who says farewell is not dead but left."""
         a, b, c = await self.ring()
-        await b.command("leave", seconds=20)
+        await b.command("leave", seconds=scaled(20))
         for each in (a, b, c):
             left = await each.event("leave", about="b")
             self.assertEqual(left["node"].state, "left")
@@ -236,7 +237,7 @@ class EachLineTests(PeerTestCase):
         """Nobody to command it, nothing to live for: no signal is needed."""
         a = await self.peer(line, "a")
         a.child.close_input()
-        self.assertEqual(await a.child.wait(10), 0)
+        self.assertEqual(await a.child.wait(scaled(10)), 0)
 
     async def test_command_that_is_none(self, line: PeerLine) -> None:
         """A slip in a test is told, and does not end the peer."""
@@ -281,7 +282,7 @@ class SerfTests(PeerTestCase):
         left = await a.event("leave", about="other")
         self.assertEqual(left["node"].state, "left")
         # Serf calls nobody left who did not say so in its own protocol, too.
-        await a.command("leave", seconds=20)
+        await a.command("leave", seconds=scaled(20))
         await agent.event("failed", about="a")
 
 
@@ -310,5 +311,5 @@ class ChildTests(PeerTestCase):
         script = "print('x' * 5_000_000); print('end', end='')"
         lines: list[bytes] = []
         child = Child(reactor, [sys.executable, "-c", script], lines.append)
-        self.assertEqual(await child.wait(20), 0)
+        self.assertEqual(await child.wait(scaled(20)), 0)
         self.assertEqual(lines, [b"x" * 5_000_000, b"end"])

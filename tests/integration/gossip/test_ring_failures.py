@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 
 from tests.harness.commanded import CALM, FAST, CommandedPeer
 from tests.harness.gopeers import PeerLine, newest_peer, oldest_peer, on_each_peer
 from tests.harness.peering import PeerTestCase, see_each_other
 from tests.harness.spans import moment, passes
+from tests.options import LONG, scaled
 
-MINUTE = 60.0
-
-PAUSE = MINUTE if "E2D_LONG" in os.environ else 0.0
+PAUSE = 60.0 if LONG else 0.0
 """Seconds for which a peer stands still, or until it is forgotten."""
 
 PROBES = 7.0
@@ -50,9 +48,9 @@ class ProbeTests(PeerTestCase):
         # a may: of three, memberlist misses the only one to ask by chance.
         self.assertEqual(x.seen("suspect"), [])
         await relay.kill()
-        await x.event("suspect", about="a", within=MINUTE)
+        await x.event("suspect", about="a")
         failed = "Suspect x has failed"
-        await a.event("log", within=MINUTE, where=lambda e: failed in e["text"])
+        await a.event("log", where=lambda e: failed in e["text"])
 
     async def test_by_stream(self, line: PeerLine) -> None:
         """Who answers by TCP alone is not suspected, and both say what is wrong."""
@@ -123,7 +121,7 @@ class SuspicionTests(PeerTestCase):
         await see_each_other(a, x, y)
         a.freeze()
         for each in (x, y):
-            dead = await each.event("leave", about="a", within=30)
+            dead = await each.event("leave", about="a", within=scaled(30))
             self.assertEqual(dead["node"].state, "dead")
         a.thaw()
         for each in (x, y):
@@ -187,11 +185,11 @@ class ReturnTests(PeerTestCase):
         """The others saw them die, and then come back where they are now."""
         for one in others:
             for each in moved:
-                dead = await one.event("leave", about=each.name, within=30)
+                dead = await one.event("leave", about=each.name, within=scaled(30))
                 back = await one.event(
                     "join",
                     each.name,
-                    30,
+                    scaled(30),
                     lambda e, where=each.address: e["node"].address == where,
                 )
                 self.assertLess(dead.at, back.at)
@@ -228,9 +226,9 @@ class PauseTests(PeerTestCase):
         x.freeze()
         frozen = moment()
         for each in (a, b, y):
-            dead = await each.event("leave", about="x", within=30)
+            dead = await each.event("leave", about="x", within=scaled(30))
             self.assertEqual(dead["node"].state, "dead")
-            await each.forgets("x", within=30)
+            await each.forgets("x", within=scaled(30))
         await passes(max(0.0, frozen + PAUSE - moment()))
         pause = moment() - frozen
         x.thaw()

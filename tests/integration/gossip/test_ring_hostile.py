@@ -13,6 +13,7 @@ from tests.harness.peering import PeerTestCase, see_each_other
 from tests.harness.spans import moment, passes
 from tests.harness.strangers import SilentListener, Stranger, dial, shout
 from tests.harness.watching import PATIENCE
+from tests.options import scaled
 
 STEADY = {**CALM, "tcp_timeout": 3.0}
 """Who has to run into the limit of a stream is not waited for long."""
@@ -44,7 +45,7 @@ class _AttackedTestCase(PeerTestCase):
         now = moment()
         for one, other in ((a, x), (x, a)):
             await one.event("ping", about=other.name, where=lambda e: e.at > now)
-            await one.command("update-meta", data=b"news", seconds=20)
+            await one.command("update-meta", data=b"news", seconds=scaled(20))
             updated = await other.event("update", about=one.name)
             self.assertEqual(updated["node"].meta, b"news")
             self.assertEqual(one.seen("leave"), [])
@@ -101,8 +102,8 @@ class StrangerTests(_AttackedTestCase):
         """Two hundred connections that stay and say nothing: gossip goes on."""
         a, x = await self.pair(line, {**UNLIMITED, "disable_tcp_pings": True})
         strangers = await self.strangers(x, 200)
-        await x.command("update-meta", data=b"of x", seconds=20)
-        await a.command("update-meta", data=b"of a", seconds=20)
+        await x.command("update-meta", data=b"of x", seconds=scaled(20))
+        await a.command("update-meta", data=b"of a", seconds=scaled(20))
         await a.event("update", about="x")
         await x.event("update", about="a")
         failed = (await x.traffic())["streams_failed"]

@@ -13,6 +13,7 @@ from tests.harness.peering import PeerTestCase, see_each_other
 from tests.harness.ports import free_ports
 from tests.harness.serfs import SERF_VERSIONS
 from tests.harness.spans import passes
+from tests.options import scaled
 
 LOOPBACK = bytes([127, 0, 0, 1])
 VERSIONS = bytes([1, 5, 2, 0, 0, 0])
@@ -77,8 +78,8 @@ class MeetingTests(PeerTestCase):
         for each in real:
             levels = {log["level"] for log in each.seen("log")}
             self.assertEqual(levels & {"warn", "err"}, set())
-        await y.command("leave", seconds=20)
-        await b.command("leave", seconds=20)
+        await y.command("leave", seconds=scaled(20))
+        await b.command("leave", seconds=scaled(20))
         for each in (a, x, c, z):
             for gone in ("y", "b"):
                 left = await each.event("leave", about=gone)
@@ -90,7 +91,7 @@ class MeetingTests(PeerTestCase):
         a, x = await self.pair(line, CALM)
         for one, other in ((a, x), (x, a)):
             for incarnation, meta in ((2, b"new"), (3, b"\xff" * 512), (4, b"")):
-                await one.command("update-meta", data=meta, seconds=20)
+                await one.command("update-meta", data=meta, seconds=scaled(20))
                 for each in (one, other):
                     node = (await each.event("update", about=one.name))["node"]
                     self.assertEqual(node.meta, meta)
@@ -99,14 +100,14 @@ class MeetingTests(PeerTestCase):
     async def test_leave(self, line: PeerLine) -> None:
         """Who says farewell has left, and its address may have its name back."""
         a, x = await self.pair(line)
-        await x.command("leave", seconds=20)
+        await x.command("leave", seconds=scaled(20))
         for each in (a, x):
             self.assertEqual((await each.event("leave", "x"))["node"].state, "left")
         await x.kill(signal.SIGTERM)
         again = await self.ours("x", **PATIENT)
         await again.join(a.address)
         await see_each_other(a, again)
-        await a.command("leave", seconds=20)
+        await a.command("leave", seconds=scaled(20))
         left = await again.event("leave", "a")
         self.assertEqual(left["node"].state, "left")
 
@@ -120,19 +121,19 @@ class MeetingTests(PeerTestCase):
         await see_each_other(a, x, b, y)
         await x.kill()
         for each in (a, b, y):
-            dead = await each.event("leave", about="x", within=30)
+            dead = await each.event("leave", about="x", within=scaled(30))
             self.assertEqual(dead["node"].state, "dead")
             await each.finds("x", "dead")
         await b.kill()
         for each in (a, y):
-            dead = await each.event("leave", about="b", within=30)
+            dead = await each.event("leave", about="b", within=scaled(30))
             self.assertEqual(dead["node"].state, "dead")
             await each.sees("a", "y")
 
     async def test_back_at_once(self, line: PeerLine) -> None:
         """A peer that is killed and started again at its address is the same peer."""
         a, x = await self.pair(line, ours={"meta": b"before"})
-        await x.command("update-meta", data=b"between", seconds=20)
+        await x.command("update-meta", data=b"between", seconds=scaled(20))
         await x.kill()
         again = await self.ours("x", port=x.settings.port, meta=b"after", **PATIENT)
         await again.join(a.address)
@@ -175,7 +176,7 @@ class OtherAddressTests(PeerTestCase):
             node = (await each.event("join", about=other.name))["node"]
             self.assertEqual(node.ip, bytes(15) + b"\x01")
             self.assertEqual(node.address, other.address)
-        await x.command("update-meta", data=b"news", seconds=20)
+        await x.command("update-meta", data=b"news", seconds=scaled(20))
         await a.event("update", about="x")
 
     async def test_mixed_families(self, line: PeerLine) -> None:
@@ -185,7 +186,7 @@ class OtherAddressTests(PeerTestCase):
         await x.join(a.address)
         await see_each_other(a, x)
         self.assertEqual((await a.records())["x"].ip, LOOPBACK)
-        await a.command("update-meta", data=b"news", seconds=20)
+        await a.command("update-meta", data=b"news", seconds=scaled(20))
         await x.event("update", about="a")
         await a.event("ping", about="x")
 
@@ -240,13 +241,13 @@ class SerfTests(PeerTestCase):
         await agent.serf("tags", "-set", "role=none")
         updated = await x.event("update", about="agent")
         self.assertIn(b"none", updated["node"].meta)
-        await x.command("update-meta", data=b"more", seconds=20)
+        await x.command("update-meta", data=b"more", seconds=scaled(20))
         await agent.event("update", about="x")
         await other.leave()
         left = await x.event("leave", about="other")
         self.assertEqual(left["node"].state, "left")
         # Serf calls nobody left who did not say so in its own protocol, too.
-        await x.command("leave", seconds=20)
+        await x.command("leave", seconds=scaled(20))
         await agent.event("failed", about="x")
 
     async def test_serf_joins(self) -> None:

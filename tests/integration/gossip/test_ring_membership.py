@@ -13,7 +13,6 @@ from twisted.internet import reactor  # noqa: TID251 - real sockets need the rea
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
-from twisted.trial.unittest import TestCase
 
 from e2d.gossip.addresses import peer_address
 from e2d.gossip.local_node import RingSettings
@@ -23,6 +22,7 @@ from e2d.model import Address
 from e2d.swim.encryption import Keyring
 from e2d.swim.settings import LOCAL
 from simulation.contracts.membership import MembershipContract
+from tests.harness.cases import TestCase
 from tests.harness.ports import free_ports
 
 QUICK = evolve(

@@ -55,6 +55,7 @@ from tests.harness.gopeers import GoPeer, oldest_peer
 from tests.harness.peering import PeerTestCase
 from tests.harness.ports import free_ports
 from tests.harness.watching import PATIENCE
+from tests.options import scaled
 
 T = TypeVar("T")
 
@@ -197,7 +198,7 @@ class OriginalTests(PeerTestCase):
         await self.join(service, a)
         member = OriginalMember(name=NAME, status=OriginalStatus.RUNNING)
         urls = evolve(member, client_url="http://h:1", peer_url="http://h:2")
-        await a.command("update-meta", data=encode_member(urls), seconds=20)
+        await a.command("update-meta", data=encode_member(urls), seconds=scaled(20))
         await self.has_status(service, NodeStatus.RUNNING)
 
     async def test_ours(self) -> None:

@@ -10,6 +10,7 @@ from tests.harness.peering import PeerTestCase, see_each_other
 from tests.harness.ports import free_ports
 from tests.harness.spans import passes
 from tests.integration.gossip.test_ring_messages import OFTEN, hears
+from tests.options import scaled
 
 KEY_16, KEY_24, KEY_32 = (bytes(range(size)) for size in (16, 24, 32))
 
@@ -22,7 +23,7 @@ class _SealedTestCase(PeerTestCase):
             await one.command("reliable", name=other.name, data=b"stream" * 10_000)
             await hears(other, b"packet")
             await hears(other, b"stream" * 10_000)
-            await one.command("update-meta", data=b"gossip", seconds=20)
+            await one.command("update-meta", data=b"gossip", seconds=scaled(20))
             await other.event("update", about=one.name)
             await one.event("ping", about=other.name)
 
@@ -143,12 +144,12 @@ class KeyTests(_SealedTestCase):
         for number, stage in enumerate(stages[1:], start=1):
             next_a = await self.peer(line, f"a{number}", **stage, **PATIENT)
             await next_a.join(x.address)
-            await a.command("leave", seconds=20)
+            await a.command("leave", seconds=scaled(20))
             await a.kill()
             await see_each_other(next_a, x)
             next_x = await self.ours(f"x{number}", **stage, **PATIENT)
             await next_x.join(next_a.address)
-            await x.command("leave", seconds=20)
+            await x.command("leave", seconds=scaled(20))
             await x.kill()
             a, x = next_a, next_x
             await see_each_other(a, x)

@@ -14,7 +14,6 @@ from attrs import evolve
 from twisted.internet import reactor  # noqa: TID251 - real sockets
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.tcp import Client
-from twisted.trial.unittest import TestCase
 from twisted.web.client import Request
 
 from e2d.config.secret import Secret
@@ -26,6 +25,7 @@ from e2d.status.events import Event, event_document
 from simulation.certificates import TestAuthority
 from tests.docs.pages import blocks
 from tests.etcd.on_disk import at_once
+from tests.harness.cases import TestCase
 from tests.harness.hooks import SECRET, Webhook, appending_to, events_in
 from tests.harness.watching import is_running
 from tests.integration.discovery.test_providers import eventually

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, run
 from tests.packaging.tree import ROOT
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from functools import cache
 
-from tests.harness.clusters import long
 from tests.harness.environments import source_copy
 from tests.harness.installing import script
 from tests.harness.podman import PodmanTestCase, build
 from tests.harness.watching import until
+from tests.options import long
 
 SINGLE = """\
 apiVersion: e2d.crit.sh/v1beta1

@@ -8,10 +8,11 @@ from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
 from e2d.cli.program import COMMANDS
 from e2d.config.configuration import KEYS
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, must, run, workshop
 from tests.packaging.tree import ROOT
 

@@ -9,10 +9,10 @@ import tarfile
 import zipfile
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
 from e2d import __version__
-from tests.harness.clusters import long
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.environments import (
     Environment,
@@ -27,6 +27,7 @@ from tests.harness.environments import (
 )
 from tests.harness.installing import commands, script
 from tests.harness.lines import newest
+from tests.options import long
 
 NOBODY = 65534
 NO_FILE = "e2d: /nonexistent/e2d.yaml: there is no such file\n"

@@ -8,8 +8,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from twisted.trial.unittest import SynchronousTestCase
-
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, run
 from tests.packaging.tree import ROOT
 
@@ -56,31 +55,31 @@ class ContinuousIntegrationTests(ScriptTestCase):
     def test_sums_the_runs(self) -> None:
         """The last line counts the tests of all runs."""
         done = self.ci('echo "PASSED (skips=2, successes=5)"')
-        self.assertEqual(self.last_line(done), "10 passed, 0 failed, 4 skipped")
+        self.assertEqual(self.last_line(done), "15 passed, 0 failed, 6 skipped")
         self.assertEqual(done.code, 0)
 
     def test_root_tests_the_package(self) -> None:
-        """That is a third run."""
+        """That is a fourth run."""
         done = self.ci('echo "PASSED (successes=5)"', uid=0)
-        self.assertEqual(self.last_line(done), "15 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.last_line(done), "20 passed, 0 failed, 0 skipped")
 
     def test_counts_errors_as_failures(self) -> None:
         """An error is not less than a failure."""
         done = self.ci(
             'echo "FAILED (skips=1, failures=1, errors=3, successes=7)"; exit 1'
         )
-        self.assertEqual(self.last_line(done), "14 passed, 8 failed, 2 skipped")
+        self.assertEqual(self.last_line(done), "21 passed, 12 failed, 3 skipped")
         self.assertEqual(done.code, 1)
 
     def test_takes_the_last_verdict(self) -> None:
         """A test may print what looks like a verdict."""
         done = self.ci('echo "FAILED (errors=9)"; echo "PASSED (successes=1)"')
-        self.assertEqual(self.last_line(done), "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.last_line(done), "3 passed, 0 failed, 0 skipped")
 
     def test_no_verdict_is_a_failure(self) -> None:
         """A run that crashed proved nothing."""
         done = self.ci("echo Segmentation fault; exit 139")
-        self.assertEqual(self.last_line(done), "0 passed, 2 failed, 0 skipped")
+        self.assertEqual(self.last_line(done), "0 passed, 3 failed, 0 skipped")
         self.assertEqual(done.code, 1)
 
     def test_check_fails_the_whole(self) -> None:
@@ -88,7 +87,7 @@ class ContinuousIntegrationTests(ScriptTestCase):
         done = self.ci(
             'echo "PASSED (successes=3)"; case "$*" in *check) exit 1;; esac'
         )
-        self.assertEqual(self.last_line(done), "6 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.last_line(done), "9 passed, 0 failed, 0 skipped")
         self.assertIn("ci: make check failed", done.out)
         self.assertEqual(done.code, 1)
 
@@ -97,7 +96,7 @@ class ContinuousIntegrationTests(ScriptTestCase):
         done = self.ci('echo "unsteady: tests.a"; echo "2 passed, 0 failed, 1 skipped"')
         self.assertEqual(
             done.out.splitlines()[-2:],
-            ["unsteady: tests.a", "4 passed, 0 failed, 2 skipped"],
+            ["unsteady: tests.a", "6 passed, 0 failed, 3 skipped"],
         )
         self.assertEqual(done.code, 0)
 
@@ -122,6 +121,8 @@ class Tests(SynchronousTestCase):
     test_never.skip = "for a reason"
 """
 
+FIRST_LOG = "build/tests/tests.system.test_a.log"
+
 PASSES = """
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -134,14 +135,19 @@ class Tests(SynchronousTestCase):
 class RunTestsTests(ScriptTestCase):
     """``scripts/run-tests``, on tests of its own."""
 
-    def run_modules(self, *words: str, **modules: str) -> Outcome:
-        """Run modules of these texts."""
-        package = self.directory / "tests" / "real"
+    def write_modules(self, folder: str, **modules: str) -> None:
+        """Write modules of these texts into a package of tests."""
+        package = self.directory / "tests" / folder
         package.mkdir(parents=True)
         for each in (package, package.parent):
             (each / "__init__.py").touch()
         for name, text in modules.items():
             (package / f"test_{name}.py").write_text(text)
+
+    def run_modules(self, *words: str, **modules: str) -> Outcome:
+        """Run modules of these texts."""
+        self.write_modules("real", **modules)
+        shutil.copy(ROOT / "tests/options.py", self.directory / "tests")
         (self.directory / "scripts").mkdir()
         script = shutil.copy(ROOT / "scripts/run-tests", self.directory / "scripts")
         return self.run_here(sys.executable, script, *(words or ["tests.real"]))
@@ -190,7 +196,7 @@ class RunTestsTests(ScriptTestCase):
         done = self.run_modules(
             "--whole", "--once", "tests.real", a=self.sometimes("a"), b=PASSES
         )
-        self.assertEqual(done.out.count(" s of CPU "), 1)
+        self.assertEqual(done.out.count(" s of CPU  tests."), 1)
         self.assertEqual(
             done.out.splitlines()[-2:],
             [
@@ -200,20 +206,29 @@ class RunTestsTests(ScriptTestCase):
         )
         self.assertEqual(done.code, 1)
 
-    def test_in_turn_at_the_end(self) -> None:
-        """Two modules in turn meet once the others have ended, and each runs once."""
-        pipe = self.directory / "pipe"
-        os.mkfifo(pipe)
-        meets = f"open({str(pipe)!r}, {{!r}}).close()\n{PASSES}"
-        done = self.run_modules(
-            "--limit=1",
-            "--in-turn=tests.real",
-            "tests.real.test_c",
-            a=meets.format("r"),
-            b=meets.format("w"),
-            c=PASSES,
+    def test_no_skips(self) -> None:
+        """Where each test has to pass, a skipped one is a failure."""
+        skips = f"{PASSES}    skip = 'takes root'"
+        done = self.run_modules("--no-skips", "--once", "tests.real", a=skips, b=PASSES)
+        self.assertIn("takes root", done.out)
+        self.assertEqual(done.out.splitlines()[-1], "1 passed, 1 failed, 1 skipped")
+
+    def test_one_cluster_for_each_core(self) -> None:
+        """On one core, clusters take turns, and other modules run beside them."""
+        cores = os.sched_getaffinity(0)
+        self.addCleanup(os.sched_setaffinity, 0, cores)
+        os.sched_setaffinity(0, {min(cores)})
+        os.mkfifo(self.directory / "pipe")
+        self.write_modules(
+            "system",
+            a=f"open('pipe').close()\n{PASSES}",
+            b=f"assert 'PASSED' in open({FIRST_LOG!r}).read()\n{PASSES}",
         )
-        self.assertEqual(done.out.splitlines()[-1], "4 passed, 0 failed, 0 skipped")
+        done = self.run_modules(
+            *("--jobs=2", "--once", "--limit=1", "tests.system", "tests.real"),
+            c=f"open('pipe', 'w').close()\n{PASSES}",
+        )
+        self.assertEqual(done.out.splitlines()[-1], "3 passed, 0 failed, 0 skipped")
 
 
 class FetchEtcdTests(ScriptTestCase):
@@ -358,7 +373,8 @@ class MakeVenvTests(ScriptTestCase):
     def test_says_what_is_missing(self) -> None:
         """Without Python, one line names the package to install."""
         script, dest = ROOT / "scripts" / "make-venv", self.directory / "venv"
-        done = run(script, dest, env={"PYTHON": "python3.nonexistent"})
+        self.command("apt-get", "exit 1")
+        done = self.run_here("env", "PYTHON=python3.nonexistent", script, dest)
         self.assertEqual(done.code, 1)
         self.assertEqual(
             done.err,

@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 from functools import cache
 
-from tests.harness.clusters import long
 from tests.harness.environments import source_copy
 from tests.harness.installing import script
 from tests.harness.podman import PodmanTestCase, build
+from tests.options import long
 
 CONTAINERFILE = """\
 ARG BASE

@@ -7,8 +7,8 @@ import json
 import yaml
 
 from tests.harness.agents import AgentTestCase
-from tests.harness.clusters import long
 from tests.harness.kubernetes import Kubernetes, kubernetes_missing
+from tests.options import long
 from tests.packaging.tree import ROOT
 
 POD = (ROOT / "packaging/agent/static-pod.yaml").read_text()

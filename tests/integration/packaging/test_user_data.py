@@ -9,9 +9,10 @@ from pathlib import Path
 
 import yaml
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
 from tests.docs.pages import blocks
+from tests.harness.cases import SynchronousTestCase
 
 PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
 

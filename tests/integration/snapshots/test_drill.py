@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import Any
 
 from e2d.archive.bbolt.layout import parse_meta
-from tests.harness.clusters import long
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine, Etcds
 from tests.harness.lines import line_at_hand, newest, on_newest_line
@@ -26,9 +25,10 @@ from tests.harness.load import Gateway, Load
 from tests.harness.s3_proxy import FaultyProxy, forward, refuse
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.watching import get, until
+from tests.options import LONG, long, scaled
 from tests.snapshots.released import unpack
 
-KILLS = 20 if "E2D_LONG" in os.environ else 2
+KILLS = 20 if LONG else 2
 
 ONCE = {"delay": "1s"}
 NO_LOG = {"enabled": False}
@@ -51,7 +51,9 @@ def passed(node: Daemon, count: int = 1) -> dict[str, Any]:
         assert drill["problem"] is None, drill
         return drill["passed"] >= count
 
-    return node.wait_status("a drill has passed", enough, 180)["snapshots"]["drill"]
+    return node.wait_status("a drill has passed", enough, scaled(180))["snapshots"][
+        "drill"
+    ]
 
 
 @on_newest_line
@@ -144,7 +146,7 @@ class DrillTests(DaemonTestCase):
             return passed(node, 0)["passed"] >= 6
 
         with Load(node.client, count=1, pause=0.02).running():
-            until("drills have passed", churn, 300, 0.5)
+            until("drills have passed", churn, scaled(300), 0.5)
         self.assertNotIn("drill failed", node.log())
 
     @long

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SkipTest
 
 from tests.harness.advice import follow
 from tests.harness.cluster_node import Node
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.daemon import E2D
 from tests.harness.restores import (
     RestoreTestCase,
@@ -24,6 +24,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
+from tests.options import long
 
 NOBODY = 65534
 

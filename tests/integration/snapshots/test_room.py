@@ -4,13 +4,13 @@ import os
 from contextlib import closing
 
 from e2d.support.files import spare_bytes
-from tests.harness.clusters import long
 from tests.harness.disks import mount_disk, small_disk
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway
 from tests.harness.restores import command, start
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
+from tests.options import long
 
 MIB = 1024 * 1024
 

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from twisted.internet import reactor  # noqa: TID251 - real sockets need a real one
 from twisted.internet.defer import Deferred
-from twisted.trial.unittest import SkipTest, TestCase
+from twisted.trial.unittest import SkipTest
 
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, ISnapshotStore, StoredObject, StoreError
@@ -19,6 +19,7 @@ from e2d.snapshots.stores.s3_client import S3Timeouts
 from e2d.tap.threads import SnapshotThreads
 from simulation.contracts.driving import driven
 from tests.archive.test_retention import FOLDER
+from tests.harness.cases import TestCase
 from tests.harness.radosgw import radosgw_missing, shared_radosgw
 from tests.harness.s3_server import CREDENTIALS, ROLE, s3_missing, shared_s3
 from tests.snapshots.crowded import old_backup

@@ -14,7 +14,7 @@ from typing import Any
 from botocore.config import Config
 
 from twisted.logger import formatEvent, globalLogPublisher
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SkipTest
 
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3_client import S3Location, S3Timeouts, connect
@@ -22,6 +22,7 @@ from e2d.snapshots.stores.s3_session import create_loader, open_session
 from simulation.contracts.driving import driven
 from tests.config.loading import loaded
 from tests.docs.pages import blocks
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.daemon import DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_newest_line

@@ -8,8 +8,6 @@ from itertools import islice, takewhile
 from threading import Thread
 from urllib.parse import parse_qsl, unquote
 
-from twisted.trial.unittest import SynchronousTestCase
-
 from e2d.archive.retention import RetentionPolicy
 from e2d.interfaces import ORIGINAL, StoredObject, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
@@ -18,6 +16,7 @@ from e2d.snapshots.stores.s3 import open_s3_store
 from e2d.snapshots.stores.s3_client import S3Timeouts
 from e2d.snapshots.survey import StoreSurvey
 from tests.config.loading import loaded
+from tests.harness.cases import SynchronousTestCase
 from tests.harness.s3_server import CREDENTIALS
 from tests.snapshots.crowded import CrowdedStore
 from tests.snapshots.saved import at_once

@@ -20,8 +20,9 @@ from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.watching import PATIENCE, until
+from tests.options import LONG
 
-ROUNDS = 20 if "E2D_LONG" in os.environ else 3
+ROUNDS = 20 if LONG else 3
 MEGABYTES = 16
 PLANTED = "planted-in-plain-text "
 

@@ -16,11 +16,11 @@ from e2d.etcd.data.wal_tail import read_tail, records_backwards
 from e2d.interfaces import JobFailed
 from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
-from tests.harness.clusters import long
 from tests.harness.etcds import EtcdLine, Node
 from tests.harness.lines import on_newest_line
 from tests.harness.scratch import ScratchTestCase, eventually
 from tests.harness.watching import until
+from tests.options import long
 
 
 def _digests(directory: Path) -> dict[Path, bytes]:

@@ -6,12 +6,13 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.daemon import E2D
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
+from tests.options import long
 
 
 @on_newest_line

@@ -4,7 +4,6 @@ import contextlib
 import os
 import sys
 
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D
 from tests.harness.histories import b64
 from tests.harness.lines import on_newest_line
@@ -12,6 +11,7 @@ from tests.harness.load import GatewayError
 from tests.harness.restores import command
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
+from tests.options import long, scaled
 
 MEGABYTES = 200
 
@@ -32,7 +32,9 @@ class MemoryTests(UndoCase):
     def peak(self, *words):
         """The most megabytes that a command has."""
         line = (*E2D, "keys", *words, "--prefix=/k/", "-c", str(self.node.config))
-        done = self.node.run(sys.executable, "-c", _MEASURE, *line, seconds=1800)
+        done = self.node.run(
+            sys.executable, "-c", _MEASURE, *line, seconds=scaled(1800)
+        )
         self.assertEqual(done.code, 0, done.err)
         return int(done.out)
 
@@ -42,7 +44,7 @@ class MemoryTests(UndoCase):
         at = f"--revision={before}"
         with contextlib.suppress(GatewayError):  # etcd times out, and goes on
             self.delete(b"/k/")
-        until("the keys are deleted", self.is_deleted, 600)
+        until("the keys are deleted", self.is_deleted, scaled(600))
         peaks = {"diff": self.peak("diff", at, "--values")}
         command(self.node, "snapshot", "save")
         self.node.ctl("compact", "--command-timeout=60s", str(before + 1))

@@ -3,10 +3,10 @@
 import os
 import subprocess
 
-from tests.harness.clusters import long
 from tests.harness.daemon import E2D
 from tests.harness.lines import newest
 from tests.harness.undoing import UndoCase
+from tests.options import long
 from tests.undo.samples import stored_objects
 
 BEFORE, MARKED = stored_objects("before"), stored_objects("marked")

@@ -4,13 +4,14 @@ import json
 import shutil
 from datetime import UTC, datetime
 
-from tests.harness.clusters import FORMING, long
+from tests.harness.clusters import FORMING
 from tests.harness.lines import on_newest_line
 from tests.harness.ports import free_ports
 from tests.harness.restores import command
 from tests.harness.s3_server import CREDENTIALS
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
+from tests.options import long
 
 PAST = numbered(20)
 PREFIX = "--prefix=/k/"

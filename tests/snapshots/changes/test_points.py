@@ -25,6 +25,7 @@ from e2d.snapshots.log_reading import LogReader
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.stores.listing import catalogue_in
 from tests.cluster.restores import PROPOSAL
+from tests.options import thorough
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
 from tests.snapshots.saved import OURS
@@ -282,6 +283,7 @@ class GenerationTests(PointCase):
         self.log.write(5)
         self.assertEqual(self.chosen(None).base.folder.generation, 2)
 
+    @thorough
     def test_old_log_expires(self) -> None:
         """It stays until the next generation's log covers the time that is kept."""
         self.begin(keep=3600.0)

@@ -19,8 +19,8 @@ from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.pruning import Pruner
 from e2d.snapshots.rekeying import Rekeyer
+from tests.options import LONG, examples, thorough
 from tests.simulation.changed import load_changed
-from tests.simulation.trying import LONG
 from tests.snapshots.changes.logged import Logging, result
 
 AWAY = StoreError("the store is away")
@@ -257,6 +257,7 @@ class UpkeepTests(LogCase):
         self.assertLessEqual(len(self.log.names()), 202)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    @thorough
     def test_retention(self) -> None:
         """Each revision of the time that is kept stays, and older ones go."""
         self.begin(keep=3 * 3600.0)
@@ -421,10 +422,14 @@ class SimulationTests(SynchronousTestCase):
     def test_seeds(self) -> None:
         """The newest state can always be restored, and the lag tells the truth."""
         self.assertEqual(
-            {violation(seed, self.mktemp()) for seed in range(60 if LONG else 3)},
+            {
+                violation(seed, self.mktemp())
+                for seed in range(60 if LONG else examples(3))
+            },
             {None},
         )
 
+    @thorough
     def test_mutants(self) -> None:
         """Each rule is needed."""
         name = "snapshots.changes.service"

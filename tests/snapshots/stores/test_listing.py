@@ -29,6 +29,7 @@ from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
 from e2d.snapshots.survey import StoreSurvey
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER
+from tests.options import LONG, examples
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 
@@ -189,7 +190,7 @@ class ShortPages(MemorySnapshotStore):
 class PageTests(SynchronousTestCase):
     """Wherever pages end, the search agrees with a whole listing."""
 
-    @settings(max_examples=60, deadline=None, database=None, derandomize=True)
+    @settings(max_examples=examples(60), deadline=None, database=None, derandomize=True)
     @given(
         st.lists(
             st.tuples(st.integers(1, 3), st.integers(0, 30), st.sampled_from("bbbbsm")),
@@ -351,6 +352,6 @@ class DirectoryTests(SynchronousTestCase):
 
     def test_million(self):
         """With a million."""
-        if not os.environ.get("E2D_LONG"):
+        if not LONG:
             raise SkipTest("it takes minutes: set E2D_LONG")
         self.check(MILLION, most_passes=21)
