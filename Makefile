@@ -29,9 +29,11 @@ units := $(patsubst tests/%/__init__.py,tests.%,$(filter-out \
 # The tests with real processes that `make test` runs. Their classes set `smoke`.
 smoke := tests.system.test_smoke $(addprefix tests.integration.daemon.test_,smoke readme)
 real := $(call modules_in,system integration/*)
-# A short package comes first, for an early result, and then those that take longest.
-first := tests.model $(smoke) tests.simulation tests.snapshots tests.convergence
-quick := $(first) $(filter-out $(first),$(units))
+# A short package comes first, for an early result. Names in one pair of quotes share a
+# process, because most packages take as long to import as to run.
+first := tests.model $(smoke) tests.simulation tests.snapshots
+rest := $(sort $(filter-out $(first),$(units)))
+quick := $(first) "$(wordlist 1,8,$(rest))" "$(wordlist 9,$(words $(rest)),$(rest))"
 # The modules that `make test` shortens: see tests/options.py.
 seeded = $(sort $(simulations) $(subst /,.,$(basename $(shell grep -rlE --include='test_*.py' \
 	--exclude-dir=integration '^from (hypothesis|tests.options .*(examples|thorough))' tests))))

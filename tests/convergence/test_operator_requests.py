@@ -22,6 +22,7 @@ from e2d.convergence.operator_requests import OperatorRequests
 from e2d.interfaces import ClusterChangeRefused, IClusterControl
 from e2d.model import MemberID, format_id
 from tests.convergence.nodes import NodesCase
+from tests.options import thorough
 
 
 class RequestsCase(NodesCase):
@@ -175,6 +176,7 @@ class ReplaceTests(RequestsCase):
             counts.append(len(self.voters()))
         return min(counts)
 
+    @thorough
     def test_two_by_one(self) -> None:
         """One new node takes the place of one, not of both."""
         for host in (self.second, self.third):
@@ -183,6 +185,7 @@ class ReplaceTests(RequestsCase):
         self.assertEqual(self.fewest(), 2)
         self.assertEqual(len(self.voters()), 3)
 
+    @thorough
     def test_beside_a_free_seat(self) -> None:
         """A new node takes that one first."""
         leader = self.leader()
@@ -206,6 +209,7 @@ class ScaleTests(RequestsCase):
             self.start_again(host, required_size=size)
             self.run_for(20)
 
+    @thorough
     def test_files_that_follow(self) -> None:
         """The number is put into the files as well; later they are changed."""
         self.start()

@@ -11,6 +11,7 @@ from e2d.interfaces import EtcdUnavailable
 from e2d.model import EtcdRole, MemberID, NodeStatus
 from simulation.etcd.peers import WorldPeers
 from tests.convergence.nodes import NodesCase
+from tests.options import thorough
 
 
 class FormTests(NodesCase):
@@ -101,6 +102,7 @@ class LossTests(NodesCase):
         self.assertEqual(self.world.membership_history(), [])
         self.assertTrue(self.nodes[gone].view.report().ready)
 
+    @thorough
     def test_returns_after_a_clean_stop(self) -> None:
         """Who said that it would come back is waited for longer."""
         gone, *_ = hosts = self.form()
@@ -128,6 +130,7 @@ class LossTests(NodesCase):
         self.run_for(20)
         self.assertIsNone(self.value(leaving_key(member_id)))
 
+    @thorough
     def test_stopped_for_too_long(self) -> None:
         """But not for ever."""
         gone, *rest = self.form()
@@ -136,6 +139,7 @@ class LossTests(NodesCase):
         self.run_for(280)
         self.assertEqual(self.voters(), [*rest, fresh])
 
+    @thorough
     def test_who_was_down_names_who_is_missing_now(self) -> None:
         """Not by its own old list, but by the newest."""
         hosts = [self.start(required_size=5) for _ in range(5)]
@@ -262,6 +266,7 @@ class CorruptTests(NodesCase):
 class VanishedLeaderTests(NodesCase):
     """The data directory of the leader is gone, and its etcd runs on (E2D-H10)."""
 
+    @thorough
     def test_somebody_else_acts(self) -> None:
         """Who dies is replaced all the same."""
         hosts = self.form()
@@ -293,6 +298,7 @@ class HurtLeaderTests(NodesCase):
 
         self.patch(WorldPeers, "received_bytes", received)
 
+    @thorough
     def test_now_and_then(self) -> None:
         """Who is dead is replaced all the same; ``evictAfter`` is 60 s here."""
         hosts = self.form()
@@ -303,6 +309,7 @@ class HurtLeaderTests(NodesCase):
         self.run_for(400)
         self.assertNotIn(gone, self.voters())
 
+    @thorough
     def test_never(self) -> None:
         """That is the reason why who lost its disk has no seat, and it is said."""
         hosts = self.form(spares=1)
@@ -341,6 +348,7 @@ class EvictedTests(NodesCase):
         self.run_for(120)
         self.assertIn(gone, self.voters())
 
+    @thorough
     def test_nobody_is_where_they_were(self) -> None:
         """Its etcd waits for members that are no more; the others know better."""
         first, second, third = self.form()
@@ -369,6 +377,7 @@ class EvictedTests(NodesCase):
 class LearnerTests(NodesCase):
     """Who joins has no vote before it has caught up."""
 
+    @thorough
     def test_slow(self) -> None:
         """It stays a learner for as long as it takes."""
         self.world.catch_up_seconds = 100.0
@@ -383,6 +392,7 @@ class LearnerTests(NodesCase):
         self.assertEqual(self.voters(), [*rest, fresh])
         self.assertIs(self.announced(fresh), NodeStatus.RUNNING)
 
+    @thorough
     def test_nobody_can_ask_it(self) -> None:
         """It is given up, and others are replaced meanwhile."""
         changes = {"required_size": 5, "unreached_after": 120.0}
@@ -406,6 +416,7 @@ class LearnerTests(NodesCase):
 class ReluctantTests(NodesCase):
     """A node that does not agree."""
 
+    @thorough
     def test_in_the_end_replaced(self) -> None:
         """Whatever time it takes a person, the others have not used up their trust."""
         self.start()

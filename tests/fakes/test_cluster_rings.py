@@ -33,6 +33,7 @@ from simulation.contracts.membership import (
 )
 from simulation.etcd.data_directory import FakeDisk
 from simulation.swim.network import CALM, Quality
+from tests.options import thorough
 
 LIVE = frozenset({GossipState.ALIVE, GossipState.SUSPECT})
 
@@ -384,6 +385,7 @@ class GossipTests(RingContract, SynchronousTestCase):
         machines.advance(60.0)
         return heard
 
+    @thorough
     def test_same_seed(self) -> None:
         """The same seed gives the same run."""
         self.assertEqual(self.trace(1), self.trace(1))

@@ -30,7 +30,7 @@ from simulation.contracts.membership import announcement
 from simulation.network.hosts import MemoryNetwork
 from tests.gossip.rings import PORT, Node, RingTestCase, ring_settings, where
 from tests.gossip.streams import Raw
-from tests.options import examples
+from tests.options import examples, thorough
 
 FRAMING = Framing(label=b"e2d")
 LABEL = FRAMING.label_header
@@ -160,6 +160,7 @@ class HostileTests(RingTestCase):
             {"label": 5 * MAX_REMEMBERED},
         )
 
+    @thorough
     def test_forged_peers(self) -> None:
         """The number of invented peers in the member list is limited."""
         node = self.start(1)

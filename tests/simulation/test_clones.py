@@ -10,6 +10,7 @@ from e2d.archive.manifest import decode_heartbeat, encode_heartbeat, heartbeat_p
 from e2d.archive.names import ClusterFolder
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import HOURLY, RecoveryScenario
+from tests.options import thorough
 from tests.simulation.test_identity import Damaged
 from tests.simulation.trying import some_seeds
 
@@ -68,6 +69,7 @@ def clone(run: RecoveryRun) -> None:
     content[path] = before
 
 
+@thorough
 class CloneTests(SynchronousTestCase):
     """With the default intervals."""
 

@@ -190,6 +190,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertIn("10.0.0.1 sees", unconverged(simulation) or "")
         simulation.end()
 
+    @thorough
     def test_a_disk_that_is_missed_for_long_gets_a_seat(self) -> None:
         """A node whose disk is missing for long becomes a member on its new disk."""
         simulation = formed(1, 3)
@@ -380,6 +381,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual({each.member_id for each in voters(simulation)}, before)
         simulation.end()
 
+    @thorough
     def test_one_after_the_other(self) -> None:
         """
         Neither of two machines that moved knows where the other is, and one of them

@@ -59,6 +59,7 @@ def promises_in(name: str, seed: int) -> list[LossCost]:
 class PromiseTests(SynchronousTestCase):
     """`total_loss`, on each node and at each moment."""
 
+    @thorough
     def test_writers_fail(self) -> None:
         """Writers die, freeze and lose the store. Then the cluster is restored."""
         for seed in some_seeds(1, 4):

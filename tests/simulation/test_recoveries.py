@@ -97,6 +97,7 @@ class ScenarioTests(SynchronousTestCase):
         }
         self.assertEqual(failures(failed, tried), [])
 
+    @thorough
     def test_real_gossip(self) -> None:
         """In the daemon's own ring, with its encoding and its delays."""
         names = ("set_back_kills", "in_place_kills", "survivors", "two_orders")

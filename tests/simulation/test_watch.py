@@ -22,7 +22,7 @@ from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.test_gone import in_cloud, terminate
-from tests.simulation.trying import failing_seeds, sample
+from tests.simulation.trying import failing_seeds
 
 SHORT, SINGLE, THREE_MINUTES = (30, 35), (38, 42), (180, 185)
 """Seconds from the start of the new nodes to the commit."""
@@ -214,11 +214,12 @@ class WatchTests(SynchronousTestCase):
 
     timeout = 3600.0
 
+    @thorough
     def test_scenarios(self):
         """Each ends with one cluster."""
         failed = [
             f"{name}, {story}"
-            for name, scenario in sample(SCENARIOS.items())
+            for name, scenario in SCENARIOS.items()
             for story in failing_seeds(scenario, range(10 if LONG else 1))
         ]
         self.assertEqual(failed, [])

@@ -19,6 +19,7 @@ from e2d.interfaces import (
 from e2d.model import EtcdVersion
 from e2d.snapshots.service import WATCH_SECONDS
 from e2d.snapshots.stores.listing import named_by_heartbeat
+from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving
 
 DAY = 24 * 3600.0
@@ -71,6 +72,7 @@ class ScheduleTests(SavingCase):
         self.assertEqual(self.saving.ages(), [0])
         self.assertEqual(self.service.report().taken, 1)
 
+    @thorough
     def test_nothing_changed(self) -> None:
         """An unchanged cluster gets its next snapshot after a day."""
         self.start()
@@ -194,6 +196,7 @@ class ScheduleTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         self.assertEqual(self.saving.ages(), [DAY, INTERVAL])
 
+    @thorough
     def test_others_turn(self) -> None:
         """A node that is not responsible does nothing, until it becomes responsible."""
         self.saving.appointed = False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -403,7 +404,7 @@ class MakefileTests(SynchronousTestCase):
     def assert_each_module_once(self, *targets: str) -> None:
         """Together they name each module of tests once, itself or by a package."""
         done = run("make", "-C", ROOT, "--dry-run", *targets)
-        named = [word for word in done.out.split() if word.startswith("tests.")]
+        named = re.findall(r"\btests\.[\w.]+", done.out)
         for path in ROOT.glob("tests/**/test_*.py"):
             module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
             found = [each for each in named if f"{module}.".startswith(f"{each}.")]

@@ -1,6 +1,7 @@
 """Which tests each command runs, and the variables that change it."""
 
 import json
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -32,7 +33,7 @@ print(json.dumps(reasons(TestLoader().loadByNames(sys.argv[1:], recurse=True))))
 def named_by(target):
     """The names of tests that a target of the Makefile runs."""
     done = must(run("make", "-C", ROOT, "--dry-run", target))
-    return {word for word in done.out.split() if word.startswith("tests.")}
+    return set(re.findall(r"\btests\.[\w.]+", done.out))
 
 
 def module_of(test):

@@ -9,6 +9,7 @@ from attrs import evolve
 from e2d.archive.errors import ArchiveError
 from e2d.interfaces import EtcdUnavailable, RemovalDenied, StoreError
 from e2d.snapshots.fetching import SnapshotFetcher
+from tests.options import thorough
 from tests.snapshots.changes.logged import result
 from tests.snapshots.changes.test_service import AWAY, LogCase, sealing
 
@@ -21,6 +22,7 @@ class BadDayTests(LogCase):
         """Node 0's directory."""
         return Path(self.log.nodes[0]._spool.directory)
 
+    @thorough
     def test_keys_replaced(self) -> None:
         """The new key alone soon restores, also if e2d was restarted for it."""
         for byte in (b"a", b"b"):

@@ -4,6 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.interfaces import EtcdUnavailable, StoreError
 from e2d.snapshots.changes import service
+from tests.options import thorough
 from tests.snapshots.changes.logged import Logging
 
 
@@ -27,6 +28,7 @@ class RareSnapshotTests(SynchronousTestCase):
             self.saving.pass_seconds(59)
         return self.saving.etcd.sent
 
+    @thorough
     def test_hourly(self) -> None:
         """A restart of the writer is no reason for one."""
         self.begin()

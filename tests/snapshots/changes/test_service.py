@@ -242,6 +242,7 @@ class RecordingTests(LogCase):
 class UpkeepTests(LogCase):
     """Merging and retention."""
 
+    @thorough
     def test_merged(self) -> None:
         """An hour becomes one object, and keeps each revision."""
         for _ in range(65):

@@ -31,6 +31,7 @@ from e2d.snapshots.drill.workspace import Workspace, remove_leftovers
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.support.jobs import JobRunner
 from tests.archive.samples import REVISION
+from tests.options import thorough
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 from tests.snapshots.test_service import DAY, SavingCase
 
@@ -326,6 +327,7 @@ class SkipTests(DrillCase):
         self.skipped("needs 384 MiB of free disk, but only 1 ")
         self.assertEqual(self.saving.etcd.sent, 1)
 
+    @thorough
     def test_room_again(self) -> None:
         """The warning ends within a minute after its cause."""
         self.room = Room(disk_bytes=1 << 20, memory_bytes=None)
@@ -334,6 +336,7 @@ class SkipTests(DrillCase):
         self.saving.pass_seconds(61)
         self.assertIsNone(self.record().skipped)
 
+    @thorough
     def test_store_is_back(self) -> None:
         """After a long outage of the store, a drill follows the first snapshot."""
         self.run_for(5)
@@ -435,6 +438,7 @@ class AgentWithoutEtcdTests(DrillCase):
         self.assertIsNone(self.record().problem)
         self.assertIn("no drill runs", self.record().skipped)
 
+    @thorough
     def test_installed(self) -> None:
         """A drill runs within a minute after etcd is there."""
         self.run_for(3000)

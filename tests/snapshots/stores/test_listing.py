@@ -29,7 +29,7 @@ from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
 from e2d.snapshots.survey import StoreSurvey
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER
-from tests.options import LONG, examples
+from tests.options import LONG, examples, thorough
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 
@@ -346,6 +346,7 @@ class DirectoryTests(SynchronousTestCase):
         for work in (by_version, listing, prune):
             self.assertLessEqual(self.passes_of(work.__name__, work), most_passes)
 
+    @thorough
     def test_thousands(self):
         """With 4000 files."""
         self.check(2000, most_passes=2)

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.interfaces import StoreError
 from e2d.snapshots.stores.s3_client import MultipartUpload
 from e2d.snapshots.stores.stalls import StallWatch, WatchedUpload
+from tests.options import thorough
 from tests.snapshots.saved import INTERVAL
 from tests.snapshots.test_service import DAY, SavingCase
 
@@ -142,6 +143,7 @@ class StallTests(SavingCase):
         self.saving.pass_seconds(INTERVAL)
         self.assertIn("answers again", self.said(LogLevel.info)[0])
 
+    @thorough
     def test_in_a_removal(self) -> None:
         """The failure ends soon after the hang, however long the interval is."""
         self.saving.pass_seconds(INTERVAL)
