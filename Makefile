@@ -1,5 +1,5 @@
-# What a developer types. `make` alone lists it. Only deb-test needs root, and nothing is
-# installed outside this directory: see scripts/make-venv and scripts/fetch-etcd.
+# What a developer types. `make` alone lists it. Only deb-test and test-release need root.
+# Nothing is installed outside this directory: see scripts/make-venv and scripts/fetch-etcd.
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -34,9 +34,10 @@ real := $(call modules_in,system integration/*)
 first := tests.model $(smoke) tests.simulation tests.snapshots
 rest := $(sort $(filter-out $(first),$(units)))
 quick := $(first) "$(wordlist 1,8,$(rest))" "$(wordlist 9,$(words $(rest)),$(rest))"
-# The modules that `make test` shortens: see tests/options.py.
-seeded = $(sort $(simulations) $(subst /,.,$(basename $(shell grep -rlE --include='test_*.py' \
-	--exclude-dir=integration '^from (hypothesis|tests.options .*(examples|thorough))' tests))))
+# The modules of unit tests that `make test` shortens: see tests/options.py.
+shortened = $(sort $(subst /,.,$(basename $(shell grep -rlE --include='test_*.py' \
+	--exclude-dir=integration --exclude-dir=simulation \
+	'^from (hypothesis|tests.options .*(examples|thorough))' tests))))
 benchmarks := $(wildcard benchmarks/*.py)
 
 # The parts of test-long, and what each runs. A new module with real processes is in
@@ -82,7 +83,7 @@ test: $(VENV)/.installed-test  ## unit tests, a few seeds of each simulation, sm
 	@$(with_etcd) E2D_QUICK=1 $(run_tests) --jobs $(JOBS) --whole --once $(quick)
 
 test-seeds: $(VENV)/.installed-test  ## the other seeds, and the mutants
-	@$(run_tests) --jobs $(JOBS) --once --limit 30 $(seeded)
+	@$(run_tests) --jobs $(JOBS) --once --limit 30 "$(shortened)" $(simulations)
 
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
 coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/coverage
