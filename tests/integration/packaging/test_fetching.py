@@ -312,6 +312,14 @@ class ChoiceTests(SystemTestCase):
         self.assert_takes(self.fetch("--config="), "3.4")
         self.assert_takes(self.fetch("--config=-"), "3.4")
 
+    def test_unreadable_data(self) -> None:
+        """No line is guessed for data whose database is damaged."""
+        self.write("data/member/wal/0.wal", "")
+        self.write("data/member/snap/db", "damaged")
+        done = self.fetch("--config=")
+        self.assertEqual((done.code, done.out), (1, ""))
+        self.assertRegex(done.err, "^etcd: cannot tell which etcd .*\n$")
+
     def test_configured_data(self) -> None:
         """The configuration says which directory counts."""
         self.write_data("other")
