@@ -4,16 +4,16 @@
 PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
-# How many processes of tests run at once.
-cores := $(shell nproc)
-JOBS ?= $(cores)
+# How many processes of tests run at once. By default that depends on the cores.
+JOBS ?=
 # The tests start Python hundreds of times: each module is compiled once.
 unexport PYTHONDONTWRITEBYTECODE
 export PYTHON VENV
 
 bin := $(VENV)/bin
 trial := $(bin)/python -m twisted.trial
-run_tests := $(bin)/python scripts/run-tests
+per_core = 1
+run_tests = $(bin)/python scripts/run-tests $(if $(JOBS),--jobs $(JOBS),--per-core $(per_core))
 # Unlike the option, these variables also pin what pip installs to build a package.
 constraints := tests/constraints.txt
 pip := PIP_CONSTRAINT=$(constraints) PIP_BUILD_CONSTRAINT=$(constraints) \
@@ -80,10 +80,10 @@ demo: $(VENV)/.installed-run  ## three nodes on loopback, with backups and thing
 	&& PATH="$$etcd:$$PATH" exec $(bin)/python scripts/demo
 
 test: $(VENV)/.installed-test  ## unit tests, a few seeds of each simulation, smoke tests
-	@$(with_etcd) E2D_QUICK=1 $(run_tests) --jobs $(JOBS) --whole --once $(quick)
+	@$(with_etcd) E2D_QUICK=1 $(run_tests) --whole --once $(quick)
 
 test-seeds: $(VENV)/.installed-test  ## the other seeds, and the mutants
-	@$(run_tests) --jobs $(JOBS) --once --limit 30 "$(shortened)" $(simulations)
+	@$(run_tests) --once --limit 30 "$(shortened)" $(simulations)
 
 coverage: export COVERAGE_FILE = $(CURDIR)/build/coverage/data
 coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/coverage
@@ -92,10 +92,10 @@ coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/
 	@$(bin)/coverage html
 
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
-	@$(with_etcd) $(run_tests) --jobs $(JOBS) $(filter-out $(smoke),$(real))
+	@$(with_etcd) $(run_tests) $(filter-out $(smoke),$(real))
 
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
-	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) --jobs $(JOBS) \
+	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
 		--no-skips --limit 30 $(shell grep '^tests' tests/release.txt)
 
 test-long:  ## every test at its full length, and fuzzing (hours)
@@ -106,13 +106,14 @@ test-long-NAME:  ## one part of that; typed as it is, their names
 
 # Real processes wait for most of their time. scripts/run-tests limits the clusters.
 waiting := $(filter-out $(computing) package,$(parts))
-test-integration: JOBS = $(shell expr 2 \* $(cores))
-test-release $(waiting:%=test-long-%): JOBS = $(shell expr $(cores) + 1)
+test-integration test-release $(waiting:%=test-long-%): per_core = 2
+# Each long simulation spreads its seeds over all cores.
+test-long-simulations test-long-recoveries: JOBS = 2
 minutes = 60
 test-long-large: minutes = 240
 $(parts:%=test-long-%): test-long-%: $(VENV)/.installed-test long-programs
 	@echo "== $@"
-	@$(with_etcd) E2D_LONG=1 $(run_tests) --jobs $(JOBS) --whole --limit $(minutes) \
+	@$(with_etcd) E2D_LONG=1 $(run_tests) --whole --limit $(minutes) \
 		$(long_$*)
 
 fuzz: $(VENV)/.installed-test  ## look for what decoding cannot bear (RUNS=3000000)

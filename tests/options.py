@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -36,6 +37,16 @@ def _time_scale() -> float:
     return scale
 
 
+def _cores() -> int:
+    cores = len(os.sched_getaffinity(0))
+    # A container may have a quota. It is "max" if there is none: see "cpu.max" in
+    # Documentation/admin-guide/cgroup-v2.rst of Linux.
+    with suppress(OSError, ValueError):
+        quota, period = map(int, Path("/sys/fs/cgroup/cpu.max").read_text().split())
+        return min(cores, math.ceil(quota / period))
+    return cores
+
+
 def _names_all_tests(argument: str) -> bool:
     return argument == "tests" or Path(os.path.realpath(argument)) == _TESTS
 
@@ -47,7 +58,7 @@ if any(map(_names_all_tests, sys.argv[1:])):
     # The workers of ``trial --jobs`` inherit the environment, but not the arguments.
     os.environ.setdefault("E2D_QUICK", "1")
 
-CORES = len(os.sched_getaffinity(0))
+CORES = _cores()
 """The number of cores that this process may use."""
 
 ROUNDS = _count("E2D_LONG")

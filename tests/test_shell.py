@@ -28,6 +28,7 @@ from e2d.model import RecoveryState
 from e2d.shell import split, with_config
 from tests.cluster.restores import HEALTHY, SOURCE, typed
 from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
+from tests.options import thorough
 
 
 def last_command(text):
@@ -224,6 +225,7 @@ def made_by_hand(source):
 class OnePlaceTests(SynchronousTestCase):
     """No other module puts a value into a command."""
 
+    @thorough
     def test_source(self):
         """If this fails, use `e2d.shell.command`."""
         root = Path(e2d.__file__).parent
@@ -290,6 +292,7 @@ def unmarked(source):
 class MarkedTests(SynchronousTestCase):
     """Messages mark their commands."""
 
+    @thorough
     def test_source(self):
         """If this fails, put the command between backquotes."""
         paths = Path(e2d.__file__).parent.rglob("*.py")

@@ -34,6 +34,7 @@ jobs:
       options: --privileged --init --volume /tmp
     env:
       DEBIAN_FRONTEND: noninteractive
+      E2D_TIME_SCALE: "3"
       LC_ALL: C.UTF-8
       TARGETS: ${{ inputs.targets || (github.event.schedule && 'test-release coverage') || '' }}
     steps:

@@ -446,7 +446,7 @@ class _ConnectionFactory(ClientFactory):
     Creates one `StreamConnection`.
 
     An endpoint of Twisted does the same, but importing endpoints loads OpenSSL. Gossip
-    does not need that, and a node without TLS saves 5 MB.
+    does not need that, and a node without TLS starts etcd sooner.
 
     :param connections: contains the connection while it is open.
     :ivar connection: fires with the connection; may be cancelled.

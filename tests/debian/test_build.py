@@ -88,7 +88,8 @@ class LibraryTests(DebianTestCase):
         for each in modules:
             trial = f"timeout {scaled(290):g} python3 -m twisted.trial --reporter=text"
             done = host.attempt(
-                f"cd {SHARED}/source; PYTHONPATH=$PWD {trial} tests.{each}"
+                f"cd {SHARED}/source; export E2D_TIME_SCALE={scaled(1)};"
+                f" PYTHONPATH=$PWD {trial} tests.{each}"
             )
             if done.code != 0:
                 failed.append(done.out)

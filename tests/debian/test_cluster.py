@@ -12,7 +12,7 @@ from tests.debian.manual import configuration, follow
 from tests.harness.environments import run, workshop
 from tests.harness.releases import LAST
 from tests.harness.watching import until
-from tests.options import long
+from tests.options import long, scaled
 from tests.packaging.tree import ROOT
 
 LOWER_VERSION = """
@@ -102,7 +102,8 @@ class ClusterTests(DebianTestCase):
         """No etcd ends, and no write fails."""
         etcds = [host.etcds() for host in self.hosts]
         for host in self.hosts:
-            writes = "while etcdctl --command-timeout=60s put a b; do sleep 0.1; done"
+            put = f"etcdctl --command-timeout={scaled(60):g}s put a b"
+            writes = f"while {put}; do sleep 0.1; done"
             host.sh(f"systemd-run -u writer sh -c '{writes}'")
             self.assertEqual(host.status()["node"]["e2d_version"], old_version)
             said = follow(host, "Upgrade")

@@ -99,7 +99,8 @@ class Node(Daemon):
     :ivar options: what etcdctl needs besides the endpoint.
     """
 
-    answers_within = 5.0  # for one that is frozen, or without a quorum, says nothing
+    # Short, because a node that is frozen or has no quorum does not answer.
+    answers_within = scaled(5)
 
     def __init__(
         self,
@@ -225,7 +226,7 @@ class Node(Daemon):
 
     # -- its etcd ------------------------------------------------------------------
 
-    def etcdctl(self, *arguments: str, seconds: float = 30.0) -> Outcome:
+    def etcdctl(self, *arguments: str, seconds: float = scaled(30)) -> Outcome:
         """Run etcdctl of the same line, with what it needs to be let in."""
         return super().etcdctl(*self.options, *arguments, seconds=seconds)
 

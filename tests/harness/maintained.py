@@ -160,7 +160,7 @@ class MaintainedTestCase(FullTestCase):
 
     def loaded(self, etcd, prepare=None, quota="1GiB", **keys):
         """Start them, and `client`. ``prepare`` is called with each before."""
-        cluster = self.cluster(etcd, **{"evictAfter": "10m", **keys})
+        cluster = self.cluster(etcd, **{"evictAfter": "1h", **keys})
         nodes = cluster.prepare(3)
         for node in nodes:
             node.configure(etcd={**node.keys["etcd"], "quotaBackendBytes": quota})

@@ -19,6 +19,7 @@ from tests.harness.cases import SynchronousTestCase
 from tests.harness.children import dying_with_parent
 from tests.harness.ports import free_ports
 from tests.harness.watching import get, until
+from tests.options import scaled
 from tests.packaging.tree import ROOT
 
 __all__ = ["PANELS", "PROMETHEUS", "Dashboard", "Prometheus"]
@@ -69,7 +70,9 @@ class Prometheus:
 
     def ask(self, path: str, parameters: Mapping[str, object]) -> Any:  # noqa: ANN401 - JSON
         """The data of an answer of its API, which has to be without warnings."""
-        code, body = get(self._port, f"/api/v1/{path}?{urlencode(parameters)}", 30)
+        code, body = get(
+            self._port, f"/api/v1/{path}?{urlencode(parameters)}", scaled(30)
+        )
         assert code == HTTPStatus.OK, (parameters, body)
         answer = json.loads(body)
         assert "warnings" not in answer, answer

@@ -208,7 +208,7 @@ class RestoreTestCase(ClusterTestCase):
     ) -> Cluster:
         """A cluster without nodes, which evicts none; by default with a directory."""
         snapshot = keys.pop("snapshot", None) or self.directory()
-        return self.cluster(line, tls, evictAfter="10m", snapshot=snapshot, **keys)
+        return self.cluster(line, tls, evictAfter="1h", snapshot=snapshot, **keys)
 
     def alone(self, **keys: Any) -> tuple[Cluster, Node]:  # noqa: ANN401 - YAML
         """Such a cluster of one node, which serves and has a snapshot."""

@@ -104,7 +104,7 @@ def processes_of(directory: Path) -> list[int]:
     return found
 
 
-def get(port: int, path: str, seconds: float = 5.0) -> tuple[int, str]:
+def get(port: int, path: str, seconds: float = scaled(5)) -> tuple[int, str]:
     """
     GET from a port of loopback; status 0 while nobody listens there.
 

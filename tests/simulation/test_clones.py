@@ -69,7 +69,6 @@ def clone(run: RecoveryRun) -> None:
     content[path] = before
 
 
-@thorough
 class CloneTests(SynchronousTestCase):
     """With the default intervals."""
 
@@ -78,6 +77,7 @@ class CloneTests(SynchronousTestCase):
         for seed in some_seeds(3, 10):
             RecoveryScenario(origin, HOURLY).run(seed)
 
+    @thorough
     def test_clone(self) -> None:
         """See `clone`."""
         for seed in some_seeds(3, 10):

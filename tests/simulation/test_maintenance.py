@@ -18,6 +18,7 @@ from tests.simulation.changed import Edit, load_changed
 from tests.simulation.cluster_mutants import COPIED
 from tests.simulation.maintenance_stories import STORIES, Story, tell
 from tests.simulation.test_restarts import ALL_WANT, NO_LOCK
+from tests.simulation.trying import sample
 
 CHANGES = "cluster.membership.changes"
 DEFRAG = "cluster.maintenance.defrag"
@@ -161,10 +162,9 @@ MUTANTS = {
 class StoryTests(SynchronousTestCase):
     """The invariants hold, and the cluster ends writable and without a lock."""
 
-    @thorough
     def test_faults(self) -> None:
         """Each story, with faults."""
-        for number, story in enumerate(STORIES):
+        for number, story in enumerate(sample(STORIES)):
             for seed in range(30) if LONG else [number]:
                 tell(story, seed)
 

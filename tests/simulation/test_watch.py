@@ -22,7 +22,7 @@ from simulation.swim.simulation import PropertyViolated
 from tests.options import LONG, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.test_gone import in_cloud, terminate
-from tests.simulation.trying import failing_seeds
+from tests.simulation.trying import failing_seeds, sample
 
 SHORT, SINGLE, THREE_MINUTES = (30, 35), (38, 42), (180, 185)
 """Seconds from the start of the new nodes to the commit."""
@@ -193,10 +193,10 @@ def logged(story, *arguments, policy=HOURLY, **changes):
 
 
 SCENARIOS = {
+    "single": logged(single, size=1),
     "fleet": logged(fleet, SHORT),
     "new_writer": logged(new_writer),
     "no_log": logged(fleet, THREE_MINUTES, logs=False),
-    "single": logged(single, size=1),
     "majority": logged(majority, policy=HOURLY_SURVIVOR),
     "disks_back": logged(disks_back),
     "writer_dies": logged(alive, writer_dies, make_ring=gossip_ring),
@@ -214,12 +214,11 @@ class WatchTests(SynchronousTestCase):
 
     timeout = 3600.0
 
-    @thorough
     def test_scenarios(self):
         """Each ends with one cluster."""
         failed = [
             f"{name}, {story}"
-            for name, scenario in SCENARIOS.items()
+            for name, scenario in sample(SCENARIOS.items())
             for story in failing_seeds(scenario, range(10 if LONG else 1))
         ]
         self.assertEqual(failed, [])

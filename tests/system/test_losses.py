@@ -176,7 +176,7 @@ class KilledDaemonTests(ClusterTestCase):
                     lambda e=each: self._missed(e, "n3"),
                     scaled(60),
                     POLL,
-                )  # type: ignore[misc]
+                )
             cluster.await_voters("n1", "n2", "n3", on=[first, second])
             until(
                 "its etcd serves on", lambda: load.done > served + 100, scaled(60), POLL

@@ -57,7 +57,7 @@ class DamagedTests(ClusterTestCase):
     def test_a_new_seat(self) -> None:
         """The advice for E2D-H11 makes the node a new member with the right data."""
         cluster = self.cluster(
-            evictAfter="10m",
+            evictAfter="1h",
             etcd={"extraArgs": {"compact-hash-check-time": "1s"}},
         )
         cluster.found()

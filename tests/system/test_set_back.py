@@ -72,7 +72,7 @@ class SetBackTests(SetBackCase):
 
     def test_follower(self, line: EtcdLine) -> None:
         """Its data is set aside, and it joins again as a new member."""
-        cluster = self.cluster(line, evictAfter="10m", unsafeNoFsync=False)
+        cluster = self.cluster(line, evictAfter="1h", unsafeNoFsync=False)
         cluster.found()
         cluster.write(cluster["n1"])
         through, node, _ = cluster.leader_first()
@@ -98,7 +98,7 @@ class NeededTests(SetBackCase):
     @long
     def test_needed(self) -> None:
         """Without a known majority nothing is set aside, and a person has to decide."""
-        cluster = self.cluster(evictAfter="10m", unsafeNoFsync=False)
+        cluster = self.cluster(evictAfter="1h", unsafeNoFsync=False)
         cluster.found()
         cluster.write(cluster["n1"])
         through, node, other = cluster.leader_first()
@@ -207,7 +207,7 @@ class HealthyTests(ClusterTestCase):
 
     def test_kill_under_load(self, line: EtcdLine) -> None:
         """A member that is killed while writing still has all that others saw."""
-        cluster = self.cluster(line, evictAfter="10m", unsafeNoFsync=False)
+        cluster = self.cluster(line, evictAfter="1h", unsafeNoFsync=False)
         cluster.found()
         for _ in range(ROUNDS):
             for node in cluster.leader_first()[:2]:
@@ -233,7 +233,7 @@ class HealthyTests(ClusterTestCase):
 
     def test_same_numbers(self, line: EtcdLine) -> None:
         """The raft index that etcd reports is the number of an entry in its log."""
-        cluster = self.cluster(line, evictAfter="10m", unsafeNoFsync=False)
+        cluster = self.cluster(line, evictAfter="1h", unsafeNoFsync=False)
         cluster.found()
         cluster.write(cluster["n1"], 20)
         node = cluster.followers()[0]

@@ -37,7 +37,7 @@ from tests.harness.s3_proxy import (
 from tests.harness.s3_server import CREDENTIALS, s3_missing, shared_s3
 from tests.harness.trends import Sample, growth, table
 from tests.harness.watching import until
-from tests.options import LONG
+from tests.options import LONG, scaled
 
 MINUTES = int(os.environ.get("E2D_SOAK_MINUTES", "30"))
 
@@ -216,7 +216,7 @@ class SoakTests(ClusterTestCase):
             ended = [each for each in minutes if each < this_minute]
             return bool(ended) and len(ended) == len(set(ended))
 
-        until("the change log is merged", merged, 3 * UPKEEP_SECONDS, 1.0)
+        until("the change log is merged", merged, scaled(3 * UPKEEP_SECONDS), 1.0)
 
     def warnings(self) -> list[str]:
         """The warnings of all nodes about the store and discovery."""

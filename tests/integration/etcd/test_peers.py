@@ -35,6 +35,7 @@ from tests.harness.etcds import (
 from tests.harness.lines import lines
 from tests.harness.ports import free_ports
 from tests.harness.watching import loads
+from tests.options import scaled
 
 
 def _files(security: Security, name: str) -> ClientTLS:
@@ -50,7 +51,7 @@ class PeersCase(EtcdPeersTests, TestCase):
     line = EtcdLine("", None)
     kind = "plain"
     timeout = 180
-    limit_seconds = 20.0
+    limit_seconds = scaled(20)
     at_once_seconds = 2.4
     tries = 10
 

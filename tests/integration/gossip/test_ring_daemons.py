@@ -21,8 +21,8 @@ from e2d.gossip.original.messages import OriginalMember, OriginalStatus, encode_
 from e2d.model import Address
 from tests.harness.commanded import PeerSettings
 from tests.harness.daemon import Daemon, DaemonTestCase
-from tests.harness.etcds import find_lines
 from tests.harness.gopeers import oldest_peer
+from tests.harness.lines import newest
 from tests.harness.ports import free_ports
 from tests.harness.watching import until
 from tests.options import scaled
@@ -38,7 +38,7 @@ class RingTestCase(DaemonTestCase):
     def node(self, name: str, *seeds: int, **keys: Any) -> Daemon:  # noqa: ANN401 - YAML
         """A node that was not started; `port` is where it gossips."""
         (port,) = free_ports(1)
-        etcd = list(find_lines().values())[-1]
+        etcd = newest()
         given = {
             "overrideName": name,
             "gossipAddr": f"127.0.0.1:{port}",
@@ -147,7 +147,8 @@ class RingTests(RingTestCase):
         self.await_ranks((first, second), scaled(60), n1="alive", n2="alive")
         third.send(signal.SIGCONT)
         everybody = {"n1": "alive", "n2": "alive", "n3": "alive"}
-        self.await_ranks((first, second, third), scaled(15), **everybody)
+        # After 30 seconds, the periodic rejoin would bring it back in any case.
+        self.await_ranks((first, second, third), min(scaled(15), 25), **everybody)
         self.assertEqual(_deaths(third.log()), "")
 
     def test_remembered_peers(self) -> None:

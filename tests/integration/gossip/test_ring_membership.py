@@ -24,6 +24,7 @@ from e2d.swim.settings import LOCAL
 from simulation.contracts.membership import MembershipContract
 from tests.harness.cases import TestCase
 from tests.harness.ports import free_ports
+from tests.options import scaled
 
 QUICK = evolve(
     LOCAL,
@@ -45,7 +46,8 @@ class GossipServiceContractTests(MembershipContract, TestCase):
     """A node on a port of its own is an `IGossipRing`."""
 
     timeout = 120.0
-    soon_seconds = 10.0
+    soon_seconds = scaled(10)
+    patience_seconds = scaled(30)
     keyring: Keyring | None = None
 
     def setUp(self) -> None:

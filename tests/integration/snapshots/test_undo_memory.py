@@ -47,7 +47,7 @@ class MemoryTests(UndoCase):
         until("the keys are deleted", self.is_deleted, scaled(600))
         peaks = {"diff": self.peak("diff", at, "--values")}
         command(self.node, "snapshot", "save")
-        self.node.ctl("compact", "--command-timeout=60s", str(before + 1))
+        self.node.ctl("compact", f"--command-timeout={scaled(60):g}s", str(before + 1))
         peaks["json"] = self.peak("diff", at, "--values", "--json")
         peaks["restore"] = self.peak("restore", at, "--yes")
         print(f"\n{self.id()}: {peaks}", flush=True)  # noqa: T201 - for the manual
