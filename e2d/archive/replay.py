@@ -11,6 +11,7 @@ etcd accepts a transaction that puts a key and then deletes an open range that h
 A compaction at that revision removes the put. So the revision has one `fingerprint`
 before the compaction and another after it, and a snapshot or the next segment may have
 either. Only a segment with the whole revision proves that the two belong together.
+So the log keeps the object that ends at the revision of its first snapshot.
 """
 
 from __future__ import annotations
@@ -18,17 +19,21 @@ from __future__ import annotations
 import heapq
 import struct
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
+from typing import TypeVar
 
 from attrs import define, field
 
+from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import BboltWriter, Row, Tree
 from e2d.archive.errors import ArchiveError
 from e2d.archive.rows import compacted_revision, encode_varint, key_in, split_row
 from e2d.archive.segments import Header, Records, Segment, fingerprint
 from e2d.model.changes import Change, has_hole
+
+_T = TypeVar("_T")
 
 GONE_LEASE_SECONDS = 60
 """The TTL of a lease that had ended when e2d asked. Without one, keys never expire."""
@@ -53,34 +58,31 @@ class OtherHistory(ArchiveError):
 
 @define(eq=False)
 class _Fingerprints:
-    """Of one revision; see Note [A put that its own revision deletes]."""
+    """
+    Of one revision; see Note [A put that its own revision deletes].
+
+    :ivar whole: the fingerprint before a compaction at the revision.
+    """
 
     _revision: int
-    _puts: list[Change] = field(factory=list, init=False)
-    _kept: list[Change] = field(factory=list, init=False)
+    whole: bytes | None = field(default=None, init=False)
+    _kept: dict[bytes, bytes | None] = field(factory=dict, init=False)
 
     def add(self, changes: Sequence[Change]) -> None:
         """Take the next changes, of any revisions."""
-        own = [each for each in changes if each.revision == self._revision]
-        for is_delete, same in groupby(own, lambda each: each.is_delete):
-            if not is_delete:
-                self._puts = list(same)
-                self._kept += self._puts
-            elif self._kept:
-                deleted = {key_in(each.row) for each in same}
-                self._kept = [
-                    put for put in self._kept if key_in(put.row) not in deleted
-                ]
-
-    @property
-    def whole(self) -> bytes | None:
-        """The fingerprint before a compaction at the revision."""
-        return fingerprint(self._puts, self._revision)
+        own = (each for each in changes if each.revision == self._revision)
+        for change in own:
+            if change.is_delete and not self._kept:
+                continue
+            key = _parse(key_in, change.row)
+            self._kept.pop(key, None)  # so the last put is the last entry
+            if not change.is_delete:
+                self.whole = self._kept[key] = fingerprint([change], self._revision)
 
     @property
     def compacted(self) -> bytes | None:
-        """The fingerprint after that compaction."""
-        return fingerprint(self._kept, self._revision)
+        """The fingerprint after a compaction at the revision."""
+        return next(reversed(self._kept.values()), None)
 
 
 @define(eq=False)
@@ -182,7 +184,7 @@ class Replay:
                 break
             if is_delete:
                 continue
-            _key, _value, lease = split_row(row)
+            _key, _value, lease = _parse(split_row, row)
             if lease in ttls:
                 ttl = ttls.pop(lease)
                 self._leases[lease] = ttl if ttl > 0 else self._leases.get(lease, 0)
@@ -209,6 +211,14 @@ class Replay:
             rows = (next(same) for _, same in groupby(merged, itemgetter(0)))
             self._file.replace(b"lease").add(rows)
         return self._file.commit()
+
+
+def _parse(parser: Callable[[bytes], _T], row: bytes) -> _T:
+    """Read a row of a segment. A `BboltError` would blame the snapshot."""
+    try:
+        return parser(row)
+    except BboltError:
+        raise ArchiveError("a segment has a damaged row") from None
 
 
 def _without_hole(parts: Iterable[Records], after: int, last: int) -> Iterator[Records]:

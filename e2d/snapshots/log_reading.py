@@ -37,6 +37,11 @@ MAX_LISTED = 200_000
 _ATTEMPTS = 3
 """A merge may remove an object between a listing and its reading."""
 
+_UNCHECKED = (
+    "e2d could not check that the later changes belong to this snapshot, because etcd"
+    " was compacted at revision {} and the check needs that revision from the log"
+)
+
 Wanted = Callable[[Header], bool]
 
 _WAIT_POLL_SECONDS = 0.25
@@ -216,19 +221,27 @@ class LogReader:
         except OtherHistory:
             if not replay.may_lack_put:
                 raise
-            await self._find_lost_put(replay, name.folder)
+            try:
+                await self._find_lost_put(replay, name.folder)
+            except ArchiveError as error:
+                raise error.about(_UNCHECKED.format(replay.revision)) from None
             await self.read(name, apply, replay.needs)
 
     async def _find_lost_put(self, replay: Replay, folder: ClusterFolder) -> None:
         """See Note [A put that its own revision deletes] in `e2d.archive.replay`."""
         revision = replay.revision
         listed = await list_log(self._store, folder, revision - 1, reaching(revision))
-        for each in chain_from(listed, revision - 1)[:1]:
-            await self.read(
-                each.name,
-                lambda segment: replay.find_lost_put(self.open(segment)),
-                lambda header: header.start.revision < revision <= header.end.revision,
+        chain = chain_from(listed, revision - 1)
+        if not chain:
+            raise ArchiveError(
+                "it is not in the store; use a later snapshot if `e2d snapshot list`"
+                " shows one"
             )
+        await self.read(
+            chain[0].name,
+            lambda segment: replay.find_lost_put(self.open(segment)),
+            lambda header: header.start.revision < revision <= header.end.revision,
+        )
 
     def _trust(
         self, wanted: Wanted, header: Header, signed: Mapping[str, object]

@@ -1,6 +1,7 @@
 """Tests of `e2d.archive.replay`: any history, however it is cut, comes back exactly."""
 
 import struct
+import tracemalloc
 from datetime import UTC, datetime
 from io import BytesIO
 from itertools import count
@@ -14,10 +15,19 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.database import RevisionFinder
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder
+from e2d.archive.recipients import Secret
 from e2d.archive.replay import Replay
 from e2d.archive.rows import encode_varint
-from e2d.archive.segments import Mark, Position, Records, SegmentWriter, fingerprint
+from e2d.archive.segments import (
+    DataKey,
+    Mark,
+    Position,
+    Records,
+    SegmentWriter,
+    fingerprint,
+)
 from e2d.model.changes import Change
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogBroken, LogReader, name_of
@@ -104,7 +114,7 @@ def make_segment(start, records, key=None):
     return evolve(made, payload=evolve(made.payload, pieces=list(made.payload.pieces)))
 
 
-def segment(events, after, last):
+def segment(events, after, last, key=None):
     """As a writer makes it, that has recorded a revision already."""
     inside, mark = between(events, after, last), Mark(NOW, NOW, last)
     records = Records(
@@ -113,7 +123,7 @@ def segment(events, after, last):
         fingerprint([each.change for each in events], after),
     )
     start = Position(revision=after, hash=None, mark=mark)
-    return make_segment(start, records)
+    return make_segment(start, records, key)
 
 
 @st.composite
@@ -241,15 +251,72 @@ class DeletedPutTests(ReplayCase):
         self.assert_refused(self.last_row, DATABASE, REVISION, *log)
 
     def test_no_proof(self) -> None:
-        """Without the revision in the log, an unknown put is refused."""
+        """Without the revision in the log, an unknown put is refused as unchecked."""
         _, second = self.two(self.events, self.events)
-        self.assert_refused(self.after_compacted, second)
+        error = self.assertRaises(LogBroken, self.after_compacted, second)
+        self.assertRegex(str(error), f"could not check.* --revision {self.AT}")
+        self.assertNotIn("another history", str(error))
+
+    def test_damaged_proof(self) -> None:
+        """A damaged segment proves nothing."""
+        objects = objects_of([each] for each in self.two(self.events, self.events))
+        objects[min(objects)] = objects[min(objects)][:-1]
+        database = snapshot(self.events, self.AT, self.AT)
+        with self.assertRaisesRegex(LogBroken, "could not check"):
+            self.replayed(database, objects, self.AT, self.AT + 1)
+
+    def test_proof_under_retired_key(self) -> None:
+        """The refusal says why an earlier key is needed, and how to give it."""
+        retired = SnapshotKeys(recipients=(Secret(b"a" * 32),))
+        key = DataKey(bytes(32), retired.wrap(bytes(32)))
+        first = segment(self.events, REVISION, self.AT, key)
+        _, second = self.two(self.events, self.events)
+        with self.assertRaisesRegex(KeyMissing, "could not check.* --key KEYFILE"):
+            self.after_compacted(first, second)
 
     def test_not_compacted(self) -> None:
         """A snapshot that lacks the put without a compaction is of another history."""
         database = snapshot(self.events[:1], self.AT, REVISION)
         log = self.two(self.events, self.events)
         self.assert_refused(self.last_row, database, self.AT, *log)
+
+
+class UnusualRowTests(ReplayCase):
+    """The rows of a segment are large or malformed."""
+
+    START = Position(revision=REVISION, hash=None, mark=Mark(NOW, NOW, REVISION))
+    AT = REVISION + 1
+
+    def test_large_revision(self) -> None:
+        """Its puts are not all held in memory."""
+        puts = [(b"%d" % each, 1_000_000, 0) for each in range(48)]
+        large = segment(events_of([puts]), REVISION, self.AT)
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        Replay(None, REVISION, self.AT).apply(large, None)
+        self.assertLess(tracemalloc.get_traced_memory()[1], 24_000_000)
+
+    def assert_damaged(self, put, delete) -> None:
+        """A check of a revision with these rows blames the segment."""
+        changes = [Change(self.AT, False, put), Change(self.AT, True, delete)]
+        made = make_segment(self.START, Records(changes, {}, None))
+        with self.assertRaisesRegex(ArchiveError, "a segment has a damaged row"):
+            Replay(None, REVISION, self.AT).apply(made, None)
+
+    def test_empty_put(self) -> None:
+        """It is damage of the log."""
+        self.assert_damaged(b"", b"\n\1k")
+
+    def test_malformed_delete(self) -> None:
+        """It is damage of the log."""
+        self.assert_damaged(b"\n\1k", b"\n\xff")
+
+    def test_malformed_lease(self) -> None:
+        """A replay onto a file blames the log, and not the snapshot."""
+        records = Records([Change(self.AT, False, b"\n\1k0\xff")], {1: 5}, None)
+        objects = objects_of([[make_segment(self.START, records)]])
+        with self.assertRaisesRegex(LogBroken, "a segment has a damaged row"):
+            self.replayed(DATABASE, objects, REVISION, self.AT)
 
 
 class ReplayTests(ReplayCase):
