@@ -86,7 +86,8 @@ class ConfigTests(SynchronousTestCase):
 
     def test_errors(self) -> None:
         """Every error is a line on stderr, and the exit code is 2."""
-        result = self.run_config("check", "-c", "-", text="dataDir: 1\nfoo: 2\n")
+        text = f"dataDir: 1\nfoo: 2\n{_EXPLICIT}"
+        result = self.run_config("check", "-c", "-", text=text)
         self.assertEqual(2, result.exit_code)
         self.assertEqual("", result.stdout)
         self.assertRegex(
@@ -96,7 +97,8 @@ class ConfigTests(SynchronousTestCase):
 
     def test_json(self) -> None:
         """As JSON an error has its parts."""
-        result = self.run_config("check", "--json", "-c", "-", text="foo: 2\n")
+        text = f"foo: 2\n{_EXPLICIT}"
+        result = self.run_config("check", "--json", "-c", "-", text=text)
         self.assertEqual(2, result.exit_code)
         self.assertEqual(
             {

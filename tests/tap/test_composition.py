@@ -31,6 +31,9 @@ from simulation.network.reactor import MemoryDaemonReactor
 
 HOST = HostFacts(host_ip="10.0.0.9")
 
+LOOPBACK = "clientAddr: 127.0.0.1:2379\npeerAddr: 127.0.0.1:2380\n"
+"""For files that are loaded on the real host, which may have no other address."""
+
 
 def configured(text: str) -> Configuration:
     """A checked configuration."""
@@ -217,7 +220,7 @@ class RereadTests(SynchronousTestCase):
     def write(self, text: str) -> None:
         """Somebody edits it."""
         with open(self.path, "w") as stream:
-            stream.write(text)
+            stream.write(LOOPBACK + text)
 
     def test_what_it_cannot_apply(self) -> None:
         """That is returned, for who asked."""
@@ -251,7 +254,7 @@ class EndTests(SynchronousTestCase):
         self.reactor = MemoryDaemonReactor()
         path = self.mktemp()
         with open(path, "w") as stream:
-            stream.write("{}")
+            stream.write(LOOPBACK)
         self.daemon = tap.Daemon(self.reactor, path)
 
     def test_end(self) -> None:
@@ -288,7 +291,7 @@ class UsageTests(SynchronousTestCase):
         """Each problem has its line, then the count, where there are several."""
         path = self.mktemp()
         with open(path, "w") as stream:
-            stream.write("dataDirr: x\nrequiredClusterSize: 2\n")
+            stream.write(LOOPBACK + "dataDirr: x\nrequiredClusterSize: 2\n")
         stop = self.assertRaises(SystemExit, tap.load, path, {})
         self.assertEqual(stop.code, 2)
         lines = self.read.getvalue().splitlines()
