@@ -56,6 +56,8 @@ def lines() -> tuple[EtcdLine, ...]:
     """
     wanted = os.environ.get("E2D_ETCD_LINES", "").split()
     every = find_lines()
+    if unknown := set(wanted) - set(every):
+        sys.exit(f"E2D_ETCD_LINES has {min(unknown)}: choose from {' '.join(every)}")
     if not wanted and BUILT in every and not LONG:
         wanted = [name for name in every if name != ONLY_LONG]
     found = [each for each in every.values() if not wanted or each.name in wanted]

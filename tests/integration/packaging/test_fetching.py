@@ -320,6 +320,14 @@ class ChoiceTests(SystemTestCase):
         self.assertEqual((done.code, done.out), (1, ""))
         self.assertRegex(done.err, "^etcd: cannot tell which etcd .*\n$")
 
+    def test_unreachable_data(self) -> None:
+        """Nor for a directory that cannot be entered. This fails for root, too."""
+        (self.directory / "data").mkdir()
+        (self.directory / "data/member").symlink_to("member")
+        done = self.fetch("--config=")
+        self.assertEqual((done.code, done.out), (1, ""))
+        self.assertRegex(done.err, "^etcd: .*data/member.*\n$")
+
     def test_configured_data(self) -> None:
         """The configuration says which directory counts."""
         self.write_data("other")
