@@ -94,9 +94,12 @@ coverage: $(VENV)/.installed-test  ## the lines that `make test` runs, in build/
 test-integration: $(VENV)/.installed-test  ## tests with real etcds, peers and clusters
 	@$(with_etcd) $(run_tests) $(filter-out $(smoke),$(real))
 
+# The tests of the package share a process, which builds it once.
+release = $(shell grep '^tests' tests/release.txt)
 test-release: $(VENV)/.installed-test long-programs  ## what a release must pass (as root)
 	@$(with_etcd) E2D_LONG=1 E2D_SOAK_MINUTES=12 LARGE_GB=0.5 $(run_tests) \
-		--no-skips --limit 30 $(shell grep '^tests' tests/release.txt)
+		--no-skips --limit 45 "$(filter tests.debian.%,$(release))" \
+		$(filter-out tests.debian.%,$(release))
 
 test-long:  ## every test at its full length, and fuzzing (hours)
 	@$(MAKE) --no-print-directory --keep-going RUNS=1000000 $(parts:%=test-long-%) fuzz
