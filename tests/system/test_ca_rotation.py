@@ -19,7 +19,6 @@ from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, KEY, POLL, Cluster, ClusterTestCase
 from tests.harness.daemon import E2D
 from tests.harness.load import Gateway, GatewayError
-from tests.harness.restores import await_code, command
 from tests.harness.watching import until
 from tests.options import long
 from tests.system.test_issued_certificates import certs, give_ca, start, verify
@@ -334,10 +333,11 @@ class TroubleTests(ClusterTestCase):
         node.crash()
         shutil.rmtree(node.data)
         shutil.rmtree(node.root / "state")
+        # The countdown of the restore lasts three intervals.
+        node.configure(snapshot={**node.keys["snapshot"], "interval": "10s"})
         node.start()
-        await_code(node, "E2D-W23")
-        command(node, "recover", "--now", "--yes")
         cluster.await_voters("n1")
+        self.assertIn("E2D-W23", node.log())
         await_warning(node, "the step issue is done")
         rotate(node, "drop")
         self.assertEqual(trusted([node]), {new})

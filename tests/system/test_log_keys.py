@@ -13,6 +13,13 @@ from tests.harness.restores import await_code, command, lose
 from tests.options import long
 
 
+def restore_by_itself(node) -> None:
+    """Start a lost node, with an interval that keeps its countdown short."""
+    node.configure(snapshot={**node.keys["snapshot"], "interval": "10s"})
+    node.serve(180 + FORMING)  # 5d52910 wrote an interval of 60 s into its heartbeat
+    assert "E2D-W23" in node.log()
+
+
 @long
 class KeyTests(LogCase):
     """One node has written a sealed log, and is lost with its key file."""
@@ -59,10 +66,7 @@ class KeyTests(LogCase):
         command(node, "snapshot", "verify", "--unsigned", code=1)
         self.assertEqual(self.fetch(node, *self.opening)[1], self.last)
         self.key.write_text("cd" * 32)
-        node.start()
-        await_code(node, "E2D-W23")  # it would restore by itself, after three minutes
-        command(node, "recover", "--yes", "--now")
-        node.wait_ready(FORMING)
+        restore_by_itself(node)
         self.assertEqual(node.all("logged"), {"logged": "x"})
 
 
@@ -120,7 +124,5 @@ class PassphraseTests(LogCase):
         """Afterwards the node restores with the new passphrase alone."""
         command(self.node, "snapshot", "rekey", code=1)
         command(self.node, "snapshot", "rekey", "--key=old")
-        self.node.start()
-        await_code(self.node, "E2D-W23")
-        command(self.node, "recover", "--yes", "--now")
+        restore_by_itself(self.node)
         self.assert_restored(self.written, self.node)

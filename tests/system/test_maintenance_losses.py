@@ -1,8 +1,9 @@
 """A member is lost, or a disk fills, in the middle of a defragmentation."""
 
-import contextlib
+import fcntl
 import os
 import signal
+import sys
 from functools import partial
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from tests.harness.maintained import (
     let_go,
 )
 from tests.harness.restores import command
-from tests.harness.watching import until
+from tests.harness.watching import arguments_of, until
 from tests.options import long
 
 MB = 1_000_000
@@ -85,12 +86,14 @@ class LostMemberTests(MaintainedTestCase):
 class FullDiskTests(MaintainedTestCase):
     """The data directory of n1 is on a small disk, in a mount namespace of its own."""
 
-    def on_small_disk(self, etcd, **keys):
+    def on_small_disk(self, etcd, *, held=False, **keys):
         """Start the cluster. `disk` is that of n1, seen from here."""
 
         def prepare(node) -> None:
             if node.name != "n1":
                 return
+            if held:
+                hold_defrag(node)
             disk = node.root / "disk"
             disk.mkdir()
             script = f"mount -t tmpfs -o size=400m tmpfs {disk}; echo up; exec sleep 1d"
@@ -112,16 +115,21 @@ class FullDiskTests(MaintainedTestCase):
             os.posix_fallocate(file.fileno(), 0, room.f_bavail * room.f_frsize - leave)
         return path
 
-    def fill_during_copy(self, etcd, **keys) -> None:
+    def fill_during_copy(self, etcd, *, online: bool) -> None:
         """The member serves again with the disk as it is, and the order is given up."""
-        cluster, nodes = self.on_small_disk(etcd, **keys)
+        keys = {"maintenance": {"defrag": "online"}} if online else {}
+        cluster, nodes = self.on_small_disk(etcd, held=not online, **keys)
         node, data = nodes[0], self.disk / "data"
-        running = self.begin(nodes[1], "defrag")
-        until("n1 copies", lambda: copies(data), FORMING, 0.001)
-        pids = node.etcds()
-        self.signal(pids, signal.SIGSTOP)
+        if online:
+            pid = self.freeze_at_copy(node)
+            running = self.begin(nodes[1], "defrag")
+        else:
+            running = self.begin(nodes[1], "defrag")
+            pid = self.freeze_at_copy(await_held(node))
+            let_go(node)
+        until("n1 copies", lambda: copies(data), FORMING)
         filler = self.fill_disk()
-        self.signal(pids, signal.SIGCONT)
+        os.kill(pid, signal.SIGCONT)
         self.assertIn("given up: on n1", self.finish(running, 1))
         refused = command(nodes[1], "defrag", "--yes", code=1)
         self.assertRegex(refused.err, "n1 .* make room")
@@ -131,21 +139,30 @@ class FullDiskTests(MaintainedTestCase):
         self.assertGreaterEqual(self.client.fewest, 2)
         self.assert_intact(cluster, *nodes, data={node: data})
 
-    def signal(self, pids, number) -> None:
-        """Send it to those that still run."""
-        for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
+    def freeze_at_copy(self, node) -> int:
+        """Have Linux stop its etcd or held tool when the copy is created; the pid."""
+
+        def only_process() -> int | None:  # not the launcher, nor a fork of the script
+            pids = [e for e in node.etcds() if sys.executable not in arguments_of(e)]
+            return pids[0] if len(pids) == 1 else None
+
+        pid = until("one process has the data", only_process)
+        directory = os.open(self.disk / "data/member/snap", os.O_RDONLY)
+        self.addCleanup(os.close, directory)
+        fcntl.fcntl(directory, fcntl.F_SETOWN, pid)
+        fcntl.fcntl(directory, fcntl.F_SETSIG, signal.SIGSTOP)
+        fcntl.fcntl(directory, fcntl.F_NOTIFY, fcntl.DN_CREATE)  # fires only once
+        return pid
 
     @long
     def test_offline(self, etcd) -> None:
         """The tool fails."""
-        self.fill_during_copy(etcd)
+        self.fill_during_copy(etcd, online=False)
 
     @long
     def test_online(self, etcd) -> None:
         """Before 3.6 etcd crashes, and leaves a copy that fills the disk."""
-        self.fill_during_copy(etcd, maintenance={"defrag": "online"})
+        self.fill_during_copy(etcd, online=True)
 
     @long
     def test_leftover(self, etcd) -> None:

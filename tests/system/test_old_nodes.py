@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from tests.harness.advice import change, follow
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, POLL
@@ -16,7 +18,7 @@ from tests.harness.restores import (
     start,
 )
 from tests.harness.watching import until
-from tests.options import long
+from tests.options import long, scaled
 
 
 class OldNodesTestCase(RestoreTestCase):
@@ -60,15 +62,25 @@ class OldNodesTestCase(RestoreTestCase):
 class CountdownTests(OldNodesTestCase):
     """They come back before the silence has lasted long enough."""
 
-    after = "60s"
+    seconds = round(scaled(60))
+    after = f"{seconds}s"
 
     def test_majority_in_the_store(self) -> None:
         """Their heartbeat is enough to hold the restore."""
         await_code(self.new[0], "E2D-W23", "restores in")
+        due = time.perf_counter() + self.seconds
         start(*self.old[:2])
         await_code(self.new[0], "E2D-W23", "store again")
+        until("the restore would be due", lambda: time.perf_counter() > due, FORMING)
         self.both.await_looks(20, self.new[0])
         self.assert_not_restored()
+
+
+@long
+class StoppedTests(OldNodesTestCase):
+    """The countdown outlasts the test."""
+
+    after = "1h"
 
     def test_stopped(self) -> None:
         """E2D-W23: a person stops the restore, and starts all old machines."""

@@ -13,6 +13,7 @@ from tests.harness.clusters import FORMING, POLL, ClusterTestCase
 from tests.harness.daemon import E2D, Outcome
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.maintained import hold_restart, let_go
+from tests.harness.restores import RestoreTestCase
 from tests.harness.watching import until
 from tests.options import long
 
@@ -114,28 +115,40 @@ class RefusalTests(ClusterTestCase):
 
 
 @long
-class TroubleTests(ClusterTestCase):
+class TroubleTests(RestoreTestCase):
     """Something goes wrong."""
 
     def test_killed(self) -> None:
         """The order outlives the command and every e2d."""
-        nodes = self.cluster().found()
+        nodes = self.cluster(evictAfter="10m").found()
         for node in nodes:
             set_flag(node, 256)
             hold_restart(node)
         with subprocess.Popen(
             command(nodes[0]), env=nodes[0].environment(), stderr=subprocess.DEVNULL
         ) as ordering:
-            until("one restarts", lambda: any(map(restarting, nodes)), FORMING, POLL)
+            first = until(
+                "one restarts",
+                lambda: {*map(restarting, nodes)} - {None},
+                FORMING,
+                POLL,
+            )
             ordering.kill()
+        held = next(node for node in nodes[1:] if node.name not in first)
         for node in nodes:
             node.kill()
-            let_go(node)
+            if node is not held:
+                let_go(node)
             node.start()
+        until(
+            "its turn comes", lambda: restarting(nodes[0]) == held.name, FORMING, POLL
+        )
         nodes[0].wait_ready()
-        done = roll(nodes[0])
-        self.assertIn("following", done.err)
-        self.assertEqual((done.code, flags(nodes)), (0, ["256"] * 3), done)
+        following = self.spawn(nodes[0], *command(nodes[0]))
+        self.assertTrue(any("following" in line for line in following.stdout))
+        let_go(held)
+        said = following.communicate(timeout=2 * FORMING)[0]
+        self.assertEqual((following.returncode, flags(nodes)), (0, ["256"] * 3), said)
 
     def test_bad_configuration(self) -> None:
         """An error in another node's file is shown, and its etcd is not stopped."""

@@ -1,5 +1,6 @@
 """Warnings of real nodes, in the status, the metrics and the pages of other nodes."""
 
+import sys
 from urllib.request import Request, urlopen
 
 from tests.harness.clusters import FORMING
@@ -9,6 +10,14 @@ from tests.harness.releases import install
 from tests.harness.restores import command, start
 from tests.harness.watching import until
 from tests.options import long, scaled
+
+WITHOUT_UPKEEP = """
+import runpy
+from e2d.snapshots.changes import upkeep
+upkeep.UPKEEP_SECONDS *= 1000
+runpy.run_module("e2d", run_name="__main__")
+"""
+"""An e2d that does not close a hole in its log after a minute. No setting does that."""
 
 
 def warnings(node, code):
@@ -30,15 +39,22 @@ class WarningTests(LogCase):
     def test_lost_object(self) -> None:
         """The status and the metrics warn of it, until the remedy is applied."""
         _, node = self.one(newest())
+        node.kill()
+        node.start(program=(sys.executable, "-c", WITHOUT_UPKEEP, "run"))
+        node.wait_ready()
         for key in "abc":
             self.stored(self.gateway.put(key, "x"), node)
+        taken = node.status()["snapshots"]["taken"]
         self.objects()[-2].unlink()
         until("it warns", lambda: warnings(node, "E2D-W38"), FORMING)
         self.assertIn(f"e2d snapshot save -c {node.config}", node.e2d("status").out)
         self.assertIn('e2d_warning_code{code="E2D-W38"} 1', node.get("/metrics")[1])
         self.assertIn(f"<code>e2d snapshot save -c {node.config}</code>", page(node))
+        self.assertTrue(warnings(node, "E2D-W38"))
         command(node, "snapshot", "save")
         until("the warning ends", lambda: not warnings(node, "E2D-W38"), FORMING)
+        self.assertNotIn("Taking a new snapshot", node.log())
+        self.assertEqual(node.status()["snapshots"]["taken"], taken)  # by the daemon
 
     @long
     def test_beside_a_release(self) -> None:

@@ -201,8 +201,11 @@ class WithDaemonTests(RestoreTestCase):
         cluster.write(node, 1)
         command(node, "snapshot", "save")
         lose(node)
+        # The countdown lasts three intervals of the heartbeat, which no key can raise.
+        (head,) = self.store.glob("*/*/head.json")
+        head.write_text(json.dumps(json.loads(head.read_text()) | {"interval": 3600}))
         node.start()
-        await_code(node, "E2D-W23", "n1 restores in 2 m")
+        await_code(node, "E2D-W23", "n1 restores in 2 h")
         follow(node, "E2D-W23", "e2d recover --now")
         self.assert_restored(cluster, node)
 

@@ -1,18 +1,35 @@
 """``e2d keys restore`` among other writers, at etcd's limits, and interrupted."""
 
+import contextlib
 import json
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 
+from e2d.model import Address
 from tests.harness.clusters import FORMING
 from tests.harness.daemon import E2D
 from tests.harness.lines import on_newest_line
 from tests.harness.load import Gateway, GatewayError
+from tests.harness.tunnels import Tunnel
 from tests.harness.undoing import UndoCase, numbered
 from tests.harness.watching import until
 from tests.options import long
+
+
+class StallingTunnel(Tunnel):
+    """Passes on all answers, but only the requests for a few thousand keys."""
+
+    bytes_left = 200_000
+
+    def _copy(self, source, sink) -> None:
+        if source.getsockname()[1] != self.address.port:
+            super()._copy(source, sink)
+            return
+        with contextlib.suppress(OSError):
+            while self.bytes_left > 0 and (data := source.recv(65536)):
+                self.bytes_left -= len(data)
+                sink.sendall(data)
 
 
 @on_newest_line
@@ -41,7 +58,7 @@ class FaultTests(UndoCase):
         raced, over = {}, threading.Event()
 
         def race(keys) -> None:
-            with closing(Gateway(self.node.client)) as gateway:
+            with contextlib.closing(Gateway(self.node.client)) as gateway:
                 for key in keys:
                     gateway.put(key.decode(), "raced")
                     raced[key] = b"raced"
@@ -72,8 +89,13 @@ class FaultTests(UndoCase):
         self.assertEqual(head.out, "deleted  /k/00000\n")
         self.assertRegex(head.err, r"\ARead revision .*\n\Z")
 
+        tunnel = StallingTunnel(Address("127.0.0.1", self.node.client))
+        self.addCleanup(tunnel.close)
+        self.node.configure(clientAddr=str(tunnel.address))
         process = self.start_restore(*words)
-        until("a key is back", lambda: self.gateway.get("/k/00000"), FORMING, 0.01)
+        self.node.configure(clientAddr=self.node.endpoint)
+        until("the writes stall", lambda: tunnel.bytes_left <= 0)
+        until("a key is back", lambda: self.gateway.get("/k/00000"), FORMING)
         process.send_signal(signal.SIGINT)
         said = process.stdout.read()
         self.assertNotEqual(process.wait(), 0)
