@@ -11,7 +11,6 @@ etcd accepts a transaction that puts a key and then deletes an open range that h
 A compaction at that revision removes the put. So the revision has one `fingerprint`
 before the compaction and another after it, and a snapshot or the next segment may have
 either. Only a segment with the whole revision proves that the two belong together.
-So the log keeps the object that ends at the revision of its first snapshot.
 """
 
 from __future__ import annotations

@@ -111,7 +111,7 @@ def kept_hours(keep: float) -> int:
 def expired_revision(
     log: Sequence[LogObject], snapshots: Iterable[SnapshotName], horizon: datetime
 ) -> int:
-    """The first revision to keep: that of a snapshot before the first kept hour."""
+    """Up to where a log may be removed: to a snapshot before the first kept hour."""
     first = min(each.name.first for each in log if each.name.ended_at >= horizon)
     old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
     return max((each.revision for each in old), default=0)

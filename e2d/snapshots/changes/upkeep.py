@@ -155,9 +155,8 @@ class LogUpkeep:
         names = {each.name for each in listed}
         self._damaged = {k: why for k, why in self._damaged.items() if k in names}
         expired = await self._expired(folder, listed) if self._may_prune() else 0
-        # See Note [A put that its own revision deletes] in `e2d.archive.replay`.
-        await self._remove(each for each in listed if each.name.last < expired)
-        listed = [each for each in listed if each.name.last >= expired]
+        await self._remove(each for each in listed if each.name.last <= expired)
+        listed = [each for each in listed if each.name.last > expired]
         reader = await self._reader()
         for span in spans_of(listed):
             for each in span:  # a merge may have been interrupted before its removals

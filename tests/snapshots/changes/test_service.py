@@ -278,19 +278,6 @@ class UpkeepTests(LogCase):
         )
         self.assertGreater(self.log.names()[0].first, revisions[2])
 
-    def test_revision_of_base_stays(self) -> None:
-        """The object that ends at the log's first snapshot stays; older ones go."""
-        self.begin(keep=0.0)
-        revisions = []
-        for _ in range(4):
-            self.saving.off += 3600.0
-            self.log.write(3)
-            revisions.append(result(self.saving.service.save()).name.revision)
-            self.saving.off += 3600.0
-            self.saving.pass_seconds(120)
-        self.assertEqual(self.log.names()[0].last, revisions[2])
-        self.assertEqual(self.log.restorable(revisions[2] + 1), revisions[2] + 1)
-
     def test_wrong_clock(self) -> None:
         """One that is days ahead for a minute removes nothing."""
         for _ in range(2):
