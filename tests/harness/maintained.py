@@ -29,7 +29,7 @@ exec {tool} "$@"
 """
 
 _HELD_ETCD = """#!/bin/sh
-while [ -e {hold} ] && [ ! -e /proc/{pid} ]; do sleep 0.1; done
+while [ -e {hold} ] && [ ! -e /proc/{pid}/cwd ]; do sleep 0.1; done
 exec {etcd} "$@"
 """
 

@@ -278,7 +278,7 @@ class TroubleTests(ClusterTestCase):
 
     def test_slept_through_all(self) -> None:
         """One of five catches up afterwards."""
-        cluster = self.cluster(evictAfter="10m", requiredClusterSize=5)
+        cluster = self.cluster(evictAfter="1h", requiredClusterSize=5)
         nodes = cluster.prepare(5)
         give_ca(nodes)
         start(cluster)
@@ -383,7 +383,7 @@ class ChangedFileTests(ClusterTestCase):
 
     def test_expired(self) -> None:
         """A cluster that has lost its quorum to an expired CA comes back."""
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         nodes = cluster.prepare(3)
         give_ca(nodes)
         pki, now = nodes[0].root / "pki", datetime.now(tz=UTC)  # noqa: TID251 - for real processes

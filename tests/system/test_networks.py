@@ -67,7 +67,7 @@ class MachineTests(NetworkTestCase):
     def test_cut_off(self) -> None:
         """A node that loses its network notices that, and rejoins afterwards."""
         machines = map(self.network.machine, (1, 2, 3))
-        cluster, (one, two, three) = self.found(*machines, evictAfter="10m")
+        cluster, (one, two, three) = self.found(*machines, evictAfter="1h")
         network, machine = self.network, one.places.machine
         for cut, heal in ((network.cut, network.heal), (network.unplug, network.plug)):
             cut(machine)

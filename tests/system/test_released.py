@@ -33,7 +33,7 @@ class FirstReleaseTests(ClusterTestCase):
 
     def test_three_nodes(self) -> None:
         """The cluster keeps its members, names, gossip keys and data."""
-        cluster = self.cluster(line_at_hand("3.5"), evictAfter="10m")
+        cluster = self.cluster(line_at_hand("3.5"), evictAfter="1h")
         nodes = cluster.prepare_at(
             *(
                 Places(client=12370 + each, peer=12380 + each, gossip=17980 + each)

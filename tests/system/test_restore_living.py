@@ -42,7 +42,7 @@ class LivingTests(RestoreTestCase):
 
     def test_all_addresses_change(self) -> None:
         """E2D-H21: the cluster is made anew at the new addresses, with every write."""
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         nodes = cluster.found()
         cluster.write(nodes[0])
         for node, port in zip(nodes, free_ports(3), strict=True):

@@ -120,7 +120,7 @@ class TroubleTests(RestoreTestCase):
 
     def test_killed(self) -> None:
         """The order outlives the command and every e2d."""
-        nodes = self.cluster(evictAfter="10m").found()
+        nodes = self.cluster(evictAfter="1h").found()
         for node in nodes:
             set_flag(node, 256)
             hold_restart(node)
@@ -163,7 +163,7 @@ class TroubleTests(RestoreTestCase):
         """
         A value that fails the start costs one member; all follow once it is mended.
         """
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         nodes = cluster.found()
         leader = cluster.leader()
         for node in nodes:

@@ -21,7 +21,7 @@ class SnapshotTests(ClusterTestCase):
         store = Path(self.mktemp()).absolute()
         store.mkdir()
         cluster = self.cluster(
-            evictAfter="10m", snapshot={"file": f"file://{store}/", "interval": "1s"}
+            evictAfter="1h", snapshot={"file": f"file://{store}/", "interval": "1s"}
         )
         cluster.found()
         self.saved(cluster)  # at first each may think that it is its turn

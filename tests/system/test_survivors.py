@@ -68,7 +68,7 @@ class ByHandTests(RestoreTestCase):
 
     def test_one_is_left(self) -> None:
         """E2D-H13, then E2D-W25: clients are kept out until a person lets them in."""
-        cluster = self.cluster(evictAfter="10m")
+        cluster = self.cluster(evictAfter="1h")
         cluster.found()
         *dead, node = cluster.leader_first()
         kill_under_writes(cluster, dead)
@@ -92,7 +92,7 @@ class ByItselfTests(RestoreTestCase):
 
     def test_replaced_in_place(self, etcd: EtcdLine) -> None:
         """Empty nodes at the addresses of the majority get the survivor's data."""
-        cluster = self.cluster(etcd, evictAfter="10m", recovery={"mode": "survivor"})
+        cluster = self.cluster(etcd, evictAfter="1h", recovery={"mode": "survivor"})
         nodes = cluster.found()
         *dead, _ = cluster.leader_first()
         kill_under_writes(cluster, dead)
@@ -193,7 +193,7 @@ class FiveTests(RestoreTestCase):
 
     def test_dead(self, majority: Majority) -> None:
         """The newest log wins, though the command is given on a node that lags."""
-        cluster = self.cluster(evictAfter="10m", requiredClusterSize=5)
+        cluster = self.cluster(evictAfter="1h", requiredClusterSize=5)
         cluster.found(5)
         nodes = cluster.leader_first()
         dead = [nodes[each] for each in majority.dead]

@@ -119,7 +119,7 @@ class GrownTests(ClusterTestCase):
 
     def first_alone(self) -> Node:
         """The first node, which runs alone after a crash, and names the others."""
-        cluster = self.cluster(line_at_hand("3.5"), evictAfter="10m")
+        cluster = self.cluster(line_at_hand("3.5"), evictAfter="1h")
         first = cluster.add("n1", requiredClusterSize=1)
         first.serve()
         for name in ("n2", "n3"):
