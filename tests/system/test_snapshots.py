@@ -56,7 +56,12 @@ class SnapshotTests(ClusterTestCase):
                 POLL,
             )
             self.assertLess(newest["age_seconds"], 60)
-        return next(each for each in nodes if _taken(each) > before[each.name])
+        # A snapshot is in the store before the node that took it counts it.
+        takers = until(
+            "a node has counted it",
+            lambda: [node for node in nodes if _taken(node) > before[node.name]],
+        )
+        return takers[0]
 
     def restored(self, cluster: Cluster) -> None:
         """All machines are lost. New ones at their addresses bring it back."""
