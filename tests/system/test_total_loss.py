@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 from tests.harness.advice import follow
+from tests.harness.children import freeze, thaw
 from tests.harness.cluster_node import Node
 from tests.harness.clusters import FORMING, Cluster
 from tests.harness.etcds import EtcdLine
@@ -91,10 +92,13 @@ class OtherSizeTests(RestoreTestCase):
         with one_cluster_at_a_time(*nodes) as writes:
             save(cluster, first)
             lose(*nodes)
+            # For a moment its node may be a learner, and those refuse every watch.
+            freeze(watcher.pid)
             for each in nodes:
                 each.configure(requiredClusterSize=5)
             start(*nodes)
             self.assert_restored(cluster, *nodes)
+        thaw(watcher.pid)
         self.assertEqual(len(writes), 2)
         lines = watcher.communicate(timeout=FORMING)[0].splitlines()
         *before, last = [json.loads(x) for x in lines if x.startswith('{"Header"')]
