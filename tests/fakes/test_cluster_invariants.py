@@ -25,6 +25,7 @@ from simulation.cluster.removals import Replacements
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.member import Entry
 from simulation.swim.simulation import PropertyViolated
+from tests.options import thorough
 
 
 class ChecksCase(SynchronousTestCase):
@@ -85,6 +86,7 @@ class ChecksCase(SynchronousTestCase):
         return self.assertRaises(PropertyViolated, act).property
 
 
+@thorough
 class ReplacementsTests(ChecksCase):
     """`Replacements`: see its Note [When a member counts as replaced]."""
 
@@ -211,6 +213,7 @@ class ReplacementsTests(ChecksCase):
         self.assertIsNone(self.lasted())
 
 
+@thorough
 class HasteTests(ChecksCase):
     """The property ``haste``."""
 
@@ -339,6 +342,7 @@ class HasteTests(ChecksCase):
         self.assertTrue(self.removed(joined))
 
 
+@thorough
 class BoundTests(ChecksCase):
     """The property ``bound``."""
 
@@ -372,6 +376,7 @@ class BoundTests(ChecksCase):
         self.assertEqual(len(self.consensus.history[-1].voters_after), 4)
 
 
+@thorough
 class TwoClustersTests(ChecksCase):
     """The property ``two clusters``."""
 
@@ -409,6 +414,7 @@ class TwoClustersTests(ChecksCase):
         self.assertEqual(len(self.simulation.world.serving_clusters()), 1)
 
 
+@thorough
 class PauseTests(ChecksCase):
     """The property ``pause``."""
 

@@ -10,6 +10,7 @@ from simulation.cluster.daemon import Host
 from simulation.cluster.expendable_disks import SETTLED, ExpendableDisks
 from simulation.cluster.simulation import ClusterSimulation
 from simulation.etcd.data_directory import DiskCopy
+from tests.options import thorough
 
 
 class DisksCase(SynchronousTestCase):
@@ -55,6 +56,7 @@ class DisksCase(SynchronousTestCase):
         return copy
 
 
+@thorough
 class ThreeTests(DisksCase):
     """One disk of three may be lost."""
 
@@ -117,6 +119,7 @@ class ThreeTests(DisksCase):
         self.assertTrue(spares.may_lose(self.simulation.hosts[1]))
 
 
+@thorough
 class SetBackTests(DisksCase):
     """When a snapshot of a machine may be restored."""
 
@@ -154,6 +157,7 @@ class SetBackTests(DisksCase):
         self.assertTrue(self.spares.may_lose(second))
 
 
+@thorough
 class FiveTests(DisksCase):
     """Two disks of five may be lost."""
 

@@ -182,6 +182,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertGreater(len(simulation.world.writes), 20)
         simulation.end()
 
+    @thorough
     def test_a_cluster_in_a_divided_ring_is_not_whole(self) -> None:
         """A cluster in a divided ring is not healthy, even if all its members serve."""
         simulation = formed(1, 3, gossip_ring)
@@ -222,6 +223,7 @@ class SimulationTests(SynchronousTestCase):
         )
         self.assertLess(scenario.run(2), 60.0)
 
+    @thorough
     def test_a_cluster_of_one_beside_a_double_of_its_holder(self) -> None:
         """
         A second node with the address of the only member does not lead to a second
@@ -261,6 +263,7 @@ class SimulationTests(SynchronousTestCase):
         self.assertIsNone(unconverged(simulation))
         simulation.end()
 
+    @thorough
     def test_who_waits_for_a_seat_tells_of_the_cluster(self) -> None:
         """
         New nodes found no cluster if only a waiting node has heard of the old one.

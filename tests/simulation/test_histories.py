@@ -51,6 +51,7 @@ class HistoryTests(SynchronousTestCase):
         made = {name for seed in SEEDS for name, _ in moves_of(seed)}
         self.assertEqual(made, set(MOVES))
 
+    @thorough
     def test_repeatable(self) -> None:
         """A seed tells the same story each time."""
         self.assertEqual(run(1), run(1))

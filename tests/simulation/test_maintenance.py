@@ -186,10 +186,12 @@ class StoryTests(SynchronousTestCase):
         for seed in (1, 5):
             tell(stories.minority_lost, seed)
 
+    @thorough
     def test_dies_in_defragmentation(self) -> None:
         """That is no clean stop."""
         tell(partial(stories.dies_in_its_turn, "defrags"), 1)
 
+    @thorough
     def test_dies_in_restart(self) -> None:
         """Nor is this."""
         tell(partial(stories.dies_in_its_turn, "restarts"), 1)

@@ -14,7 +14,7 @@ from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.undo import putting_back
 from e2d.undo.putting_back import NAMED, RETRIES, Fate, Quota, UndoPlan, Writer
 from e2d.undo.temporary_files import UndoError
-from tests.options import LONG
+from tests.options import LONG, thorough
 from tests.simulation.changed import load_changed
 from tests.undo.samples import compared
 from tests.undo.simulated import Story, now, one_etcd
@@ -200,27 +200,32 @@ class SimulationTests(SynchronousTestCase):
                     return
         self.fail("the mutant has survived")
 
+    @thorough
     def test_mutant_without_condition(self) -> None:
         """It writes whatever has happened."""
         old = "revision) for _, each in batch]"
         self.caught("lost a write", old, "revision) for _, each in ()]")
 
+    @thorough
     def test_mutant_overwrites_blindly(self) -> None:
         """It has conditions only for the keys that it would write by default."""
         old = "revision) for _, each in batch]"
         new = "revision) for _, each in batch if not each.revision]"
         self.caught("lost a write", old, new)
 
+    @thorough
     def test_mutant_without_halves(self) -> None:
         """It gives up all keys of a transaction for one."""
         old = "elif half :="
         new = "elif batch[1:]: [self.done.add(failure, e.key) for _, e in batch]"
         self.caught("not restored", old, f"{new}\n        {old}")
 
+    @thorough
     def test_mutant_drops_leases(self) -> None:
         """Its keys stay for ever."""
         self.caught("not restored", "if each.lease else", "if False else")
 
+    @thorough
     def test_mutant_without_retries(self) -> None:
         """A lost answer ends it."""
         self.caught("failed", "RETRIES = 30", "RETRIES = 0")

@@ -77,6 +77,7 @@ class RecordingTests(LogCase):
         self.assertEqual(self.store.calls, ["write"] * 5)
         self.assertEqual(self.log.restorable(), self.revision)
 
+    @thorough
     def test_idle(self) -> None:
         """Nothing is written, and nothing is late."""
         self.log.write(2)
@@ -251,6 +252,7 @@ class UpkeepTests(LogCase):
         self.assertLess(len(self.log.names()), 10)
         self.assertEqual(self.log.restorable(77), 77)
 
+    @thorough
     def test_removal_denied(self) -> None:
         """It merges once, and then adds no more copies."""
         self.store.refused["remove"] = RemovalDenied("no")

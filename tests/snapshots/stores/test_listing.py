@@ -76,6 +76,7 @@ class CrowdedCase(SynchronousTestCase):
         self.saving.pass_seconds(INTERVAL)
 
 
+@thorough
 class CostTests(CrowdedCase):
     """Requests and listed objects, with 4000 objects and with a million."""
 
