@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.harness.cluster_node import Node, Places
-from tests.harness.clusters import POLL, RESEATING, Cluster, ClusterTestCase
+from tests.harness.clusters import KEY, POLL, RESEATING, Cluster, ClusterTestCase
 from tests.harness.machines import (
     Machine,
     Network,
@@ -130,6 +130,10 @@ class TranslatedTests(NetworkTestCase):
 
     def test_founding(self) -> None:
         """Messages with translated source addresses are accepted."""
-        _cluster, nodes = self.found(*map(self.network.translated, (1, 2, 3)))
+        machines = map(self.network.translated, (1, 2, 3))
+        # The profile "local" gives a busy node only one second to confirm a message.
+        _cluster, nodes = self.found(
+            *machines, gossip={"profile": "lan", "keys": [KEY]}
+        )
         changed = nodes[0].e2d("gossip", "keys", "rotate", "--generate")
         self.assertEqual(changed.code, 0, changed)
