@@ -69,7 +69,7 @@ class _Fingerprints:
 
     def add(self, changes: Sequence[Change]) -> None:
         """Take the next changes, of any revisions."""
-        own = (each for each in changes if each.revision == self._revision)
+        own = (change for change in changes if change.revision == self._revision)
         for change in own:
             if change.is_delete and not self._kept:
                 continue
