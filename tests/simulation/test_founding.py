@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from unittest import skipUnless
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.bootstrap.agreement import BootstrapRecords, BootstrapRules
 from e2d.model import BootstrapProposal, BootstrapRecord
-from tests.options import LONG, thorough
+from tests.options import long, thorough
 from tests.simulation.founding_search import (
     Alone,
     EveryoneCounts,
@@ -61,7 +59,7 @@ class FoundingTests(SynchronousTestCase):
         """With a fourth node foundings overlap only in part."""
         self.never_two_clusters(Search(nodes=4, foundings=2, losses=0), 44_389)
 
-    @skipUnless(LONG, "a minute; set E2D_LONG")
+    @long
     def test_four_nodes_and_a_lost_disk(self) -> None:
         """A fourth node, and a lost disk."""
         self.never_two_clusters(Search(nodes=4, foundings=2, losses=1), 514_937)
@@ -71,7 +69,7 @@ class FoundingTests(SynchronousTestCase):
         search = Search(nodes=3, foundings=2, losses=0, sizes=(1, 2, 3))
         self.never_two_clusters(search, 15_807)
 
-    @skipUnless(LONG, "four minutes; set E2D_LONG")
+    @long
     def test_changed_sizes_and_a_lost_disk(self) -> None:
         """The same with a lost disk, with four nodes and with two."""
         sizes = (1, 2, 3)
@@ -83,7 +81,7 @@ class FoundingTests(SynchronousTestCase):
         ):
             self.never_two_clusters(search, states)
 
-    @skipUnless(LONG, "ten minutes; set E2D_LONG")
+    @long
     def test_more_of_each(self) -> None:
         """Two lost disks, and three foundings."""
         self.never_two_clusters(Search(nodes=3, foundings=2, losses=2), 555_972)

@@ -19,7 +19,7 @@ from simulation.recovery.faults import KILLS
 from simulation.recovery.run import RecoveryRun
 from simulation.recovery.scenarios import STORED, SURVIVOR, RecoveryScenario
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, thorough
+from tests.options import LONG, long, thorough
 from tests.simulation.changed import Edit
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.trying import failing_seeds
@@ -244,11 +244,9 @@ class GoneTests(SynchronousTestCase):
         self.assertEqual(SCENARIOS["others_restarted"].run(4), 0)
 
 
+@long
 class MutantTests(SynchronousTestCase):
     """The scenarios notice wrong rules."""
-
-    if not LONG:
-        skip = "each compiles all rules; set E2D_LONG"
 
     def assert_caught(self, name: str, violated: str, *edits: Edit) -> None:
         """One of the first seeds of a scenario violates this."""

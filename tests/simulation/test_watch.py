@@ -19,7 +19,7 @@ from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.stores import StoreFault
 from simulation.recovery.scenarios import HOURLY, HOURLY_SURVIVOR
 from simulation.swim.simulation import PropertyViolated
-from tests.options import LONG, thorough
+from tests.options import LONG, long, thorough
 from tests.simulation.recovery_mutants import changed_parts
 from tests.simulation.test_gone import in_cloud, terminate
 from tests.simulation.trying import failing_seeds, sample
@@ -230,11 +230,9 @@ class WatchTests(SynchronousTestCase):
         self.assertEqual(logged(fleet, THREE_MINUTES).run(0), 1)
 
 
+@long
 class MutantTests(SynchronousTestCase):
     """The scenarios notice wrong rules."""
-
-    if not LONG:
-        skip = "each compiles all rules; set E2D_LONG"
 
     def assert_caught(self, name, old, new, module="cluster.recovery.fencing"):
         """One of the first seeds restores when it must not."""

@@ -268,7 +268,10 @@ class ChoiceTests(SystemTestCase):
         """It wins over a newer one below build/etcd."""
         self.etcd("build/etcd/3.6/usr/bin", "3.6.1")
         place = self.etcd("bin", "3.5.21")
-        self.assertEqual(self.fetch("--config=").out, f"{place}\n")
+        done = self.fetch("--config=")
+        self.assertEqual(done.out, f"{place}\n")
+        self.assertEqual(done.err, f"etcd: using 3.5.21 on PATH: {place}/etcd\n")
+        self.assertEqual(os.listdir(self.dest), ["3.6"])
 
     def test_newest_at_hand(self) -> None:
         """It wins over an unsupported etcd on PATH, and over all that needs a fetch."""
@@ -342,6 +345,37 @@ class ChoiceTests(SystemTestCase):
         done = self.fetch("--config=missing.yaml")
         self.assertEqual((done.code, done.err.count("\n")), (2, 1), done.err)
         self.assertIn("missing.yaml", done.err)
+
+
+class BuildTests(test_project.ScriptTestCase):
+    """``scripts/fetch-etcd --build``."""
+
+    def build(self, *lines: str) -> Outcome:
+        """Run it where these lines are unpacked already."""
+        for line in lines:
+            binary = self.command("etcd", f"echo etcd Version: {line}.99")
+            place = self.directory / "lines" / line / "usr" / "bin"
+            place.mkdir(parents=True)
+            shutil.copy(binary, place)
+        fetch = ROOT / "scripts" / "fetch-etcd"
+        return self.run_here(fetch, "--build", self.directory / "lines")
+
+    def test_does_without_what_go_cannot_build(self) -> None:
+        """Without a line that no distribution has the other lines are tested."""
+        self.command("go", "echo no network >&2; exit 1")
+        done = self.build("3.4", "3.5")
+        self.assertEqual(done.code, 0)
+        self.assertEqual(done.out, f"{self.directory / 'bin'}\n")
+        log = self.directory / "lines" / "build-3.7.log"
+        self.assertIn(f"etcd: 3.7 could not be built (see {log}): skipped", done.err)
+        self.assertNotIn("no network", done.err)
+
+    def test_builds_once(self) -> None:
+        """What was built is not built again."""
+        self.command("go", f"touch {self.directory / 'called'}; exit 1")
+        done = self.build("3.4", "3.5", "3.7")
+        self.assertEqual(done.code, 0)
+        self.assertFalse((self.directory / "called").exists())
 
 
 class OtherDistributionTests(SystemTestCase):

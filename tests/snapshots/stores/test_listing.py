@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from twisted.logger import Logger
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.manifest import decode_manifest, heartbeat_path
@@ -29,7 +29,7 @@ from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
 from e2d.snapshots.survey import StoreSurvey
 from simulation.snapshot_store import MemorySnapshotStore
 from tests.archive.test_retention import FOLDER
-from tests.options import LONG, examples, thorough
+from tests.options import examples, long, thorough
 from tests.snapshots.crowded import CrowdedStore, old_backup
 from tests.snapshots.saved import INTERVAL, OURS, Saving, at_once
 
@@ -352,8 +352,7 @@ class DirectoryTests(SynchronousTestCase):
         """With 4000 files."""
         self.check(2000, most_passes=2)
 
+    @long
     def test_million(self):
         """With a million."""
-        if not LONG:
-            raise SkipTest("it takes minutes: set E2D_LONG")
         self.check(MILLION, most_passes=21)
