@@ -19,7 +19,7 @@ from e2d.cli.daemon.access import (
     socket_candidates,
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
-from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all
+from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all, upgrade_progress
 from e2d.cli.terminal import Failed, confirm, print_result, same_daemon, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
@@ -61,6 +61,9 @@ def restart(
 
     With --rolling each member restarts in turn, once the others have quorum without it.
     Ctrl-C cancels the restarts that have not begun.
+
+    If etcd.version names another line of the bundled etcd, each restart moves one line
+    towards it.
     """
     if cancel and not rolling:
         raise click.UsageError("--cancel needs --rolling")
@@ -81,6 +84,8 @@ def _restart_rolling(where: DaemonLocation, *, yes: bool, as_json: bool) -> None
         )
     status = ask_at(candidates, restart_all)
     print_result(status.sent, "all members were restarted", as_json=as_json)
+    if progress := upgrade_progress(status):
+        click.echo(progress, err=True)
 
 
 def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
@@ -92,6 +97,8 @@ def _restart_here(where: DaemonLocation, *, yes: bool, as_json: bool) -> None:
         )
     status, not_applied = ask_at(candidates, _restart)
     print_result(status.sent, "etcd was restarted and serves", as_json=as_json)
+    if progress := upgrade_progress(status):
+        click.echo(progress, err=True)
     if not_applied and not as_json:
         keys = printable(", ".join(not_applied))
         click.echo(f"these changed settings apply only once you restart e2d: {keys}")

@@ -13,7 +13,8 @@ import click
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
 from e2d.cli.endpoints import load_for_client, member_url, members_of
 from e2d.cli.terminal import Failed, NotForAgent, WrongUsage
-from e2d.model.etcd import endpoints_of
+from e2d.etcd.bundled import bundled_etcds
+from e2d.model.etcd import endpoints_of, parse_line
 from e2d.support.files import explain_error
 
 if TYPE_CHECKING:
@@ -36,8 +37,10 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     """  # noqa: D301 - click's mark of a paragraph that is not wrapped
     if "ETCDCTL_ENDPOINTS" in os.environ:
         raise WrongUsage("ETCDCTL_ENDPOINTS may name another cluster: unset it")
+    version = None
     try:
         status = read_status(where)
+        version = status.etcd.version
         path = status.node.config
         urls = ",".join(endpoints_of(members_of(status))) or status.etcd.client_url
     except NotForAgent as agent:
@@ -49,6 +52,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         flags |= _credentials(configuration)
         beside = os.path.dirname(configuration.etcd.binary or "")
         program = shutil.which("etcdctl", path=beside)
+    program = program or _default_program(version)
     ours = {
         f"ETCDCTL_{name.upper()}": value
         for name, value in flags.items()
@@ -56,10 +60,21 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     }
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
     try:
-        os.execvpe(program or "etcdctl", ["etcdctl", *words], ours | os.environ)  # noqa: S606 - no shell
+        os.execvpe(program, ["etcdctl", *words], ours | os.environ)  # noqa: S606 - no shell
     except OSError as error:
         advice = "install it beside etcd.binary or in a directory on PATH"
         raise Failed(f"could not run etcdctl: {error.strerror}; {advice}") from None
+
+
+def _default_program(version: str | None) -> str:
+    """The etcdctl of etcd's bundled line, else of PATH, else of the newest line."""
+    bundled = bundled_etcds()
+    line = parse_line(version or "")
+    if line not in bundled:
+        if not bundled or shutil.which("etcdctl"):
+            return "etcdctl"
+        line = max(bundled)
+    return os.path.join(os.path.dirname(bundled[line]), "etcdctl")
 
 
 def _credentials(configuration: Configuration) -> dict[str, str]:

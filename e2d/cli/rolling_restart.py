@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d.cli.daemon.access import DaemonLocation, ask_daemon, save_snapshot_first
+from e2d import shell
+from e2d.cli.daemon.access import (
+    DaemonLocation,
+    ask_daemon,
+    save_snapshot_first,
+)
 from e2d.cli.daemon.answers import RestartOrder
 from e2d.cli.daemon.following import (
     NoProgress,
@@ -19,8 +24,10 @@ from e2d.cli.daemon.following import (
     follow_order,
     poll_status,
 )
-from e2d.cli.terminal import Failed, print_result, understood
+from e2d.cli.terminal import Failed, print_result, same_daemon, understood
 from e2d.cluster.wording import duration_text
+from e2d.model.etcd import parse_line
+from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -28,6 +35,12 @@ if TYPE_CHECKING:
 
 
 POLL_SECONDS = 0.5
+
+CLUSTER_VERSION_SECONDS = 4.0
+"""
+The leader raises the cluster's version at this interval: monitorVersionInterval in
+etcd's ``server/etcdserver/server.go``.
+"""
 
 
 @frozen(kw_only=True)
@@ -97,7 +110,30 @@ async def restart_all(daemon: DaemonClient) -> Status:
                 daemon, _judge_local_etcd, every=POLL_SECONDS, limit=RESTART.limit
             )
     await save_snapshot_first(daemon)
-    return await order_and_follow(RESTART, daemon)
+    status = await order_and_follow(RESTART, daemon)
+    if status.etcd.wanted_line is not None:
+        from twisted.internet.task import deferLater
+
+        # Until then, another restart would not go on to the next line.
+        await deferLater(daemon.reactor, CLUSTER_VERSION_SECONDS)
+        return await daemon.status()
+    return status
+
+
+def upgrade_progress(status: Status) -> str | None:
+    """The versions that the members run, if that is not yet the one wanted line."""
+    members = status.cluster.members or ()
+    lines = {parse_line(member.version) for member in members if member.version}
+    wanted = status.etcd.wanted_line
+    if wanted is None or lines <= {parse_line(wanted)}:
+        return None
+    versions = ", ".join(
+        f"{member.name} runs {member.version}" for member in members if member.version
+    )
+    return printable(
+        f"etcd.version {wanted} is not reached yet ({versions}): check that all nodes"
+        f" have it, and run `{shell.command(RESTART.command, *same_daemon())}`"
+    )
 
 
 async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:

@@ -12,6 +12,7 @@ import click
 
 from e2d import __version__
 from e2d.cli.terminal import print_json
+from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.status.text import printable
 from e2d.support.processes import BlockingProcess
 
@@ -24,8 +25,12 @@ ETCD_LIBRARY = "python3-etcd3"
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def version(*, as_json: bool) -> None:
-    """Show versions: e2d, what it runs on, and the etcd on PATH."""
+    """Show versions: e2d, what it runs on, and the etcds that it finds."""
     binary = shutil.which("etcd")
+    bundled = [
+        {"version": _etcd_version(path), "binary": lasting_path(path)}
+        for path in bundled_etcds().values()
+    ]
     found = {
         "e2d": __version__,
         "python": platform.python_version(),
@@ -33,6 +38,7 @@ def version(*, as_json: bool) -> None:
         "etcd_library": _installed(ETCD_LIBRARY),
         "etcd_binary": binary,
         "etcd": None if binary is None else _etcd_version(binary),
+        "bundled_etcds": bundled,
     }
     if as_json:
         print_json(found)
@@ -41,10 +47,13 @@ def version(*, as_json: bool) -> None:
     click.echo(f"Python {found['python']}")
     click.echo(f"Twisted {found['twisted'] or 'not installed'}")
     click.echo(f"{ETCD_LIBRARY} {found['etcd_library'] or 'not installed'}")
-    if binary is None:
-        click.echo("etcd not on PATH")
-    else:
+    for etcd in bundled:
+        release = etcd["version"] or "that does not run"
+        click.echo(f"etcd {release} (bundled: {etcd['binary']})")
+    if binary is not None:
         click.echo(f"etcd {found['etcd'] or 'of an unknown version'} ({binary})")
+    elif not bundled:
+        click.echo("etcd not on PATH")
 
 
 def _installed(distribution: str) -> str | None:

@@ -97,9 +97,10 @@ class NodeControl:
     async def restart_etcd(self, by: str) -> Sequence[str]:
         """See `IDaemonControl.restart_etcd`."""
         async with self._reload_configuration() as not_applied:
-            if refusal := await restart_refusal(self._server):
+            if refusal := await restart_refusal(self._server, upgrade=True):
                 raise ConfigurationRefused(refusal)
         self._log.info("Restart of etcd requested by {by}", by=by)
+        self._server.allow_upgrade()
         self._server.reset_failures()
         await self._server.stop()
         self._loop.decisions.show_restart()

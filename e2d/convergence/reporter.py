@@ -17,6 +17,7 @@ from e2d.cluster.stopping import safe_to_stop
 from e2d.convergence.act import StepRunner
 from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
 from e2d.model import GossipState, RingView, Serving
+from e2d.model.etcd import line_text
 from e2d.model.summary import NodeSummary
 from e2d.status.node_status import (
     child_report,
@@ -118,9 +119,11 @@ class Reporter(BaseReporter):
         version = None if installed is None else str(installed)
         if observation and observation.status and isinstance(child, Serving):
             version = observation.status.version
+        wanted = self._server.wanted_line()
         identity = ChildReport(
             binary=self._binary(),
             version=version,
+            wanted_line=None if wanted is None else line_text(wanted),
             client_url=self._client_url,
             peer_url=self._peer_url,
             starts=self._step_runner.starts,

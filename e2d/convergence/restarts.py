@@ -36,7 +36,6 @@ from e2d.cluster.restarts.steps import (
     AbortDefrag,
     DefragSpare,
     ReleaseRestartLock,
-    RestartReason,
     RestartStep,
     StartDefrag,
     StopForRestart,
@@ -226,6 +225,8 @@ class RestartRunner:
         if await self._take_turn(step, CHANGE_LEASE_SECONDS):
             await self._handover.hand_over(step.successor)
             self._check_fresh()
+            if step.is_ordered:
+                self._server.allow_upgrade()
             self._server.reset_failures()
             await self._server.stop()
 
@@ -279,7 +280,7 @@ class RestartRunner:
             async with self._reload_configuration():
                 await self._require_startable(step)
         except ConfigurationRefused as error:
-            if RestartReason.ORDERED in step.reasons:
+            if step.is_ordered:
                 why = f"on {step.member.name}, {error}"
                 ended = evolve(step.record, ended=why)
                 await _write(self._client, self._reported, ended)
@@ -292,14 +293,14 @@ class RestartRunner:
                 f" etcd.quotaBackendBytes above the {mebibytes(step.least_quota_bytes)}"
                 " that are in use"
             )
-        if refusal := await restart_refusal(self._server):
+        if refusal := await restart_refusal(self._server, upgrade=step.is_ordered):
             raise ConfigurationRefused(refusal)
 
 
-async def restart_refusal(server: IEtcdServer) -> str | None:
+async def restart_refusal(server: IEtcdServer, *, upgrade: bool = False) -> str | None:
     """Why a running etcd must not be stopped for a restart; None if it may."""
     runs = isinstance(server.state(), Starting | Serving)
-    why = await server.restart_problem() if runs else None
+    why = await server.restart_problem(upgrade=upgrade) if runs else None
     return why and f"etcd was not stopped: {why}"
 
 

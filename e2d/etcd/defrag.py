@@ -62,11 +62,11 @@ class Defragmenter:
 
     async def offline_problem(self) -> str | None:
         """See `IDefragmenter.offline_problem`."""
+        running = (await self._client.status()).version
         try:
-            installed = await self._tools().check()
+            installed = await self._tools().check(running)
         except JobFailed as error:
             return str(error)
-        running = (await self._client.status()).version
         if running.partition("-")[0] != str(installed):
             return f"a restart would replace etcd {running} with {installed}"
         return await self._server.restart_problem()

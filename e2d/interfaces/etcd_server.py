@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from zope.interface import Interface
 
 from e2d.model import ChildState, EtcdStart, EtcdVersion
+from e2d.model.etcd import MinorVersion
 
 
 class IEtcdServer(Interface):
@@ -51,8 +52,18 @@ class IEtcdServer(Interface):
         Only if `state` is `Absent` or `ChildFailed`.
         """
 
-    async def restart_problem() -> str | None:
-        """Why etcd would not start again and what to do, if that is known."""
+    async def restart_problem(*, upgrade: bool = False) -> str | None:
+        """
+        Why etcd would not start again and what to do, if that is known.
+
+        :param upgrade: check the start that would follow `allow_upgrade`.
+        """
+
+    def wanted_line() -> MinorVersion | None:
+        """``etcd.version``, if it is set and has an effect."""
+
+    def allow_upgrade() -> None:
+        """Let the next start move one line towards `wanted_line`, for an operator."""
 
     async def stop() -> None:
         """

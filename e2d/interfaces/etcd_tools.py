@@ -34,10 +34,11 @@ class IEtcdTools(Interface):
     and no process outlives e2d.
     """
 
-    async def check() -> EtcdVersion:
+    async def check(version: str = "") -> EtcdVersion:
         """
         Make sure that etcd is installed, and a restore tool of its minor version.
 
+        :param version: of the member whose data they are for; empty if not known.
         :return: the version of etcd.
         """
 
@@ -54,6 +55,7 @@ class IEtcdTools(Interface):
         *,
         above_revision: int | None = None,
         verified: bool = False,
+        written_by: str = "",
     ) -> RestoredData:
         """
         Make ``<directory>/member`` from a snapshot, under a fresh cluster token.
@@ -67,6 +69,7 @@ class IEtcdTools(Interface):
             and the history.
         :param verified: the caller has just compared the file's checksum, so that the
             tool need not.
+        :param written_by: the version of the member that sent it; empty if not known.
         """
 
     def boot(directory: str) -> AbstractAsyncContextManager[IEtcdClient]:

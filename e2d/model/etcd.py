@@ -2,12 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from enum import Enum, StrEnum
 
 from attrs import frozen
 
 from e2d.model.identities import ClusterID, MemberID, NodeName, Revision
+
+MinorVersion = tuple[int, int]
+"""A line of etcd's releases: major and minor version."""
+
+
+def line_text(line: MinorVersion) -> str:
+    """A line as people write it, such as ``3.5``."""
+    return f"{line[0]}.{line[1]}"
+
+
+def parse_line(version: str) -> MinorVersion | None:
+    """The line of a version such as ``3.5`` or ``3.5.16``; None for other text."""
+    found = re.match(r"(\d{1,4})\.(\d{1,4})\b", version)
+    return None if found is None else (int(found[1]), int(found[2]))
 
 
 @frozen(order=True)
@@ -23,7 +38,7 @@ class EtcdVersion:
         return f"{self.major}.{self.minor}.{self.patch}"
 
     @property
-    def line(self) -> tuple[int, int]:
+    def line(self) -> MinorVersion:
         """The release line, ``(3, 5)``."""
         return (self.major, self.minor)
 

@@ -101,9 +101,13 @@ class ClusterState:
         """Whether the members and users are the same as in a snapshot."""
         return last.state == self.members_digest
 
+    def has_line_of(self, last: LastSnapshot) -> bool:
+        """Whether a restore of a snapshot would keep this member's line of etcd."""
+        return last.etcd_minor in {0, self.etcd_minor}
+
     def fits(self, last: LastSnapshot) -> bool:
-        """Whether a snapshot has these members and users, and is of no newer etcd."""
-        return self.has_members_of(last) and last.etcd_minor <= self.etcd_minor
+        """Whether a snapshot has these members and users, and this line of etcd."""
+        return self.has_members_of(last) and self.has_line_of(last)
 
     @property
     def changed(self) -> bool:

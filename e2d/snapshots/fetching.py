@@ -120,6 +120,11 @@ class Backup:
     warning: str | None = None
 
     @property
+    def etcd_version(self) -> str:
+        """The version of the member that sent the snapshot; empty if not known."""
+        return "" if self.manifest is None else self.manifest.etcd_version
+
+    @property
     def source(self) -> SnapshotSource:
         """How a daemon with the same store is told of it."""
         name = self.object_name if self.manifest is None else self.manifest.name

@@ -41,7 +41,7 @@ _LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
 @define(eq=False, repr=False, kw_only=True)
 class UnloggedChanges:
     """
-    Changes of users, authentication and the keys for backups, and downgrades.
+    Changes of users, authentication, the keys for backups, and etcd's line.
 
     :ivar sealed: the last snapshot that this node took, and the identity of its keys.
     :ivar keys_differ: whether the last snapshot was sealed or signed with other keys.
@@ -112,8 +112,8 @@ class UnloggedChanges:
             before = self._last  # a client may delete its record
             is_own = before and before.name.startswith(f"{state.folder}/")
             self._last = state.last_snapshot or (before if is_own else None)
-            too_new = bool(self._last and self._last.etcd_minor > state.etcd_minor)
-            self._is_unusable = too_new or self._last != state.last_snapshot
+            other_line = self._last is not None and not state.has_line_of(self._last)
+            self._is_unusable = other_line or self._last != state.last_snapshot
             self._compare_users(state)
             self._raft_index = None if state.auth is None else index
         if not self._users_differ:

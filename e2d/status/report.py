@@ -63,6 +63,7 @@ class ChildReport:
     :param state: ``absent``, ``starting``, ``serving``, ``not-answering``,
         ``stopping`` or ``failed``.
     :param version: of the running etcd, else of the installed one; None: not known yet.
+    :param wanted_line: ``etcd.version``, if it is set and has an effect.
     :param for_seconds: how long it has been in this state, None if it is not timed.
     :param starts: how often it was executed or adopted by this daemon.
     :param problem: why it is not running, one line; None if it is.
@@ -74,6 +75,7 @@ class ChildReport:
     state: str = "absent"
     pid: int | None = None
     version: str | None
+    wanted_line: str | None = None
     binary: str = ""
     adopted: bool = False
     for_seconds: float | None = None

@@ -162,7 +162,7 @@ class Composition(BaseComposition):
             node=self._node_report(),
             client_url=etcd_url(configuration, configuration.client.advertise),
             peer_url=etcd_url(configuration, configuration.peer.advertise),
-            binary=lambda: self._current().etcd.binary or "etcd",
+            binary=etcd.server.binary,
             ring=gossip,
             jobs=self._jobs.jobs,
             features=features,

@@ -70,7 +70,13 @@ class FakeEtcdServer:
         """See `IEtcdServer.version`."""
         return VERSION if self.started else None
 
-    async def restart_problem(self) -> str | None:
+    def wanted_line(self) -> None:
+        """There is no other line to choose."""
+
+    def allow_upgrade(self) -> None:
+        """See `wanted_line`."""
+
+    async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """See `IEtcdServer.restart_problem`."""
         return self.would_fail
 
@@ -212,7 +218,13 @@ class WorldServer:
         """See `IEtcdServer.version`."""
         return self._world.rules.version if self._asked else None
 
-    async def restart_problem(self) -> str | None:
+    def wanted_line(self) -> None:
+        """There is no other line to choose."""
+
+    def allow_upgrade(self) -> None:
+        """See `wanted_line`."""
+
+    async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """See `IEtcdServer.restart_problem`."""
         return None
 

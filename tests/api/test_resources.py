@@ -79,6 +79,7 @@ class ReadsTests(ReadsCase):
                     "starts",
                     "state",
                     "version",
+                    "wanted_line",
                 ],
                 "cluster": [
                     "alarms",

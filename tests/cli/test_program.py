@@ -50,7 +50,15 @@ class ProgramTests(SynchronousTestCase):
         self.assertEqual(result.exit_code, 0)
         self.assertEqual(
             sorted(json.loads(result.output)),
-            ["e2d", "etcd", "etcd_binary", "etcd_library", "python", "twisted"],
+            [
+                "bundled_etcds",
+                "e2d",
+                "etcd",
+                "etcd_binary",
+                "etcd_library",
+                "python",
+                "twisted",
+            ],
         )
 
     def test_completion(self) -> None:

@@ -73,6 +73,7 @@ class Cluster:
             **keys,
         }
         self.variables: dict[str, str] = {}
+        self.program = Node.program
         self.nodes: dict[str, Node] = {}
         self.written: dict[str, str] = {}
 
@@ -103,6 +104,7 @@ class Cluster:
             **{"discovery": _discovery(known), **self.keys, **keys},
         )
         node.options, node.variables = self.options, self.variables
+        node.program = self.program
         self.nodes[name] = node
         return node
 

@@ -70,10 +70,12 @@ class Daemon:
     :param etcd: the etcd that it runs.
     :param keys: of the configuration, beside or instead of what every test needs.
     :ivar variables: of the environment, besides.
+    :ivar program: the command ``e2d``.
     :ivar keeps_breadcrumb: whether it has a ``$STATE_DIRECTORY``.
     :ivar answers_within: seconds that e2d and etcd may take for an answer.
     """
 
+    program: Sequence[str] = E2D
     keeps_breadcrumb = True
     answers_within = scaled(20)
 
@@ -134,7 +136,7 @@ class Daemon:
     def start(
         self,
         *arguments: str,
-        program: Sequence[str] = (*E2D, "run"),
+        program: Sequence[str] = (),
         stdin: IO[bytes] | None = None,
         env: Mapping[str, str] | None = None,
         wrapper: Sequence[str] = (),
@@ -147,6 +149,7 @@ class Daemon:
         """
         assert self.process is None or self.process.poll() is not None
         self._runs += 1
+        program = program or (*self.program, "run")
         command = [*wrapper, *program, *(arguments or ("-c", str(self.config)))]
         with (self.root / f"e2d-{self._runs}.log").open("wb") as log:
             self.process = subprocess.Popen(
@@ -282,7 +285,7 @@ class Daemon:
 
     def e2d(self, *arguments: str) -> Outcome:
         """Run a command of e2d's own, told of the configuration."""
-        return self.run(*E2D, *arguments, "-c", str(self.config))
+        return self.run(*self.program, *arguments, "-c", str(self.config))
 
     def get(self, path: str) -> tuple[int, str]:
         """Read from the API; status 0 while nobody listens there."""

@@ -21,7 +21,7 @@ from e2d.model import RecoveryRecord
 from tests.harness.advice import code_of
 from tests.harness.cluster_node import Node, Places, Tls
 from tests.harness.clusters import FORMING, POLL, Cluster, ClusterTestCase
-from tests.harness.daemon import E2D, Daemon, Outcome
+from tests.harness.daemon import Daemon, Outcome
 from tests.harness.etcds import EtcdLine
 from tests.harness.load import Gateway, GatewayError
 from tests.harness.s3_server import s3_missing, shared_s3
@@ -110,7 +110,7 @@ def await_no_quorum(node: Node, *missing: Node) -> None:
 
 def command(node: Daemon, *words: str, code: int = 0) -> Outcome:
     """Run a command of e2d's, which has to end with this code."""
-    done = node.run(*E2D, *words, "-c", str(node.config), seconds=FORMING)
+    done = node.run(*node.program, *words, "-c", str(node.config), seconds=FORMING)
     assert done.code == code, (words, done)
     assert "Traceback" not in done.err, done.err
     return done

@@ -83,9 +83,17 @@ class ScheduleTests(SavingCase):
 
     def test_downgrade(self) -> None:
         """An older etcd gets one snapshot at once: it cannot restore the last one."""
+        self.assert_one_snapshot_for(EtcdVersion(3, 4, 45))
+
+    def test_upgrade(self) -> None:
+        """So does a newer one, because a restore takes the line of the backup."""
+        self.assert_one_snapshot_for(EtcdVersion(3, 7, 4))
+
+    def assert_one_snapshot_for(self, version: EtcdVersion) -> None:
+        """Change the version of a running member."""
         self.start()
         (cluster,) = self.saving.world.clusters.values()
-        cluster.rules = evolve(cluster.rules, version=EtcdVersion(3, 4, 45))
+        cluster.rules = evolve(cluster.rules, version=version)
         self.saving.put()  # a restart, too, adds to Raft's log
         self.saving.pass_seconds(10)
         self.assertEqual(self.service.report().taken, 2)

@@ -67,6 +67,11 @@ class StopForRestart(Turn):
 
     least_quota_bytes: int = 0
 
+    @property
+    def is_ordered(self) -> bool:
+        """Whether an operator asked for it. Only then may etcd's line change."""
+        return RestartReason.ORDERED in self.reasons
+
 
 @frozen(kw_only=True)
 class StartDefrag(Turn):

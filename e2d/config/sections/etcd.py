@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from enum import Enum
+from enum import Enum, StrEnum
 
 from attrs import frozen
 
@@ -21,6 +21,7 @@ from e2d.config.kinds import (
 )
 from e2d.config.quantities import Duration, Size
 from e2d.config.secret import Secret
+from e2d.model.etcd import MinorVersion, parse_line
 
 
 class MetricsDetail(Enum):
@@ -28,6 +29,22 @@ class MetricsDetail(Enum):
 
     BASIC = "basic"
     EXTENSIVE = "extensive"
+
+
+class EtcdLine(StrEnum):
+    """A line of etcd that e2d supports."""
+
+    V3_4 = "3.4"
+    V3_5 = "3.5"
+    V3_6 = "3.6"
+    V3_7 = "3.7"
+
+
+class _LineChoice(Choice[EtcdLine]):
+    def schema(self) -> dict[str, object]:
+        """Without quotes, a line is a number in YAML."""
+        lines = [line.value for line in EtcdLine]
+        return {"enum": [*lines, *map(float, lines)]}
 
 
 @frozen(kw_only=True)
@@ -67,8 +84,16 @@ class EtcdOptions:
         "etcd.binary",
         PATH,
         default=None,
-        default_words="`etcd` on PATH",
+        default_words="a bundled etcd, or else `etcd` on PATH",
         about="The etcd program: a path, or a name on PATH.",
+    )
+    version: EtcdLine | None = key(
+        "etcd.version",
+        _LineChoice(choices=EtcdLine),
+        default=None,
+        default_words="the cluster's line; the newest for a new cluster",
+        about="The line of the bundled etcd. An existing cluster moves towards it by "
+        "one line at each `e2d restart --rolling`. `etcd.binary` takes precedence.",
     )
     extra_args: tuple[tuple[str, str | None], ...] = key(
         "etcd.extraArgs",
@@ -143,6 +168,11 @@ class EtcdOptions:
         since=ALPHA,
         about="How detailed etcd's metrics are. Go e2d ignored this key.",
     )
+
+    @property
+    def line(self) -> MinorVersion | None:
+        """``etcd.version`` as numbers."""
+        return parse_line(self.version or "")
 
     @property
     def pre_vote(self) -> bool:

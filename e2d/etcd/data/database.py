@@ -35,6 +35,7 @@ from e2d.etcd.data.membership import (
 )
 from e2d.etcd.data.wal import WalError, opened
 from e2d.model import EtcdMember, EtcdRole, MemberID
+from e2d.model.etcd import MinorVersion
 
 _MEMBER_KEY = re.compile(rb"[0-9a-f]{1,16}")
 _MAXIMUM_MEMBERS = 1000
@@ -118,9 +119,6 @@ def _main_revision(stored: bytes | None) -> int:
     return int.from_bytes((stored or b"")[:8], "big")
 
 
-MinorVersion = tuple[int, int]
-"""Major and minor version."""
-
 _VERSION = re.compile(rb"(\d{1,4})\.(\d{1,4})\.\d{1,4}")
 
 _MINIMUM_CLUSTER_VERSION: MinorVersion = (3, 0)
@@ -189,6 +187,16 @@ def read_data_format(
         and storage is None
         and _schemes_differ(members, read_membership(wal) or ()),
     )
+
+
+def read_stored_line(path: str) -> MinorVersion | None:
+    """The oldest line that opens a database or snapshot; None if not known. Blocks."""
+    try:
+        _, cluster, storage = _read_unlocked(path)
+    except (OSError, BboltError):
+        return None
+    line = max(filter(None, (cluster, storage)), default=None)
+    return None if line == _MINIMUM_CLUSTER_VERSION else line
 
 
 def _read_unlocked(

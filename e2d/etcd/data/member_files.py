@@ -40,6 +40,9 @@ The file of the start mark in ``member/``: etcd was started and has not served y
 See Note [Start mark] of `e2d.etcd.data.examination`.
 """
 
+LINE_RECORD = "e2d-line"
+"""The record in ``member/`` that names etcd's line: see `e2d.etcd.data.line`."""
+
 WAL = "wal"
 WAL_TMP = "wal.tmp"
 """Where etcd makes a new log. It deletes what it finds there first."""
@@ -53,7 +56,14 @@ write: IsDirWriteable in its client/pkg/fileutil/fileutil.go.
 _ETCD_FILES = frozenset({_TOUCH_FILE, "snap", WAL, WAL_TMP})
 """The names that an interrupted start of etcd can leave."""
 
-E2D_FILES = frozenset({START_MARK, f".{START_MARK}.tmp"})
+E2D_FILES = frozenset(
+    {
+        START_MARK,
+        f".{START_MARK}.tmp",
+        f"{LINE_RECORD}.json",
+        f".{LINE_RECORD}.json.tmp",
+    }
+)
 """The names of e2d's own files in ``member/``."""
 
 

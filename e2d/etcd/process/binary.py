@@ -14,7 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall
 
 from e2d.etcd.process.command_line import inherited_environment
-from e2d.etcd.process.versions import NotEtcd, parse_version
+from e2d.etcd.process.versions import GOOD_ETCD, NotEtcd, parse_version
 from e2d.interfaces import IDaemonReactor
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 from e2d.support.programs import ProgramRun
@@ -52,24 +52,23 @@ class BinaryFinder:
     """
     Finds the binary and runs ``etcd --version``, again only after the file changed.
 
-    :param name: a path, or a name that is searched on PATH.
     :param environment: e2d's environment, which has PATH.
     """
 
     _reactor: IDaemonReactor
-    name: str
     _environment: Mapping[str, str]
     _cached: tuple[object, Binary] | None = field(default=None, init=False)
 
-    async def find(self) -> Binary:
+    async def find(self, name: str) -> Binary:
         """
         Find the binary. May be cancelled; no process is left then.
 
+        :param name: a path, or a name that is searched on PATH.
         :raises LaunchFailed: it is missing, can't be executed, or is not etcd.
         """
-        path = shutil.which(self.name, path=self._environment.get("PATH", os.defpath))
+        path = shutil.which(name, path=self._environment.get("PATH", os.defpath))
         if path is None:
-            raise LaunchFailed(self._missing_problem())
+            raise LaunchFailed(self._missing_problem(name))
         path = os.path.abspath(path)
         try:
             status = os.stat(path)
@@ -125,21 +124,20 @@ class BinaryFinder:
             reason = f"'{path} --version' does not print an etcd version"
             raise LaunchFailed(self._unusable_problem(path, reason)) from error
 
-    def _missing_problem(self) -> ChildProblem:
-        if os.path.sep in self.name and os.path.exists(self.name):
-            return self._unusable_problem(self.name, "it is not an executable file")
+    def _missing_problem(self, name: str) -> ChildProblem:
+        if os.path.sep in name and os.path.exists(name):
+            return self._unusable_problem(name, "it is not an executable file")
         return ChildProblem(
             kind=ProblemKind.BINARY_MISSING,
-            message=f"etcd was not found: `{self.name}` is not on PATH"
-            if os.path.sep not in self.name
-            else f"etcd was not found: {self.name} does not exist",
-            remedy="install etcd (Debian: `apt install etcd-server`), or set"
-            " etcd.binary",
+            message=f"etcd was not found: `{name}` is not on PATH"
+            if os.path.sep not in name
+            else f"etcd was not found: {name} does not exist",
+            remedy=f"install etcd {GOOD_ETCD}, or set etcd.binary",
         )
 
     def _unusable_problem(self, path: str, reason: str) -> ChildProblem:
         return ChildProblem(
             kind=ProblemKind.BINARY_MISSING,
             message=f"{path} can't be run as etcd: {reason}",
-            remedy="install etcd for this machine, or correct etcd.binary",
+            remedy=f"install etcd for this machine {GOOD_ETCD}, or correct etcd.binary",
         )

@@ -17,6 +17,7 @@ from attrs import evolve, frozen
 
 from e2d import shell
 from e2d.etcd.process.log_lines import LogLevel, LogLine
+from e2d.etcd.process.versions import GOOD_ETCD
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
 
 
@@ -330,7 +331,7 @@ def _unknown_problem(ended: Exit, lines: Sequence[LogLine]) -> ChildProblem:
         return ChildProblem(
             kind=ProblemKind.BINARY_MISSING,
             message="etcd could not be executed",
-            remedy="install etcd, or correct etcd.binary",
+            remedy=f"install etcd {GOOD_ETCD}, or correct etcd.binary",
         )
     errors = [line for line in lines if line.is_error] or list(lines)
     how = "" if ended.code is None else f" with code {ended.code}"

@@ -15,10 +15,12 @@ arguments.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
 from attrs import evolve, frozen
 
+from e2d.etcd.bundled import is_bundled
 from e2d.etcd.process.command_line import (
     LAUNCH_VARIABLE,
     EtcdSettings,
@@ -68,6 +70,12 @@ class LaunchRecord:
     trusted_cas: TrustedCAs | None = None
     pid: int | None = None
     start_time: int | None = None
+
+    @property
+    def release(self) -> EtcdVersion | None:
+        """`version` as numbers, None if it is not known."""
+        found = re.fullmatch(r"(\d{1,4})\.(\d{1,4})\.(\d{1,4})", self.version or "")
+        return None if found is None else EtcdVersion(*map(int, found.groups()))
 
     def with_process(self, pid: int, start_time: int | None) -> LaunchRecord:
         """The same launch with the process that it started."""
@@ -253,6 +261,9 @@ def settings_warning(
             " restart to apply (`e2d restart`)"
         )
     assert is_supported(version), version
+    running = next(iter(launch.command), "")
+    if launch.version is not None and is_bundled(binary) and is_bundled(running):
+        binary = running  # a new package has the same release in another directory
     # No setting decides on the gateway, and `gateway_warnings` says if it is missed.
     settings = evolve(settings, gateway=gateway_in(launch.command))
     # Nor does one decide whether a start is checked for corruption.

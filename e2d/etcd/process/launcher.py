@@ -20,10 +20,12 @@ from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 
+from e2d.etcd.bundled import bundled_etcds
 from e2d.etcd.data.database import read_data_format
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
+from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import (
     EtcdSettings,
     election_seconds,
@@ -64,6 +66,7 @@ from e2d.model import (
     NodeName,
     ProblemKind,
 )
+from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.files import RunInPool
 
@@ -138,6 +141,7 @@ class Launcher:
     :param environment: e2d's own; etcd inherits few variables of it.
     :param make_id: returns 16 or more random hexadecimal digits, new each time.
     :param peers: returns the other nodes of the cluster, as far as they are known.
+    :param bundled: the path of etcd for each bundled line.
     :ivar version: of the etcd binary, None until the binary was asked.
     :ivar trusted_cas: of the etcd that was last started or adopted, if known.
     """
@@ -150,6 +154,7 @@ class Launcher:
     _make_id: Callable[[], str]
     _peers: Callable[[], Iterable[PeerEtcd]] = tuple
     _processes: Processes = field(factory=Processes)
+    _bundled: Mapping[MinorVersion, str] = field(factory=bundled_etcds)
     trusted_cas: TrustedCAs | None = field(default=None, init=False)
     version: EtcdVersion | None = field(default=None, init=False)
     _launch_id: str | None = field(default=None, init=False)
@@ -157,19 +162,35 @@ class Launcher:
     _write_warnings: list[str] = field(factory=list, init=False)
     _record_lock: DeferredLock = field(factory=DeferredLock, init=False)
     _binary_finder: BinaryFinder = field(init=False)
+    _chooser: BinaryChooser = field(init=False)
+    _ordered_line: MinorVersion | None = field(default=None, init=False)
     _version_request: Deferred[None] = field(factory=lambda: succeed(None), init=False)
     _setsid_command: tuple[str, ...] = field(factory=setsid_command, init=False)
     _log: Logger = field(factory=Logger, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self._binary_finder = BinaryFinder(
-            self._reactor, self.settings.binary, self._environment
+        self._binary_finder = BinaryFinder(self._reactor, self._environment)
+        self._chooser = BinaryChooser(
+            self._binary_finder, self._run_in_pool, self.settings, self._bundled
         )
 
     def reconfigure(self, settings: EtcdSettings) -> None:
         """Use other settings from the next start on."""
-        self._binary_finder.name = settings.binary
-        self.settings = settings
+        self.settings = self._chooser.settings = settings
+
+    @property
+    def binary(self) -> str:
+        """The path of this node's etcd, or a name that is searched on PATH."""
+        return self._chooser.name_for(self.version.line if self.version else None)
+
+    @property
+    def wanted_line(self) -> MinorVersion | None:
+        """``etcd.version``, if it is set and has an effect."""
+        return self.settings.options.line if self._chooser.chooses else None
+
+    def allow_upgrade(self) -> None:
+        """Let the next start, and no later one, move towards `wanted_line`."""
+        self._ordered_line = self.wanted_line
 
     @property
     def max_learners(self) -> int:
@@ -194,12 +215,12 @@ class Launcher:
     def warnings(self) -> Sequence[str]:
         """What the last start could not write or switch on, one line each."""
         gateway = gateway_warnings(self.settings, self._command or ())
-        return (*self._write_warnings, *gateway)
+        return (*self._write_warnings, *gateway, *self._chooser.warnings(self.version))
 
     def request_version(self) -> None:
         """Ask the binary for its version in the background, before a start needs it."""
         # Errors are ignored here: the start finds them again and reports them.
-        request = Deferred.fromCoroutine(self._binary_finder.find())
+        request = Deferred.fromCoroutine(self._chooser.for_data(self.settings.data_dir))
         self._version_request = request.addBoth(lambda _: None)
 
     async def cancel_version_request(self) -> None:
@@ -207,16 +228,30 @@ class Launcher:
         self._version_request.cancel()
         await self._version_request
 
-    async def find_binary(self) -> Binary:
-        """
-        Find the etcd binary, and check that its version may run here.
-
-        :raises LaunchFailed: it is missing, not etcd, or of a refused version.
-        """
+    async def _find_binary(self, start: EtcdStart) -> Binary:
+        """The binary for a start. A refused upgrade leaves the member on its line."""
         await self._version_request
-        binary = await self._binary_finder.find()
-        self._set_version(binary.version)
-        self._require_allowed(binary.version)
+        ordered, self._ordered_line = self._ordered_line, None
+        is_restored = start.quarantined
+        if ordered and not is_restored and await self._chooser.has_data():
+            try:
+                return await self._checked_upgrade(ordered, start)
+            except LaunchFailed as error:
+                self._log.warn(
+                    "{reason}; {remedy}", reason=str(error), remedy=error.problem.remedy
+                )
+        return await self._chooser.for_start(start, self._peers())
+
+    async def _checked_upgrade(self, wanted: MinorVersion, start: EtcdStart) -> Binary:
+        running = [peer.version for peer in self._peers() if peer.is_member]
+        if self.version is not None:
+            running.append(self.version)
+        try:
+            binary = await self._chooser.for_upgrade(wanted, running)
+            await self._checked_command(binary, start)
+        except LaunchFailed as error:
+            message = f"etcd.version cannot be applied: {error}"
+            raise LaunchFailed(evolve(error.problem, message=message)) from error
         return binary
 
     def _require_allowed(self, version: EtcdVersion) -> None:
@@ -228,13 +263,16 @@ class Launcher:
         if refused is not None:
             raise LaunchFailed(refused)
 
-    async def restart_problem(self) -> str | None:
+    async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """Why `prepare` or the flags would fail, while the last etcd still runs."""
         start = EtcdStart(
             name=NodeName("any"), peers=(), token="", state=InitialState.EXISTING
         )
         try:
-            binary = await self._binary_finder.find()
+            if upgrade and self.wanted_line is not None:
+                binary = await self._checked_upgrade(self.wanted_line, start)
+            else:
+                binary = await self._chooser.for_data(self.settings.data_dir)
             self._require_allowed(binary.version)
             command = await self._checked_command(binary, start)
             await self._binary_finder.check_flags(binary, command[1:])
@@ -265,7 +303,9 @@ class Launcher:
         :raises LaunchFailed: etcd can't start; nothing is left behind.
         :raises OSError: likewise.
         """
-        binary = await self.find_binary()
+        binary = await self._find_binary(start)
+        self._set_version(binary.version)
+        self._require_allowed(binary.version)
         settings = self.settings
         addresses = settings.listen_addresses
         if start.quarantined:
@@ -290,7 +330,7 @@ class Launcher:
         )
         self._launch_id, self._command = launch.launch_id, launch.command
         self._write_warnings.clear()
-        await self._write_record_if_possible(launch)
+        await self._write_record_if_possible(launch, binary.version.line)
         return PreparedLaunch(
             launch=launch,
             environment=etcd_environment(self._environment, settings, launch.launch_id),
@@ -332,8 +372,11 @@ class Launcher:
             raise LaunchFailed(problem)
         return command
 
-    async def _write_record_if_possible(self, launch: LaunchRecord) -> None:
+    async def _write_record_if_possible(
+        self, launch: LaunchRecord, line: MinorVersion
+    ) -> None:
         try:
+            await self._chooser.record(self.settings.data_dir, line)
             await self._write_record(launch)
         except (DataDirectoryError, OSError) as error:
             self._continue_on_existing_data(
@@ -472,11 +515,18 @@ class Launcher:
         :param launch: how the adopted etcd was started, None if that is not known.
         :return: a line for the operator, None if etcd runs as configured.
         """
+        data_dir = self.settings.data_dir
+        running = launch.release if launch and self._chooser.chooses else None
+        if running is not None:
+            # New members take their line from the version that this node announces.
+            self._set_version(running)
+            with contextlib.suppress(DataDirectoryError):  # the next start reports it
+                await self._chooser.record(data_dir, running.line)
         try:
-            binary = await self._binary_finder.find()
+            binary = await self._chooser.for_data(data_dir)
         except LaunchFailed as error:
             return f"etcd is running, but a restart would fail: {error}"
-        self._set_version(binary.version)
+        self._set_version(running or binary.version)
         if not is_supported(binary.version):
             return (
                 "etcd is running, but a restart would fail: the installed etcd"

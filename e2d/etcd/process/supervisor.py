@@ -64,6 +64,7 @@ from e2d.model import (
     Starting,
     format_id,
 )
+from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, shielded
@@ -201,9 +202,21 @@ class EtcdSupervisor:
             )
         return f"etcd {who} answers on {where}, but is not this node's member; {why}"
 
-    async def restart_problem(self) -> str | None:
+    async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """See `Launcher.restart_problem`."""
-        return await self._launcher.restart_problem()
+        return await self._launcher.restart_problem(upgrade=upgrade)
+
+    def allow_upgrade(self) -> None:
+        """See `IEtcdServer.allow_upgrade`."""
+        self._launcher.allow_upgrade()
+
+    def wanted_line(self) -> MinorVersion | None:
+        """See `IEtcdServer.wanted_line`."""
+        return self._launcher.wanted_line
+
+    def binary(self) -> str:
+        """See `Launcher.binary`."""
+        return self._launcher.binary
 
     def reconfigure(self, settings: EtcdSettings) -> None:
         """

@@ -31,18 +31,25 @@ from collections.abc import Iterable, Sequence
 
 from attrs import frozen
 
-from e2d.etcd.data.database import DataFormat, MinorVersion
+from e2d.etcd.data.database import DataFormat
 from e2d.model import ChildProblem, EtcdVersion, NodeName, ProblemKind
+from e2d.model.etcd import MinorVersion, line_text
 
 _DATABASE_HAS_MEMBERS: MinorVersion = (3, 6)
 """The first version that reads the members from the database."""
 
-_WRITES_PROMOTIONS = "3.5.26"
+_WRITES_PROMOTIONS = EtcdVersion(3, 5, 26)
 """
 The version that etcd's guide requires before an upgrade to 3.6.
 
 It adds the missing promotions to the database, and deletes removed members from it
 (changelog of 3.5).
+"""
+
+REQUIRED_TO_UPGRADE = {(3, 5): _WRITES_PROMOTIONS, (3, 6): EtcdVersion(3, 6, 11)}
+"""
+The release that all members need before the cluster leaves a line. For 3.6, see
+https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/.
 """
 
 _DOWNGRADE_FLAG = "next-cluster-version-compatible"
@@ -62,6 +69,22 @@ class PeerEtcd:
     name: NodeName
     version: EtcdVersion
     is_member: bool
+
+
+def next_line(
+    present: MinorVersion, cluster: MinorVersion | None, wanted: MinorVersion
+) -> MinorVersion:
+    """
+    The line on which a member restarts, on its way to the wanted one.
+
+    :param cluster: a member that is ahead of this line waits for the other members.
+    """
+    major, minor = present
+    if wanted < present:
+        return major, minor - 1
+    if wanted > present and cluster == present:
+        return major, minor + 1
+    return present
 
 
 def panics_on_v2_member_requests(version: EtcdVersion) -> bool:
@@ -106,7 +129,7 @@ def upgrade_problem(
         and _skips_minor_version(cluster, version)
     ):
         return _skipped_version_problem(
-            f"the cluster runs etcd {_text(cluster)}", cluster, version
+            f"the cluster runs etcd {line_text(cluster)}", cluster, version
         )
     problem = _data_format_problem(version, data, max_learners)
     return problem or _v2_problem(version, data, flags)
@@ -160,7 +183,7 @@ def _v2_problem(
         return _problem(
             f"etcd's write-ahead log contains v2 API requests that etcd {version}"
             " cannot read",
-            f"run etcd {_text(reader)} here first, once with etcd.extraArgs"
+            f"run etcd {line_text(reader)} here first, once with etcd.extraArgs"
             " {snapshot-count: 1}, so that etcd no longer needs to read those requests",
         )
     checks_keys = not any(each.endswith(_SKIP_V2_CHECK) for each in flags)
@@ -211,16 +234,12 @@ def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, in 3.4.32 or later"
     return _problem(
-        f"the data was written by etcd {_text(line)}, and the installed etcd {version}"
-        " is older",
-        f"run etcd {_text(line)} here; a downgrade goes one minor version at a time,"
-        f" first to {back} with {how}",
+        f"the data was written by etcd {line_text(line)}, and the installed etcd"
+        f" {version} is older",
+        f"run etcd {line_text(line)} here; a downgrade goes one minor version at a"
+        f" time, first to {back} with {how}",
     )
 
 
 def _problem(message: str, remedy: str) -> ChildProblem:
     return ChildProblem(kind=ProblemKind.VERSION_UNFIT, message=message, remedy=remedy)
-
-
-def _text(line: MinorVersion) -> str:
-    return f"{line[0]}.{line[1]}"

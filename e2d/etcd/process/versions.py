@@ -42,6 +42,10 @@ def parse_version(output: bytes) -> EtcdVersion:
 LINES = ((3, 4), (3, 5), (3, 6), (3, 7))
 """The minor versions that e2d supports, oldest first."""
 
+RELEASES_URL = "https://github.com/etcd-io/etcd/releases"
+
+GOOD_ETCD = f"from e2d's self-contained package or {RELEASES_URL}"
+"""Where to get an etcd without known bugs. Those of distributions are often old."""
 
 FEATURE_GATES_SINCE = EtcdVersion(3, 6, 0)
 """The first release that has ``--feature-gates``."""
@@ -198,7 +202,8 @@ def version_refusal(
             kind=ProblemKind.VERSION_REFUSED,
             message=f"etcd {version} is not supported (e2d supports"
             f" {first[0]}.{first[1]} to {last[0]}.{last[1]})",
-            remedy="install a supported version of etcd, or set etcd.binary to one",
+            remedy=f"install a supported version of etcd {GOOD_ETCD}, or set"
+            " etcd.binary to one",
         )
     grave = [each for each in defects(version) if not each.is_tolerable]
     if not grave or cluster_size <= 1 or str(version) in allowed:
@@ -207,8 +212,9 @@ def version_refusal(
         kind=ProblemKind.VERSION_REFUSED,
         message=f"etcd {version} has known bugs that make it unsafe in a cluster:"
         f" {_described(grave)}",
-        remedy=f"install etcd {_first_fixed_release(version, grave)} or later; to run"
-        f' this version anyway, set etcd.allowVersion: ["{version}"]',
+        remedy=f"install etcd {_first_fixed_release(version, grave)} or later"
+        f" {GOOD_ETCD}; to run this version anyway, set etcd.allowVersion:"
+        f' ["{version}"]',
     )
 
 
@@ -219,5 +225,5 @@ def version_warnings(version: EtcdVersion) -> tuple[str, ...]:
         return ()
     return (
         f"etcd {version} has known bugs: {_described(found)}; install etcd"
-        f" {_first_fixed_release(version, found)} or later",
+        f" {_first_fixed_release(version, found)} or later {GOOD_ETCD}",
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 
 from attrs import define, field
@@ -21,7 +21,8 @@ from e2d.etcd.data.database import (
     summarize_database,
 )
 from e2d.etcd.data.wal import WalError, read_newest_head
-from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
+from e2d.etcd.process.binary import Binary, LaunchFailed
+from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import EtcdSettings, max_learners
 from e2d.etcd.process.upgrades import newer_line_needed, upgrade_problem
 from e2d.etcd.process.versions import version_refusal
@@ -32,6 +33,7 @@ from e2d.etcd.scratch.survivor import copy_survivor
 from e2d.etcd.scratch.trial import try_out
 from e2d.interfaces import (
     SCRATCH_MEMBER,
+    DataDirectoryError,
     FirstMember,
     IEtcdClient,
     IEtcdTools,
@@ -39,6 +41,7 @@ from e2d.interfaces import (
     ReportProgress,
 )
 from e2d.model import EtcdVersion, JobProgress, RestoredData, SurvivorSource
+from e2d.model.etcd import line_text, parse_line
 from e2d.support.files import RunInPool, explain_error
 
 ADDED_REVISIONS = 1_000_000_000
@@ -54,29 +57,31 @@ bump").
 @define(eq=False, repr=False, kw_only=True)
 class EtcdTools:
     """
-    The configured etcd and its restore tool.
+    Runs the etcd that fits the data, and its restore tool.
 
     :param settings: of this node's own etcd.
     :param is_agent: if so, e2d has no server certificate, and does not know the quota.
     """
 
     _run_in_pool: RunInPool
-    _finder: BinaryFinder
+    _chooser: BinaryChooser
     _runner: ProgramRunner
     _server: ScratchServer
     _settings: EtcdSettings
     _is_agent: bool = False
     _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
 
-    async def check(self) -> EtcdVersion:
+    async def check(self, version: str = "") -> EtcdVersion:
         """See `IEtcdTools.check`."""
         self._found = None
-        await self._find_tool()
-        return (await self._find_etcd()).version
+        etcd = await _chosen(self._chooser.for_line(parse_line(version)))
+        await self._find_tool(etcd)
+        return etcd.version
 
     async def defragment(self, directory: str) -> None:
         """See `IEtcdTools.defragment`."""
-        await (await self._find_tool()).defragment(directory)
+        etcd = await _chosen(self._chooser.for_data(directory))
+        await (await self._find_tool(etcd)).defragment(directory)
 
     async def has_alarms(self, snapshot: str) -> bool:
         """See `IEtcdTools.has_alarms`."""
@@ -90,14 +95,20 @@ class EtcdTools:
         *,
         above_revision: int | None = None,
         verified: bool = False,
+        written_by: str = "",
     ) -> RestoredData:
         """See `IEtcdTools.restore`."""
-        tool = await self._find_tool()
         old = await self._summarize(snapshot)
+        etcd = await _chosen(self._chooser.for_snapshot(snapshot, written_by))
+        tool = await self._find_tool(etcd)
         flags = [f"--initial-cluster-token={secrets.token_hex(16)}"]
         if verified:
             flags.append("--skip-hash-check")
         await tool.restore(snapshot, directory, member, flags)
+        try:
+            await self._chooser.record(directory, etcd.version.line)
+        except DataDirectoryError as error:
+            raise JobFailed(str(error)) from None
         database = os.path.join(directory, "member", "snap", "db")
         if above_revision is not None:
             first = max(old.revision, above_revision) + ADDED_REVISIONS
@@ -118,7 +129,7 @@ class EtcdTools:
     @asynccontextmanager
     async def boot(self, directory: str) -> AsyncIterator[IEtcdClient]:
         """See `IEtcdTools.boot`."""
-        etcd = await self._find_etcd()
+        etcd = await _chosen(self._chooser.for_data(directory))
         written = await self._run_in_pool(
             lambda: read_data_format(directory, read_log=False)
         )
@@ -143,7 +154,8 @@ class EtcdTools:
         progress: ReportProgress,
     ) -> AsyncIterator[IEtcdClient]:
         """See `IEtcdTools.boot_survivor`."""
-        etcd, abandoned = await self._find_etcd(), False
+        etcd = await _chosen(self._chooser.for_data(os.path.dirname(member)))
+        abandoned = False
 
         def report(copied: JobProgress) -> None:
             if abandoned:
@@ -167,7 +179,7 @@ class EtcdTools:
         settings, options = self._settings, self._settings.options
         flags = [f"{flag}={value}" for flag, value in options.extra_args]
         if written and (needed := newer_line_needed(version, written, flags)):
-            newer = f"etcd {needed[0]}.{needed[1]}"
+            newer = f"etcd {line_text(needed)}"
             raise JobFailed(
                 f"the data was written by {newer}, and the installed etcd {version} is"
                 f" older; install {newer} to restore it, or choose another backup"
@@ -188,18 +200,18 @@ class EtcdTools:
         with _as_job_failure(path, "read"):
             return await self._run_in_pool(lambda: summarize_database(path))
 
-    async def _find_etcd(self) -> Binary:
-        try:
-            return await self._finder.find()
-        except LaunchFailed as error:
-            raise JobFailed(f"{error}; {error.problem.remedy}") from None
-
-    async def _find_tool(self) -> RestoreTool:
-        etcd = await self._find_etcd()
+    async def _find_tool(self, etcd: Binary) -> RestoreTool:
         if self._found is None or self._found[0] != etcd:
             path = os.environ.get("PATH", os.defpath)
             self._found = etcd, await find_restore_tool(self._runner, etcd, path)
         return self._found[1]
+
+
+async def _chosen(choice: Awaitable[Binary]) -> Binary:
+    try:
+        return await choice
+    except LaunchFailed as error:
+        raise JobFailed(f"{error}; {error.problem.remedy}") from None
 
 
 def _raise_revision(database: str, revision: int) -> None:

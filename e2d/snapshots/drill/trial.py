@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 from collections.abc import Awaitable, Callable, Coroutine
 from datetime import datetime
@@ -28,6 +27,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import JobProgress, Revision, SnapshotSource
+from e2d.model.etcd import parse_line
 from e2d.operations.compacting import shrink
 from e2d.snapshots.cluster_state import ClusterState
 from e2d.snapshots.drill.room import (
@@ -106,19 +106,20 @@ class Drill:
 
     async def _check_tools(self, version: str) -> None:
         """:param version: of the etcd that wrote the data; empty if it is not known."""
-        line = tuple(map(int, re.findall(r"\d{1,4}", version)[:2]))
+        line = parse_line(version) or (0, 0)
         try:
-            installed = await self._tools.check()
+            installed = await self._tools.check(version)
             if not self._is_agent or installed.line >= line:
                 return
             found = f"only etcd {installed}"
-        except JobFailed:  # its remedy, Debian's package, would start an etcd
+        except JobFailed:  # an agent checks its backups without etcd, too
             if not self._is_agent:
                 raise
             found = "no working etcd with its etcdutl"
         raise NoEtcdToDrill(
             f"no drill runs, since e2d finds {found}: unpack {version or 'one'} from"
             " https://github.com/etcd-io/etcd/releases, and set etcd.binary to its etcd"
+            " (without that key, e2d's self-contained package has 3.5 to 3.7)"
         )
 
     async def verify_newest(self, title: str) -> None:
@@ -167,7 +168,7 @@ class Drill:
             would not serve here. Its cause is a `StoreError` if it could not be read.
         :raises DrillSkipped: there is no room.
         """
-        await self._check_tools(backup.manifest.etcd_version if backup.manifest else "")
+        await self._check_tools(backup.etcd_version)
         return await self._within_limits(
             backup.title, self._try(fetcher, backup, report)
         )
@@ -275,7 +276,9 @@ class Drill:
             await self._require(room_to_boot(keys))
             report(JobProgress(f"restoring {backup.title}"))
             began = self._clock.seconds()
-            await self._tools.restore(snapshot, data, verified=True)
+            await self._tools.restore(
+                snapshot, data, verified=True, written_by=backup.etcd_version
+            )
             await self._run_in_pool(lambda: os.unlink(snapshot))
             report(JobProgress(f"starting etcd on {backup.title}"))
             async with self._tools.boot(data) as client:

@@ -149,8 +149,9 @@ class Restorer:
     ) -> RestoredData:
         fetched = source.name != GIVEN_FILE
         path = self._snapshot if fetched else self._work.given_snapshot
+        written_by = ""
         if fetched:
-            await self._fetch(source, progress)
+            written_by = await self._fetch(source, progress)
         elif not os.path.isfile(path):
             raise JobFailed(f"{path} is missing: run `e2d snapshot restore` again")
         if request.old_serves:
@@ -159,10 +160,14 @@ class Restorer:
         may_be_replayed = not fetched or source.revision is not None
         shrinks = may_be_replayed and size > _ROOMY * self._quota_bytes
         if not shrinks and not await self._tools.has_alarms(path):
-            return await self._restore(path, request, progress, verified=fetched)
+            return await self._restore(
+                path, request, progress, written_by, verified=fetched
+            )
         progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
         await self._require_space_for(path)
-        old = await self._tools.restore(path, self._scratch, verified=fetched)
+        old = await self._tools.restore(
+            path, self._scratch, verified=fetched, written_by=written_by
+        )
         await self._threads.run(partial(remove_file, self._snapshot))
         if request.old_serves:
             await self._require_space_for(f"{self._scratch}/member/snap/db")
@@ -170,8 +175,8 @@ class Restorer:
             await self._disarm(client)
             if shrinks:
                 await shrink(client)
-            await self._save(client, progress)
-        data = await self._restore_saved(request, progress)
+            written_by = await self._save(client, progress)
+        data = await self._restore_saved(request, progress, written_by)
         return evolve(data, old_members=old.old_members)
 
     async def _from_survivor(
@@ -188,8 +193,10 @@ class Restorer:
                     " the cluster without this node, or restore a snapshot"
                 )
             await self._disarm(client)
-            await self._save(client, progress)
-        return evolve(await self._restore_saved(request, progress), old_members=())
+            written_by = await self._save(client, progress)
+        return evolve(
+            await self._restore_saved(request, progress, written_by), old_members=()
+        )
 
     async def _check_pages(self, path: str, progress: ReportProgress) -> None:
         total = await self._threads.run(partial(os.path.getsize, path))
@@ -225,7 +232,8 @@ class Restorer:
         await self._threads.run(partial(shutil.rmtree, self._scratch))
         return too_large
 
-    async def _fetch(self, source: SnapshotSource, progress: ReportProgress) -> None:
+    async def _fetch(self, source: SnapshotSource, progress: ReportProgress) -> str:
+        """Fetch a backup, and return the version of the etcd that wrote it."""
         if self._store is None:
             raise JobFailed(
                 f"cannot fetch snapshot {source.version}: this node has no snapshot"
@@ -258,6 +266,7 @@ class Restorer:
         except StoreError as error:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)
+        return backup.etcd_version
 
     async def _disarm(self, client: IEtcdClient) -> None:
         """See Note [Old alarms]."""
@@ -271,11 +280,12 @@ class Restorer:
                     member=format_id(member_id),
                 )
 
-    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> None:
-        """Save the snapshot of a scratch etcd."""
+    async def _save(self, client: IEtcdClient, progress: ReportProgress) -> str:
+        """Save the snapshot of a scratch etcd, and return the version of that etcd."""
         # A snapshot is not linearizable by itself, but it is after this.
         await client.members()
-        total = (await client.status()).db_size_bytes
+        status = await client.status()
+        total = status.db_size_bytes
         done = 0
         stream = await client.snapshot()
         try:
@@ -285,18 +295,22 @@ class Restorer:
                     progress(JobProgress("taking a snapshot", done, max(done, total)))
         finally:
             await stream.close()
+        return status.version
 
     async def _restore_saved(
-        self, request: RestoreRequest, progress: ReportProgress
+        self, request: RestoreRequest, progress: ReportProgress, written_by: str
     ) -> RestoredData:
         await self._threads.run(partial(shutil.rmtree, self._scratch))
-        return await self._restore(self._snapshot, request, progress, verified=False)
+        return await self._restore(
+            self._snapshot, request, progress, written_by, verified=False
+        )
 
     async def _restore(
         self,
         path: str,
         request: RestoreRequest,
         progress: ReportProgress,
+        written_by: str,
         *,
         verified: bool,
     ) -> RestoredData:
@@ -308,6 +322,7 @@ class Restorer:
             FirstMember(name=request.name, peer_url=request.peer_url),
             above_revision=request.above_revision,
             verified=verified,
+            written_by=written_by,
         )
 
     async def _require_space_for(self, path: str) -> None:

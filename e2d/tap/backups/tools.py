@@ -9,6 +9,7 @@ from e2d.config.configuration import Configuration
 from e2d.etcd.client.access import etcd_login, own_etcd_tls
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.process.binary import BinaryFinder
+from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import EtcdSettings, inherited_environment
 from e2d.interfaces import IEtcdTools
 from e2d.support.files import RunInPool
@@ -46,9 +47,11 @@ def make_tools(
         tls=own_etcd_tls(configuration),
         login=etcd_login(configuration),
     )
+    run_in_pool = run_in_pool or pool.run
+    finder = BinaryFinder(pool.reactor, os.environ)
     return EtcdTools(
-        run_in_pool=run_in_pool or pool.run,
-        finder=BinaryFinder(pool.reactor, settings.binary, os.environ),
+        run_in_pool=run_in_pool,
+        chooser=BinaryChooser(finder, run_in_pool, settings),
         runner=runner,
         server=ScratchServer(
             clock=pool.reactor, runner=runner, settings=settings, connect=connect

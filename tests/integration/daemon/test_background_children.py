@@ -84,7 +84,7 @@ class BackgroundChildTests(TestCase):
 
     async def test_etcd_wrapper(self) -> None:
         """The daemon gets the version."""
-        binary = await BinaryFinder(reactor, self.program(VERSION), os.environ).find()
+        binary = await BinaryFinder(reactor, os.environ).find(self.program(VERSION))
         self.assertEqual(str(binary.version), "3.6.1")
 
     def test_version_command(self) -> None:

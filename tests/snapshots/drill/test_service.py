@@ -56,7 +56,7 @@ class Tools:
     compactions: int = 0
     too_large: str | None = None
 
-    async def check(self) -> EtcdVersion:
+    async def check(self, _version: str) -> EtcdVersion:
         """Fail unless they are installed."""
         if not self.installed:
             raise JobFailed("there is no etcdutl")

@@ -1,0 +1,54 @@
+"""
+Tells which line of etcd a data directory belongs to.
+
+The database alone cannot tell. It has the version of the cluster's oldest member, and
+none until all members have run once. It also lags behind the log, so a member that was
+just upgraded could not start again on the line in its database. Therefore e2d records
+the line that it starts. The record is in ``member/``, so that it moves with the data.
+"""
+
+from __future__ import annotations
+
+import os
+
+from e2d.etcd.data.database import read_stored_line
+from e2d.etcd.data.member_files import LINE_RECORD, WAL
+from e2d.etcd.data.record_store import read_field, write_record
+from e2d.fields import string
+from e2d.interfaces import DataDirectoryError
+from e2d.model.etcd import MinorVersion, line_text, parse_line
+
+
+def has_data(data_dir: str) -> bool:
+    """Whether etcd would start on existing data here. Blocks."""
+    return os.path.exists(os.path.join(data_dir, "member", WAL))
+
+
+def cluster_line(data_dir: str) -> MinorVersion | None:
+    """The cluster's line according to the database, None if it has none. Blocks."""
+    return read_stored_line(os.path.join(data_dir, "member", "snap", "db"))
+
+
+def member_line(data_dir: str) -> MinorVersion | None:
+    """The line on which this member runs, None if it is not known. Blocks."""
+    known = (recorded_line(data_dir), cluster_line(data_dir))
+    return max(filter(None, known), default=None)
+
+
+def recorded_line(data_dir: str) -> MinorVersion | None:
+    """The line that e2d last started here, None without a readable record. Blocks."""
+    try:
+        text = read_field(os.path.join(data_dir, "member"), LINE_RECORD, "line", string)
+    except DataDirectoryError:
+        return None
+    return parse_line(text or "")
+
+
+def record_line(data_dir: str, line: MinorVersion) -> None:
+    """
+    Record the line that runs on the data from now on. Blocks.
+
+    :raises DataDirectoryError: the disk fails.
+    """
+    member = os.path.join(data_dir, "member")
+    write_record(member, LINE_RECORD, {"line": line_text(line)})

@@ -1,0 +1,177 @@
+"""
+Chooses among the bundled etcds. See "Which etcd runs" in docs/upgrading-etcd.rst.
+
+Only `BinaryChooser.for_upgrade` ever changes the line of existing data. With
+``etcd.binary``, or without bundled etcds, each method finds the same binary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from attrs import define, field
+
+from e2d.etcd.bundled import bundled_etcds
+from e2d.etcd.data.database import read_stored_line
+from e2d.etcd.data.line import (
+    cluster_line,
+    has_data,
+    member_line,
+    record_line,
+    recorded_line,
+)
+from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
+from e2d.etcd.process.command_line import EtcdSettings
+from e2d.etcd.process.upgrades import REQUIRED_TO_UPGRADE, PeerEtcd, next_line
+from e2d.etcd.process.versions import RELEASES_URL
+from e2d.model import ChildProblem, EtcdStart, EtcdVersion, InitialState, ProblemKind
+from e2d.model.etcd import MinorVersion, line_text, parse_line
+from e2d.support.files import RunInPool
+
+
+@define(eq=False, repr=False)
+class BinaryChooser:
+    """
+    Finds the etcd for a start, for data or for a backup, or raises `LaunchFailed`.
+
+    :param bundled: the path of etcd for each bundled line.
+    """
+
+    _finder: BinaryFinder
+    _run_in_pool: RunInPool
+    settings: EtcdSettings
+    _bundled: Mapping[MinorVersion, str] = field(factory=bundled_etcds)
+
+    @property
+    def chooses(self) -> bool:
+        """Whether the line is e2d's choice, instead of that of the one binary."""
+        return bool(self._bundled) and self.settings.options.binary is None
+
+    def name_for(self, line: MinorVersion | None) -> str:
+        """The path of a line's etcd, or a name that is searched on PATH."""
+        if self.chooses and line is not None and line in self._bundled:
+            return self._bundled[line]
+        return self.settings.binary
+
+    async def has_data(self) -> bool:
+        """Whether this node's etcd would start on existing data."""
+        return await self._run_in_pool(lambda: has_data(self.settings.data_dir))
+
+    async def for_line(self, line: MinorVersion | None) -> Binary:
+        """The etcd of a line. None stands for the line of a new cluster."""
+        if not self.chooses:
+            return await self._finder.find(self.settings.binary)
+        line = line or self.settings.options.line or max(self._bundled)
+        if line in self._bundled:
+            return await self._finder.find(self._bundled[line])
+        try:
+            binary = await self._finder.find(self.settings.binary)
+        except LaunchFailed:
+            found = "no working etcd"
+        else:
+            if binary.version.line == line:
+                return binary
+            found = f"etcd {binary.version}"
+        raise _refusal(
+            f"etcd {line_text(line)} is needed, but it does not come with e2d, and PATH"
+            f" has {found}",
+            f"unpack it from {RELEASES_URL} into /usr/local/bin, or set etcd.binary",
+        )
+
+    async def for_data(self, data_dir: str) -> Binary:
+        """The etcd for a data directory, or for a new cluster if that is empty."""
+        if not self.chooses or not await self._run_in_pool(lambda: has_data(data_dir)):
+            return await self.for_line(None)
+        line = await self._run_in_pool(lambda: member_line(data_dir))
+        return await self.for_line(line or self._assumed(f"the data in {data_dir}"))
+
+    async def for_snapshot(self, path: str, written_by: str) -> Binary:
+        """:param written_by: the version of the member that sent it, if known."""
+        if not self.chooses:
+            return await self.for_line(None)
+        stored = await self._run_in_pool(lambda: read_stored_line(path))
+        line = max(filter(None, (stored, parse_line(written_by))), default=None)
+        return await self.for_line(line or self._assumed("the snapshot"))
+
+    async def for_start(self, start: EtcdStart, peers: Iterable[PeerEtcd]) -> Binary:
+        """The etcd for this node's member: a new one, one that joins, or an old one."""
+        if not self.chooses or start.state is InitialState.NEW:
+            return await self.for_line(None)
+        if await self.has_data():
+            return await self.for_data(self.settings.data_dir)
+        # Other nodes of the ring may hold the data of a member that is long gone.
+        names = {name for name, _ in start.peers}
+        lines = [p.version.line for p in peers if p.is_member and p.name in names]
+        if not lines:
+            raise _refusal(
+                "cannot join yet: no member has announced which etcd it runs",
+                "check etcd on the members with `e2d status`, or set etcd.binary here",
+            )
+        return await self.for_line(min(lines))
+
+    async def for_upgrade(
+        self, wanted: MinorVersion, running: Iterable[EtcdVersion]
+    ) -> Binary:
+        """
+        The etcd for an operator's restart: one line closer to the wanted one.
+
+        :param running: the versions of all members, as far as they are known.
+        """
+        data_dir = self.settings.data_dir
+        present = await self._run_in_pool(lambda: member_line(data_dir))
+        if present is None:
+            return await self.for_data(data_dir)
+        cluster = await self._run_in_pool(lambda: cluster_line(data_dir))
+        line = next_line(present, cluster, wanted)
+        if line > present and present in self._bundled:
+            installed = (await self.for_line(present)).version
+            required = min(installed, REQUIRED_TO_UPGRADE.get(present, installed))
+            oldest = min((v for v in running if v.line == present), default=required)
+            if oldest < required:
+                raise _refusal(
+                    f"a member still runs etcd {oldest}, and the upgrade needs"
+                    f" {required} or later on all",
+                    "first run `e2d restart --rolling` with etcd.version"
+                    f' "{line_text(present)}"',
+                )
+        return await self.for_line(line)
+
+    async def record(self, data_dir: str, line: MinorVersion) -> None:
+        """
+        Keep a data directory on this line.
+
+        Without bundled etcds, only a record that exists already is kept up to date.
+
+        :raises DataDirectoryError: the disk fails.
+        """
+        recorded = await self._run_in_pool(lambda: recorded_line(data_dir))
+        if recorded != line and (self._bundled or recorded):
+            await self._run_in_pool(lambda: record_line(data_dir, line))
+
+    def warnings(self, version: EtcdVersion | None) -> list[str]:
+        """A warning if this node's etcd is not of the line in ``etcd.version``."""
+        options = self.settings.options
+        if version is None or options.line in {None, version.line}:
+            return []
+        if self.chooses:
+            advice = "each `e2d restart --rolling` moves the cluster by one line"
+        elif options.binary is not None:
+            advice = "etcd.binary takes precedence, so remove one of the two keys"
+        else:
+            advice = "this e2d has no bundled etcd, and takes the one on PATH"
+        return [f"etcd.version is {options.version}, but etcd is {version}: {advice}"]
+
+    def _assumed(self, what: str) -> MinorVersion:
+        """The operator's word for data that names no line."""
+        if self.settings.options.line is None:
+            raise _refusal(
+                f"cannot tell which line of etcd {what} belongs to",
+                "set etcd.version to the line that wrote it",
+            )
+        return self.settings.options.line
+
+
+def _refusal(message: str, remedy: str) -> LaunchFailed:
+    return LaunchFailed(
+        ChildProblem(kind=ProblemKind.VERSION_UNFIT, message=message, remedy=remedy)
+    )
