@@ -63,7 +63,7 @@ parse_arguments() {
     while [ $# -gt 0 ]; do
         case $1 in
             -h | --help) help; exit 0 ;;
-            --agent) kind=e2d-agent ;;
+            --agent) kind='e2d-agent' ;;
             --prefix) set_prefix "${2:-}"; shift ;;
             --prefix=*) set_prefix "${1#*=}" ;;
             -*) wrong_usage "unknown option $1" ;;
@@ -236,7 +236,7 @@ choose_file() {
 begin_work() {
     existing=$prefix
     until exists "$existing"; do existing=$(dirname "$existing"); done
-    advice="get the right to, or choose another --prefix"
+    advice="fix that, or choose another --prefix"
     error=$(mkdir -p "$prefix" 2>&1 && ls "$prefix" 2>&1 >/dev/null) \
         || fail "cannot write to $prefix: $(reason "$error"); $advice"
     wanted=$prefix/.e2d-install
@@ -255,7 +255,9 @@ begin_work() {
     fi
     work=$wanted
     need_space "$prefix" 1
-    { echo '#!/bin/sh' >"$work/probe" && chmod +x "$work/probe" && "$work/probe"; } 2>/dev/null \
+    error=$({ mkdir "$work/unpacked" && echo '#!/bin/sh' >"$work/probe"; } 2>&1) \
+        || fail "cannot write to $prefix: $(reason "$error"); $advice"
+    { chmod +x "$work/probe" && "$work/probe"; } 2>/dev/null \
         || fail "programs cannot run in $prefix; mount it without noexec, or use another --prefix"
 }
 
@@ -314,7 +316,10 @@ download() {
             exec curl -fsSLg --proto-redir "=https,${1%%:*}" --max-time $DOWNLOAD_SECONDS \
                 --connect-timeout $SILENCE_SECONDS --speed-time $SILENCE_SECONDS -o "$file" "$1"
         fi
-        exec timeout $DOWNLOAD_SECONDS wget -t 1 -T $SILENCE_SECONDS -O "$file" "$1"
+        set -- -O "$file" "$1"
+        # The wget of Debian's BusyBox, which has no --version, crashes with -T.
+        if wget --version >/dev/null 2>&1; then set -- -t 1 -T $SILENCE_SECONDS "$@"; fi
+        exec timeout $DOWNLOAD_SECONDS wget "$@"
     ) 2>"$work/error" 9<&- &
     # A trap interrupts wait, but not a command in the foreground.
     child=$! code=0
@@ -386,7 +391,6 @@ install_tarball() {
     require tar gzip
     # A gzip file ends with its unpacked size: see ISIZE in RFC 1952.
     need_space_to_unpack $(($(tail -c 4 "$file" | od -An -tu4) + 0))
-    mkdir "$work/unpacked"
     error=$(cd "$work/unpacked" && tar -xzof - --no-same-permissions <"$file" 2>&1) \
         || fail "cannot unpack $name in $prefix: $(reason "$error")"
     folder=$work/unpacked/${name%.tar.gz}
