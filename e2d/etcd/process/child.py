@@ -142,8 +142,10 @@ def adopt(
         descriptor: int | None = os.pidfd_open(pid)
     except ProcessLookupError:
         return None
-    except OSError:
-        descriptor = None  # before Linux 5.3, or a sandbox forbids it
+    except (OSError, AttributeError):
+        # Before Linux 5.3, in a sandbox, or with a Python that was built for such a
+        # kernel, as the bundled one is.
+        descriptor = None
     # The descriptor belongs to the process that has the pid now: check that it is ours.
     if processes.start_time(pid) != start_time:
         if descriptor is not None:
