@@ -8,13 +8,15 @@ credentials.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
 from attrs import define, field, frozen
 from OpenSSL.crypto import X509
+from OpenSSL.crypto import Error as BadCertificate
 
 import treq
 from treq.client import HTTPClient
@@ -46,6 +48,7 @@ from e2d.support.connections import (
     is_cancellation,
 )
 from e2d.support.files import RunInPool
+from e2d.support.host_cas import host_cas
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 """EC2 describes an instance in about 8 kB, and a thousand in one page."""
@@ -102,7 +105,7 @@ class Servers:
     def _read_options(self, host: str) -> IOpenSSLClientConnectionCreator:
         path = self._ca_file
         if not path:
-            return optionsForClientTLS(host)
+            return _trusting_host_cas(host)
         try:
             with open(path, "rb") as file:
                 found = certificates_in(file.read(_MAX_CA_BYTES))
@@ -113,6 +116,16 @@ class Servers:
             ) from None
         roots = [Certificate(X509.from_cryptography(each)) for each in found]
         return optionsForClientTLS(host, trustRoot=trustRootFromCertificates(roots))
+
+
+def _trusting_host_cas(host: str) -> IOpenSSLClientConnectionCreator:
+    """OpenSSL itself reads ``SSL_CERT_DIR``, and CAs that have trust settings."""
+    roots = []
+    if "SSL_CERT_DIR" not in os.environ:
+        with suppress(BadCertificate):
+            roots = [Certificate.loadPEM(each.encode()) for each in host_cas({})]
+    trusted = trustRootFromCertificates(roots) if roots else None
+    return optionsForClientTLS(host, trustRoot=trusted)
 
 
 @implementer(IStreamClientEndpoint)

@@ -26,6 +26,7 @@ from twisted.internet.defer import TimeoutError as TimedOut
 from e2d.discovery.aws.answers import ERROR_CODE, is_transient
 from e2d.discovery.context import ProviderContext
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused
+from e2d.support.aws_cas import trust_host_cas
 from e2d.support.processes import BlockingProcess
 
 WAIT_SECONDS = 15.0
@@ -121,6 +122,7 @@ class _LimitedProcess(BlockingProcess):
 
 def _search(region: str) -> Any:  # noqa: ANN401 - botocore has no types
     session = Session()
+    trust_host_cas(session)
     session.set_config_variable("region", region)
     session.set_config_variable("sts_regional_endpoints", "regional")
     session.set_config_variable("ec2_metadata_v1_disabled", True)

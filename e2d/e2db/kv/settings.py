@@ -14,6 +14,7 @@ from urllib.parse import quote, urlsplit
 from attrs import field, frozen
 
 from e2d.e2db.errors import UsageError
+from e2d.support.host_cas import host_ca_file
 
 Path: TypeAlias = str | os.PathLike[str]
 
@@ -127,7 +128,7 @@ def _checked_ca(settings: Settings) -> str:
     """
     The path of the CA, after a look at all files: gRPC does not say what is wrong.
     """
-    ca = settings.ca_cert or ssl.get_default_verify_paths().cafile
+    ca = settings.ca_cert or host_ca_file(os.environ)
     if ca is None:
         raise UsageError("this system has no CA certificates: give ca_cert")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -59,7 +59,7 @@ from e2d.snapshots.stores.s3_client import (
     part_bytes,
 )
 from e2d.snapshots.stores.s3_notices import BucketNotices
-from e2d.snapshots.stores.s3_session import create_loader
+from e2d.snapshots.stores.s3_session import shared_loader
 from e2d.support.files import RunInPool
 
 _MISSING = {"NoSuchKey", "404", "NotFound"}
@@ -130,7 +130,11 @@ _BOTO_REMEDIES: tuple[tuple[type[BotoCoreError], str], ...] = (
     ),
     (PartialCredentialsError, _CREDENTIALS),
     (NoRegionError, "set snapshot.s3.region"),
-    (SSLError, "set AWS_CA_BUNDLE to the CA that signed the server's certificate"),
+    (
+        SSLError,
+        "set AWS_CA_BUNDLE to the CA that signed the server's certificate or, if no"
+        " setting names other CAs, add it to the system's",
+    ),
     (EndpointConnectionError, _NETWORK),
     (ConnectTimeoutError, _NETWORK),
     (HTTPClientError, "check the network and the status of the S3 service"),
@@ -219,7 +223,7 @@ def open_s3_store(
     :raises StoreError: it did not answer.
     """
     place = S3Location.from_url(url, options.s3)
-    make_client = partial(connect, url, place, options, timeouts, create_loader())
+    make_client = partial(connect, url, place, options, timeouts, shared_loader())
     if place.literal is not None:
         with as_store_error(url, "list"), closing(make_client()) as client:
             place = location_in_use(client, place)

@@ -6,7 +6,7 @@ import gzip
 import json
 import os
 import re
-from functools import partial
+from functools import cache, partial
 from typing import Any, TypeAlias
 
 import boto3
@@ -24,6 +24,7 @@ from botocore.loaders import JSONFileLoader, Loader
 from botocore.utils import BadIMDSRequestError, IMDSRegionProvider
 
 from e2d.config.sections.snapshot import Snapshots
+from e2d.support.aws_cas import trust_host_cas
 from e2d.support.processes import BlockingProcess
 
 Session: TypeAlias = Any
@@ -59,6 +60,10 @@ def create_loader() -> Loader:
     return Loader(file_loader=_SmallModels())
 
 
+shared_loader = cache(create_loader)
+"""A restore opens the store again, perhaps after an upgrade of botocore's files."""
+
+
 def open_session(
     url: str, region: str | None, options: Snapshots, config: Config, models: Loader
 ) -> tuple[Session, str | None]:
@@ -74,6 +79,7 @@ def open_session(
     core = botocore.session.Session()
     session = boto3.session.Session(botocore_session=core, **_spaces_keys(url))
     core.register_component("data_loader", models)
+    trust_host_cas(core)
     chain = core.get_component("credential_provider")
     place = chain.providers.index(chain.get_provider(ProcessProvider.METHOD))
     chain.providers[place] = ProcessProvider(
@@ -125,6 +131,7 @@ def _session_with(role: _Role, region: str | None, models: Loader) -> Session:
     session = boto3.session.Session(botocore_session=core, region_name=region)
     core.register_component("data_loader", models)
     core.register_component("credential_provider", CredentialResolver([role]))
+    trust_host_cas(core)
     return session
 
 

@@ -1,0 +1,42 @@
+"""Makes botocore trust the host's CAs beside its own. It only takes a single file."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import ssl
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from botocore.httpsession import get_cert_path
+from botocore.session import Session
+
+from e2d.support.host_cas import cas_in, host_cas
+
+_MFD_CLOEXEC = 1
+
+
+def trust_host_cas(session: Session) -> None:
+    """Apply to all its clients, also STS and SSO, unless CAs are configured. Blocks."""
+    configured = session.get_config_variable("ca_bundle")
+    if configured is not None or "REQUESTS_CA_BUNDLE" in os.environ:
+        return
+    cas, context = cas_in(get_cert_path(True)), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    own = set(cas)
+    for each in sorted(set(host_cas(os.environ)) - own):
+        with suppress(ssl.SSLError):  # OpenSSL would refuse the whole file
+            context.load_verify_locations(cadata=each)
+            cas.append(each)
+    if set(cas) != own:
+        with suppress(OSError, AttributeError):  # not Linux: botocore's own remain
+            session.set_config_variable("ca_bundle", _file_with("\n".join(cas)))
+
+
+@cache
+def _file_with(text: str) -> str:
+    """A file in memory, since no disk may be writable. Each connection reads it."""
+    # A Python that was built for an old C library has no `os.memfd_create`.
+    path = f"/proc/self/fd/{ctypes.CDLL(None).memfd_create(b'cas', _MFD_CLOEXEC)}"
+    Path(path).write_text(text, "ascii")
+    return path
