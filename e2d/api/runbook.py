@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from importlib.resources import files
 
 from attrs import frozen
+
+from e2d.support.own_files import own_files
 
 _LIST_ITEM = re.compile(r"(\*|#\.) +(.*)", re.DOTALL)
 _HEADING = re.compile(r"(.*)\n(?:=+|-+)")
@@ -34,11 +35,10 @@ class Block:
 
 def read_pages() -> Mapping[str, str]:
     """Read the source of all pages, by their codes in order."""
-    folder = files("e2d") / "runbook"
-    pages = [each for each in folder.iterdir() if each.name.startswith("E2D-")]
     return {
-        page.name.removesuffix(".rst"): page.read_text(encoding="utf-8")
-        for page in sorted(pages, key=lambda page: page.name)
+        name.removesuffix(".rst"): content.decode()
+        for name, content in own_files().items()
+        if name.startswith("E2D-")
     }
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
@@ -68,9 +67,8 @@ def api_parts(
         snapshot_commands,
     )
     from e2d.api.service import ApiService
+    from e2d.tap.kept_code import KeptCode
 
-    # A reexec compares configurations, when the files are of the next version.
-    import_module("e2d.config.writing")
     # The commands of a feature that is off say so.
     commands = key_commands(None) | snapshot_commands(None) | rotation_commands(None)
     for feature in features:
@@ -81,7 +79,7 @@ def api_parts(
     address, socket = configuration.api.addr, socket_of(configuration)
     links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
     service = ApiService(reactor, view, commands, address, socket, links)
-    return ApiParts([service], service)
+    return ApiParts([service, KeptCode(reactor)], service)
 
 
 def make_notifier(

@@ -11,7 +11,6 @@ from __future__ import annotations
 from base64 import b64encode
 from hashlib import sha256
 from http import HTTPStatus
-from importlib.resources import files
 from math import inf
 
 from twisted.internet.interfaces import IReactorTime
@@ -22,6 +21,7 @@ from e2d.api.answers import Answer
 from e2d.api.page.layout import page_of
 from e2d.api.runbook import read_pages
 from e2d.interfaces import IDaemonView
+from e2d.support.own_files import own_files
 
 KEEP_SECONDS = 2.0
 """All open pages share one rendering for so long. The loop looks every five seconds."""
@@ -32,10 +32,8 @@ class StatusPage:
 
     def __init__(self, clock: IReactorTime, view: IDaemonView) -> None:
         self._clock, self._view = clock, view
-        # All files are read now: an upgrade may replace them while this e2d runs.
         self._runbook = read_pages()
-        self._style = (files(__package__) / "page.css").read_bytes()
-        self._script = (files(__package__) / "page.js").read_bytes()
+        self._style, self._script = own_files()["page.css"], own_files()["page.js"]
         policy = (
             f"default-src 'none'; style-src {_hash(self._style)};"
             f" script-src {_hash(self._script)}; connect-src 'self'; img-src data:;"

@@ -22,12 +22,12 @@ from twisted.python.failure import Failure
 
 from e2d.etcd.process.log_lines import LINE_LIMIT_BYTES, LogLevel, parse_line
 from e2d.interfaces import IDaemonReactor, JobFailed
+from e2d.support.own_files import own_files
 from e2d.support.programs import ClosesPipes
 
 LOW_PRIORITY_ENVIRONMENT = {"GOMAXPROCS": "1", "GOMEMLIMIT": "256MiB"}
 """One core, and a soft limit above which Go collects garbage eagerly."""
 
-_SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "confine.py")
 _OUTPUT_LIMIT_BYTES = 64 * 1024
 _REASON_LIMIT = 400
 _FATAL_WORDS = ("Error: ", "panic: ", "flag provided but not", "invalid value ")
@@ -50,6 +50,12 @@ class Program(ClosesPipes):
     _last_line: str = field(default="", init=False)
     _fatal_line: str = field(default="", init=False)
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
+
+    def connectionMade(self) -> None:
+        """Send the script, whose file may be of another version of e2d by now."""
+        assert self.transport is not None
+        self.transport.write(own_files()["confine.py"])
+        self.transport.closeStdin()
 
     def outReceived(self, data: bytes) -> None:
         """Keep the output, up to a limit."""
@@ -126,7 +132,7 @@ class ProgramRunner:
         :raises JobFailed: no process could be made.
         """
         program, low = Program(self._reactor), self._low_priority
-        script = (_SCRIPT, str(os.getpid()), directory, "low" if low else "normal")
+        script = ("-", str(os.getpid()), directory, "low" if low else "normal")
         try:
             self._reactor.spawnProcess(
                 program,
