@@ -6,7 +6,7 @@ A command gets the body of the request and who sent it, and returns the answer.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from functools import partial
 
@@ -71,12 +71,14 @@ def node_commands(
     }
 
 
-def reexec_commands(request: Callable[[], Sequence[str]]) -> dict[str, Command]:
+def reexec_commands(
+    request: Callable[[], Awaitable[Sequence[str]]],
+) -> dict[str, Command]:
     """:param request: has the daemon re-executed; returns the jobs that end first."""
 
     async def reexec(body: bytes, _by: str) -> Document:
         parse_empty(body)
-        return {"after_jobs": list(request())}
+        return {"after_jobs": list(await request())}
 
     return {"/reexec": Command("re-execute e2d", reexec)}
 

@@ -38,6 +38,7 @@ def _original_flags(command: Callable[..., Any]) -> Callable[..., Any]:
     help="Text for people, JSON lines for machines.",
 )
 @click.option("-v", "--verbose", is_flag=True, help="Log details for developers.")
+@click.option("--load-only", is_flag=True, hidden=True)  # old daemons use it to reexec
 @_original_flags
 @click.pass_context
 def run(
@@ -47,6 +48,7 @@ def run(
     config: str | None,
     log_format: str,
     verbose: bool,
+    load_only: bool,
     **original: str | None,
 ) -> None:
     """
@@ -56,11 +58,14 @@ def run(
     Go e2d are used for settings that the configuration leaves out.
     """
     require_linux()
-    from e2d.tap import run_foreground
+    from e2d import tap
 
     flags = {
         name.replace("_", "-"): text
         for name, text in original.items()
         if text is not None
     }
-    ctx.exit(run_foreground(config, log_format, verbose, flags))
+    if load_only:
+        tap.load_only(config, flags)
+    else:
+        ctx.exit(tap.run_foreground(config, log_format, verbose, flags))

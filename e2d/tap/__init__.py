@@ -14,6 +14,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
 from attrs import evolve
@@ -42,13 +43,13 @@ from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_
 from e2d.tap.footprint import import_without, share_one_arena
 from e2d.tap.log_format import json_line, line_observer, text_line
 from e2d.tap.process import CompositionError, Parts
-from e2d.tap.reexec import Reexec, own_program
+from e2d.tap.reexec import Reexec, own_program, own_trial
 
 if TYPE_CHECKING:
     from e2d.tap.agent import AgentComposition
     from e2d.tap.composition import Composition
 
-__all__ = ["Options", "makeService", "run_foreground"]
+__all__ = ["Options", "load_only", "makeService", "run_foreground"]
 
 EXIT_FAILED = 1
 EXIT_CONFIGURATION = 2
@@ -138,6 +139,18 @@ def _composition_for(loaded: Loaded) -> type[Composition | AgentComposition]:
     return Composition
 
 
+def load_only(path: str | None, flags: Mapping[str, str]) -> None:
+    """Load the configuration as `load` does, and the daemon's code. Start nothing."""
+    from e2d.tap.kept_code import LOADED
+
+    loaded = load(path, flags)
+    _composition_for(loaded)
+    for name in (*LOADED, "e2d.api.service", "e2d.tap.ring"):
+        import_module(name)
+    if loaded.configuration.snapshot.file is not None:
+        import_module("e2d.tap.backups.building")
+
+
 class Daemon(Service):
     """
     The daemon as twistd and `run_foreground` start and stop it.
@@ -176,6 +189,7 @@ class Daemon(Service):
                 reactor,
                 execute and partial(self._execute, execute),
                 self._reexec_obstacle,
+                own_trial(reactor),
             ),
         )
         self._parts: Parts | None = None

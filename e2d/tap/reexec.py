@@ -9,16 +9,19 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from attrs import define, field
 
+from twisted.internet.defer import Deferred
+from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from e2d.interfaces import ConfigurationRefused
+from e2d.interfaces import ConfigurationRefused, IDaemonReactor
 from e2d.model import Job, JobKind
+from e2d.support.services import start_logged
 
 DELAY_SECONDS = 1.0
 """
@@ -26,16 +29,43 @@ For the answer to reach the command, and between two looks at running jobs. The 
 knows the new daemon by its time of start, which the status has in whole seconds.
 """
 
+LOAD_SECONDS = 60.0
+"""For the installed e2d to load: one second, or several without bytecode."""
+
 _OOM_SCORE = "/proc/self/oom_score_adj"
 
 Jobs = Callable[[], Mapping[JobKind, Job]]
+Trial = Callable[[], Awaitable[str | None]]
+
+
+def _own_command() -> list[str]:
+    is_script = os.access(sys.argv[0], os.X_OK)
+    return sys.argv if is_script else [sys.executable, *sys.orig_argv[1:]]
+
+
+def own_trial(reactor: IDaemonReactor) -> Trial:
+    """Return a function that has the installed e2d load in another process."""
+    command, environment = [*_own_command(), "--load-only"], dict(os.environ)
+
+    async def trial() -> str | None:
+        from e2d.support.programs import run_program
+
+        loading = Deferred.fromCoroutine(run_program(reactor, command, environment))
+        try:
+            done = await loading.addTimeout(LOAD_SECONDS, reactor)
+        except TimedOut:
+            return f"the installed e2d did not load in {LOAD_SECONDS:g} s; try again"
+        reason = done.errors.rpartition("\n")[2].removeprefix("e2d: ") or done.failure
+        if not done.failure or "--load-only" in reason:  # 1.1 has no such option
+            return None
+        return f"the installed e2d cannot start ({reason}); fix that, and try again"
+
+    return trial
 
 
 def own_program() -> Callable[[], None]:
     """Return a function that executes this program again, as it was started."""
-    is_script = os.access(sys.argv[0], os.X_OK)
-    command = sys.argv if is_script else [sys.executable, *sys.orig_argv[1:]]
-    environment = dict(os.environ)
+    command, environment = _own_command(), dict(os.environ)
     # Each e2d raises its own score, and gives etcd the one that it began with.
     oom_score = b""
     with suppress(OSError), open(_OOM_SCORE, "rb") as file:
@@ -57,15 +87,17 @@ class Reexec:
     :param execute: does not return, or raises ``OSError``. None under twistd, which
         would find its own pid file.
     :param obstacle: returns what stands against it now, if anything.
+    :param trial: returns why the installed e2d would not start, if it would not.
     """
 
     _clock: IReactorTime
     _execute: Callable[[], None] | None
     _obstacle: Callable[[], str | None]
+    _trial: Trial
     _timer: IDelayedCall | None = field(default=None, init=False)
     _log: Logger = field(factory=Logger, init=False)
 
-    def request(self, jobs: Jobs) -> Sequence[str]:
+    async def request(self, jobs: Jobs) -> Sequence[str]:
         """
         Re-execute the daemon as soon as possible. Idempotent.
 
@@ -73,20 +105,30 @@ class Reexec:
         :raises ConfigurationRefused: it can't be done.
         """
         reason = "it runs under twistd; restart twistd instead"
-        if self._execute is None or (reason := self._obstacle() or ""):
+        if self._execute is None or (
+            reason := self._obstacle() or await self._trial() or ""
+        ):
             raise ConfigurationRefused(f"e2d was not re-executed: {reason}")
-        if self._timer is None or not self._timer.active():
-            self._try_later(jobs)
+        self._try_later(jobs)
         return _running(jobs)
 
     def _try_later(self, jobs: Jobs) -> None:
-        self._timer = self._clock.callLater(DELAY_SECONDS, self._try, jobs)
+        if self._timer is None or not self._timer.active():
+            step = self._wait if _running(jobs) else self._try
+            self._timer = self._clock.callLater(DELAY_SECONDS, step, jobs)
 
-    def _try(self, jobs: Jobs) -> None:
+    def _wait(self, jobs: Jobs) -> None:
+        async def try_again() -> None:
+            # A job may take hours, in which another version may be installed.
+            self._try(jobs, None if _running(jobs) else await self._trial())
+
+        start_logged(try_again(), self._log, "e2d was not re-executed")  # type: ignore[unused-awaitable]
+
+    def _try(self, jobs: Jobs, problem: str | None = None) -> None:
         assert self._execute is not None
         if _running(jobs):
             self._try_later(jobs)
-        elif reason := self._obstacle():
+        elif reason := problem or self._obstacle():
             self._log.error("e2d was not re-executed: {reason}", reason=reason)
         else:
             self._log.info("Executing the installed e2d; etcd keeps running")

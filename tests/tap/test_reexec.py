@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -21,20 +22,43 @@ class ReexecTests(SynchronousTestCase):
         """A daemon without jobs, and with a good configuration."""
         self.clock, self.executed, self.jobs, self.obstacle = Clock(), [], {}, None
         self.reexec = Reexec(
-            self.clock, lambda: self.executed.append(True), lambda: self.obstacle
+            self.clock,
+            lambda: self.executed.append(True),
+            lambda: self.obstacle,
+            lambda: succeed(self.problem),
         )
+        self.problem = None
+
+    def request(self):
+        """Make a request that is granted."""
+        return self.successResultOf(self.reexec.request(self.jobs.copy))
+
+    def test_cannot_start(self) -> None:
+        """An installed e2d that fails its trial is refused."""
+        self.problem = "no module"
+        self.failureResultOf(self.reexec.request(self.jobs.copy), ConfigurationRefused)
+        self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_broken_during_a_job(self) -> None:
+        """The trial is repeated after a job."""
+        self.jobs[JobKind.DRILL] = DRILL
+        self.request()
+        self.jobs.clear()
+        self.problem = "no module"
+        self.clock.advance(DELAY_SECONDS)
+        self.assertEqual((self.executed, self.clock.getDelayedCalls()), ([], []))
 
     def test_answers_first(self) -> None:
         """It is done after the answer, and once for two requests."""
-        self.reexec.request(self.jobs.copy)
-        self.assertEqual((self.reexec.request(self.jobs.copy), self.executed), ([], []))
+        self.request()
+        self.assertEqual((self.request(), self.executed), ([], []))
         self.clock.advance(DELAY_SECONDS)
         self.assertEqual(self.executed, [True])
 
     def test_waits_for_jobs(self) -> None:
         """A job is not interrupted."""
         self.jobs[JobKind.DRILL] = DRILL
-        self.assertEqual(self.reexec.request(self.jobs.copy), ["drill"])
+        self.assertEqual(self.request(), ["drill"])
         self.clock.advance(DELAY_SECONDS)
         self.assertEqual(self.executed, [])
         self.jobs[JobKind.DRILL] = evolve(DRILL, running=False)
@@ -43,13 +67,13 @@ class ReexecTests(SynchronousTestCase):
 
     def test_obstacle_meanwhile(self) -> None:
         """A daemon that was told to stop meanwhile does stop."""
-        self.reexec.request(self.jobs.copy)
+        self.request()
         self.obstacle = "e2d is stopping"
         self.clock.advance(DELAY_SECONDS)
         self.assertEqual((self.executed, self.clock.getDelayedCalls()), ([], []))
 
     def test_twistd(self) -> None:
         """Under twistd it is refused."""
-        reexec = Reexec(self.clock, None, lambda: None)
-        error = self.assertRaises(ConfigurationRefused, reexec.request, self.jobs.copy)
+        reexec = Reexec(self.clock, None, lambda: None, lambda: succeed(None))
+        error = self.failureResultOf(reexec.request(dict), ConfigurationRefused).value
         self.assertIn("twistd", str(error))
