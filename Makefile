@@ -4,6 +4,7 @@
 PYTHON ?= python3
 VENV ?= .venv
 CONFIG ?=
+OPTIONS :=
 # How many processes of tests run at once. By default that depends on the cores.
 JOBS ?=
 # The tests start Python hundreds of times: each module is compiled once.
@@ -12,6 +13,8 @@ export PYTHON VENV
 
 bin := $(VENV)/bin
 trial := $(bin)/python -m twisted.trial
+build_dist := $(PYTHON) scripts/build-dist
+arch = $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 per_core = 1
 run_tests = $(bin)/python scripts/run-tests $(if $(JOBS),--jobs $(JOBS),--per-core $(per_core))
 # Unlike the option, these variables also pin what pip installs to build a package.
@@ -61,7 +64,7 @@ long_package := tests.debian $(call modules_in,integration/packaging)
 long_clusters := $(filter-out $(foreach part,$(parts),$(long_$(part))),$(real))
 
 .PHONY: help run test test-integration test-long fuzz check bench docs deb venv clean
-.PHONY: test-seeds test-release coverage
+.PHONY: test-seeds test-release coverage dist partial-bundle
 .PHONY: demo setup programs long-programs deb-test deb-test-short $(parts:%=test-long-%)
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -136,32 +139,43 @@ programs:
 	@scripts/fetch-nft || test -z "$$CI"
 	@scripts/fetch-seaweedfs || test -z "$$CI"
 	@scripts/fetch-axe || test -z "$$CI"
+	@scripts/fetch-glibc || test -z "$$CI"
 	@scripts/fetch-conda "$(CURDIR)/build/actionlint" actionlint actionlint || test -z "$$CI"
 	@test -e build/promtool || scripts/fetch-debs trixie build/promtool promtool \
 		|| test -z "$$CI"
 	@test -e build/prometheus || scripts/fetch-debs trixie build/prometheus prometheus \
 		|| test -z "$$CI"
 
+# The tests would build these bundles themselves, but within their time limits.
+test-integration: partial-bundle
+partial-bundle: programs
+	@$(build_dist) --arch $(arch) --lines 3.7 --only tarball >/dev/null || test -z "$$CI"
+
 long-programs: programs
+	@$(build_dist) >/dev/null || test -z "$$CI"
+	@scripts/fetch-glibc aarch64 || test -z "$$CI"
+	@test -e build/qemu || scripts/fetch-debs bookworm build/qemu qemu-user-static \
+		|| test -z "$$CI"
 	@scripts/fetch-etcd --long >/dev/null
 	@scripts/fetch-radosgw || test -z "$$CI"
 	@scripts/fetch-kubernetes || test -z "$$CI"
 	@scripts/fetch-haproxy || test -z "$$CI"
 	@test "$$(id -u)" != 0 || scripts/make-debian-root || test -z "$$CI"
+	@test "$$(id -u)" != 0 || scripts/make-debian-root 12 || test -z "$$CI"
 
 # What several targets need and would install at the same time, were they started together.
 setup: $(VENV)/.installed-check
 	@touch $(VENV)/.installed-test
 
-python_files := $(wildcard e2d simulation tests benchmarks twisted docs)
-python_scripts := $(addprefix scripts/,run-tests build-manuals demo fetch-etcd)
+python_files := $(wildcard e2d simulation tests benchmarks twisted docs packaging/bundle)
+python_scripts := $(addprefix scripts/,run-tests build-dist build-manuals demo fetch-etcd)
 check: $(VENV)/.installed-check  ## style, types, layers, documentation
 	$(bin)/ruff check $(python_files) $(python_scripts)
 	$(bin)/ruff format --check $(python_files) $(python_scripts)
 	$(bin)/mypy e2d simulation twisted/plugins $(benchmarks) $(wildcard benchmarks/*/*.py) \
 		scripts/run-tests tests/e2db/typed_usage.py
 	$(bin)/mypy scripts/demo
-	$(bin)/mypy scripts/fetch-etcd
+	$(bin)/mypy scripts/fetch-etcd packaging/bundle/bundling packaging/bundle/launch.py
 	$(bin)/lint-imports --no-logo
 	@$(MAKE) --no-print-directory docs
 	$(bin)/towncrier build --draft --version next >/dev/null
@@ -174,11 +188,14 @@ bench: $(VENV)/.installed-test  ## each promise about speed, measured side by si
 	@$(with_etcd) && export PATH && for script in $(benchmarks); do \
 		echo "== $$script"; $(bin)/python $$script || exit 1; done
 
+dist:  ## tarballs, debs and rpms for any Linux, in build/dist (OPTIONS=--help)
+	@$(build_dist) $(OPTIONS)
+
 deb:  ## the Debian package, in build/deb
 	@scripts/build-deb
 
 deb-test: export E2D_LONG = 1
-deb-test: deb-test-short  ## the package on Debian 13 machines under systemd (as root)
+deb-test: deb-test-short  ## the packages on Debian machines under systemd (as root)
 deb-test-short: $(VENV)/.installed-test
 	@scripts/make-debian-root
 	@$(trial) --temp-directory=_trial_temp_debian tests.debian
@@ -187,7 +204,7 @@ venv: $(VENV)/.installed-run  ## the virtual environment alone
 
 clean:  ## removes what was built; keeps ./data and what was downloaded
 	rm -rf build/docs build/apidocs build/deb build/ci build/tests build/fuzz build/coverage
-	rm -rf build/lib build/bdist.* *.egg-info
+	rm -rf build/bundle build/dist build/partial build/lib build/bdist.* *.egg-info
 	rm -rf _trial_temp* .mypy_cache .ruff_cache .import_linter_cache .hypothesis
 	find $(python_files) -name __pycache__ -prune -exec rm -rf {} +
 	find twisted -name dropin.cache -delete

@@ -1,4 +1,4 @@
-"""The workflow for GitHub Actions."""
+"""The workflows for GitHub Actions."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ class WorkflowTests(SynchronousTestCase):
     """What can be checked without GitHub."""
 
     def test_actionlint(self) -> None:
-        """Its syntax, its expressions and the inputs of known actions are valid."""
+        """Their syntax, expressions and the inputs of known actions are valid."""
         fetched = ROOT / "build/actionlint/bin/actionlint"
         program = shutil.which(fetched) or shutil.which("actionlint")
         if program is None:
             raise SkipTest("actionlint is missing: run `make programs`")
-        must(run(program, WORKFLOW, cwd=ROOT))
+        must(run(program, *WORKFLOW.parent.glob("*.yml"), cwd=ROOT))
 
     def test_targets(self) -> None:
         """The Makefile has the targets that it names."""

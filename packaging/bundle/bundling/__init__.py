@@ -1,0 +1,1 @@
+"""The steps of ``scripts/build-dist``. They need only the standard library."""

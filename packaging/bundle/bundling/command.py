@@ -1,0 +1,100 @@
+"""
+Builds the tarballs, debs and rpms of a release in build/dist.
+
+Each tarball's folder is left in build/bundle/ARCH. A build of less than everything goes
+to build/partial, and has a file named PARTIAL. Stages are kept in build/bundle-cache.
+"""
+
+from __future__ import annotations
+
+import argparse
+import fcntl
+import os
+import re
+import shutil
+import signal
+import sys
+from pathlib import Path
+
+from . import release
+from .application import VERSION
+from .etcds import LINES
+from .locks import refresh_locks
+from .stages import CACHE, MACHINES, ROOT, Failed, files, say
+
+_PROGRAMS = {"go": "Go", "micromamba": "micromamba", "readelf": "binutils"}
+_OURS = re.compile(r"e2d.*(-linux-.*|\.deb|\.rpm)|install\.sh|PARTIAL|SHA256SUMS")
+
+
+def _parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("--arch", choices=MACHINES, help="only this architecture")
+    add("--lines", nargs="+", choices=LINES, default=LINES, help="only these etcds")
+    add("--only", choices=("folder", "tarball"), help="stop after this")
+    add("--dest", type=Path, help="replace DEST/dist and DEST/bundle/ARCH instead")
+    add("--tag", help="fail unless this is the tag of e2d's version")
+    add("--refresh-locks", action="store_true", help="rewrite packaging/bundle/locks")
+    return parser.parse_args()
+
+
+def _check_dest(dest: Path) -> None:
+    for name in ("dist", *(f"bundle/{arch}" for arch in MACHINES)):
+        if not all(_OURS.fullmatch(path.name) for path in dest.glob(f"{name}/*")):
+            raise Failed(f"{dest / name} has other files: choose another --dest")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if options.tag not in (None, f"v{VERSION}"):
+        raise Failed(f"the tag is {options.tag}, but e2d is {VERSION}: tag v{VERSION}")
+    if options.dest:
+        _check_dest(options.dest)
+    if missing := [name for name in _PROGRAMS if not shutil.which(name)]:
+        packages = " and ".join(_PROGRAMS[name] for name in missing)
+        raise Failed(f"cannot find {' and '.join(missing)} on PATH: install {packages}")
+
+
+def _build(options: argparse.Namespace) -> None:
+    lines = tuple(line for line in LINES if line in options.lines)
+    complete = lines == LINES and not options.arch and not options.only
+    dest = options.dest or ROOT / ("build" if complete else "build/partial")
+    made = [ROOT / "scripts/install.sh"]
+    for arch in [options.arch] if options.arch else MACHINES:
+        folder = release.make_folder(arch, lines)
+        release.publish_folder(folder, dest / "bundle" / arch)
+        if options.only == "folder":
+            print(dest / "bundle" / arch / folder.name)
+            continue
+        made += files(release.make_tarball(folder, arch, lines))
+        if not options.only:
+            made += files(release.make_packages(folder, arch, lines))
+    if options.only != "folder":
+        release.publish_files(made, dest / "dist", complete=complete)
+        print(*files(dest / "dist"), sep="\n")
+
+
+def main() -> None:
+    """Print the paths of the results, or exit with one line."""
+    options = _parse_options()
+    os.umask(0o022)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda number, _: sys.exit(128 + number))
+    try:
+        _check(options)
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with (CACHE / "lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                say("waiting for another build")
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            if options.refresh_locks:
+                refresh_locks()
+            else:
+                _build(options)
+    except Failed as error:
+        sys.exit(f"dist: {error}")
+    except shutil.Error as error:
+        sys.exit(f"dist: {error.args[0][0][2]}")
+    except OSError as error:
+        sys.exit(f"dist: {error.filename or CACHE}: {error.strerror or error}")
