@@ -13,7 +13,7 @@ def commands(name: str) -> list[str]:
     """The commands of the block with this name, each on one line."""
     page = (ROOT / "docs/installing.rst").read_text(encoding="utf-8")
     (block,) = re.findall(rf":name: {name}\n\n((?: {{3}}.*\n)+)", page)
-    return re.findall(r"(?m)^ {3}\$ (.*)", re.sub(r"\\\n +", "", block))
+    return re.findall(r"(?m)^ {3}[$#] (.*)", re.sub(r"\\\n +", "", block))
 
 
 def script(name: str) -> str:
