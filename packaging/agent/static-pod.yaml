@@ -50,7 +50,6 @@ spec:
       volumeMounts:
         - {name: configuration, mountPath: /etc/e2d, readOnly: true}
         - {name: certificates, mountPath: /etc/kubernetes/pki/etcd, readOnly: true}
-        - {name: drill-etcd, mountPath: /opt/e2d-etcd, readOnly: true}
         - {name: data, mountPath: /var/lib/e2d}
         - {name: tmp, mountPath: /tmp}
   volumes:
@@ -59,10 +58,6 @@ spec:
     # The directory, because a mounted file keeps its old content when it is replaced.
     - name: certificates
       hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
-    # The image has etcd 3.5. For drills of newer data, put etcd and etcdutl here, and set
-    # etcd.binary to /opt/e2d-etcd/etcd.
-    - name: drill-etcd
-      hostPath: {path: /opt/e2d-etcd, type: DirectoryOrCreate}
     # It must belong to root.
     - name: data
       hostPath: {path: /var/lib/e2d, type: DirectoryOrCreate}

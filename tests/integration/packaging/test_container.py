@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import shutil
 from functools import cache
 
 from tests.harness.environments import source_copy
+from tests.harness.installer import publish, real_tarball
 from tests.harness.installing import script
 from tests.harness.podman import PodmanTestCase, build
 from tests.harness.watching import until
@@ -26,7 +28,11 @@ PID = "$(cat data/e2d/lock)"
 @cache
 def build_image() -> None:
     """Build the image, once."""
-    build(script("build-image"), source_copy("image-source"))
+    source = source_copy("image-source")
+    (dist := source / "build/dist").mkdir(parents=True)
+    shutil.copy(real_tarball(), dist)
+    publish(dist)
+    build(script("build-image"), source)
 
 
 @long
@@ -60,6 +66,25 @@ class ContainerTests(PodmanTestCase):
         self.start()
         self.assertEqual(self.inside("etcdctl get greeting"), "greeting\nhello")
         self.assertEqual(self.inside("etcdctl member list"), members)
+
+    def test_volume_keeps_its_line(self) -> None:
+        """Data of etcd 3.5 stays on 3.5, although a new cluster gets a later line."""
+        version = "curl -sS --noproxy '*' http://127.0.0.1:2379/version"
+        self.start(f"{SINGLE}etcd: {{binary: /usr/bin/etcd}}\n")
+        self.inside("etcdctl put greeting hello")
+        self.output("podman stop e2d && podman rm e2d")
+        self.start()
+        self.assertIn('"etcdserver":"3.5.', self.inside(version))
+        self.assertEqual(self.inside("etcdctl get greeting"), "greeting\nhello")
+        self.output("podman rm --force e2d && podman volume rm e2d")
+        self.start()
+        self.assertIn('"etcdserver":"3.7.', self.inside(version))
+
+    def test_drills(self) -> None:
+        """The image has what a drill needs, and twistd and Python."""
+        self.start(f'{SINGLE}snapshot: {{file: "file:///var/lib/e2d/backups/"}}\n')
+        self.inside("e2d snapshot save; e2d snapshot verify --drill")
+        self.inside("twistd e2d --help; etcdutl version; python3 -c 'import ssl'")
 
     def test_health_is_the_daemons(self) -> None:
         """A node that waits for peers is healthy, and a frozen one is not."""
