@@ -106,7 +106,7 @@ class ControlNode(Agent):
             self.wait_status("e2d answers", bool, SECONDS)
         elif line.startswith("systemctl disable --now "):
             done.returncode = self.stop()
-        elif not line.startswith(("apt ", "chown ", "systemctl ")):
+        elif not line.startswith(("apt ", "chown ", "sh install.sh ", "systemctl ")):
             line = self.localized(line.removeprefix("runuser -u e2d -- "))
             if line.startswith("e2d ") and " -c " not in line:
                 line += f" -c {self.config}"
