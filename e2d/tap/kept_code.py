@@ -52,7 +52,11 @@ class _KeptSource(SourceFileLoader):
 
     def __init__(self, name: str, path: str) -> None:
         super().__init__(name, path)
-        self._packed = zlib.compress(super().get_data(path), 1)
+        self._packed = zlib.compress(super().get_data(path), level=0)
+
+    def compress(self) -> None:
+        """Shrink it to a third. For all modules, that would delay the start."""
+        self._packed = zlib.compress(self.get_data(self.path), level=1)
 
     def get_data(self, path: str) -> bytes:
         """The kept source, or the file with the bytecode."""
@@ -116,4 +120,6 @@ class KeptCode(Service):
             import_module(name)
         for name in KEPT:
             self.keep(name)
+        for loader in self._loaders.values():
+            loader.compress()
         self._log.debug("Kept the code that an upgrade may replace")

@@ -192,6 +192,7 @@ class LauncherTests(DaemonTestCase):
             self.assertIn("cannot start", node.e2d("reexec").err, program)
             switch(root / "next")
             self.assertEqual(node.e2d("reexec").code, 0, program)
+            node.wait_ready()
             self.assertIn("/next/", os.readlink(f"/proc/{pid}/exe"))
             self.assertEqual(node.etcd_pid(), etcd)
             node.stop()
