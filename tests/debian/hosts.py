@@ -1,4 +1,4 @@
-"""Boots Debian 13 in containers, and builds the package in one."""
+"""Boots Debian in containers, and builds the package in one."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from functools import cache
 from pathlib import Path
 from shutil import rmtree
 from typing import Any
+
+from twisted.trial.unittest import SkipTest
 
 from tests.harness.cases import SynchronousTestCase
 from tests.harness.environments import Outcome, must, run, source_copy, workshop
@@ -52,8 +54,9 @@ def _children(pid: int) -> list[int]:
 class Host:
     """A machine with a disk of its own, on which Debian has just been installed."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, root: Path = DEBIAN) -> None:
         self.machine = machine
+        self._root = root
         name = f"e2d-{os.urandom(4).hex()}"
         self._directory = Path(tempfile.gettempdir(), name)
         for each in ("disk", "work", "root", "cgroup"):
@@ -62,7 +65,7 @@ class Host:
 
     def boot(self) -> None:
         """Switch it on, and wait until systemd has started everything."""
-        places = (DEBIAN, self._directory, self.machine.namespace)
+        places = (self._root, self._directory, self.machine.namespace)
         console = self._directory / "console"
         with console.open("w") as log:
             self._process = subprocess.Popen(
@@ -108,7 +111,7 @@ class Host:
         """Run lines of shell there as root."""
         return run(
             *("nsenter", "--all", f"--target={self._init}", "env", "-i", "HOME=/root"),
-            *("PATH=/usr/sbin:/usr/bin", "LANG=C.UTF-8"),
+            *("PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8"),
             *("DEBIAN_FRONTEND=noninteractive", "bash", "-ec", f"exec 2>&1\n{script}"),
         )
 
@@ -170,6 +173,17 @@ def package() -> str:
     return builder().sh(f"make -s -C {SHARED}/source deb").split()[-1]
 
 
+@cache
+def package_of(commit: str, change: str = "") -> str:
+    """The package of an earlier commit, built after these lines of shell."""
+    name = commit.replace("~", "-before")
+    archive = workshop() / f"{name}.tar"
+    if run("git", "archive", "-o", archive, commit, cwd=ROOT).code != 0:
+        raise SkipTest(f"needs git, and a clone with the commit {commit}")
+    unpack = f"mkdir {SHARED}/{name}; cd $_; tar xf ../{archive.name}"
+    return builder().sh(f"{unpack}\n{change}\nmake -s deb").split()[-1]
+
+
 class DebianTestCase(SynchronousTestCase):
     """Tests with hosts on a network of their own."""
 
@@ -181,11 +195,16 @@ class DebianTestCase(SynchronousTestCase):
         self.network = Network()
         self.addCleanup(self.network.close)
 
-    def host(self, number: int = 1) -> Host:
+    def host(self, number: int = 1, root: Path = DEBIAN) -> Host:
         """Boot a host at 10.77.0.NUMBER."""
-        host = Host(self.network.machine(number))
+        host = Host(self.network.machine(number), root)
         self.addCleanup(host.destroy)
         return host
+
+    def bare_host(self, number: int = 1, release: int = 12) -> Host:
+        """Boot a host with an older Debian, which has neither Python nor etcd."""
+        must(run(ROOT / "scripts/make-debian-root", str(release), seconds=scaled(900)))
+        return self.host(number, ROOT / f"build/debian-{release}/root")
 
     def installed(self, number: int = 1, deb: str | None = None) -> Host:
         """Boot a host with the package, and without Debian's etcd.service."""

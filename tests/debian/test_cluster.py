@@ -4,31 +4,17 @@ from __future__ import annotations
 
 import json
 
-from twisted.trial.unittest import SkipTest
-
 from e2d import __version__
-from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, builder
+from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package_of
 from tests.debian.manual import configuration, follow
-from tests.harness.environments import run, workshop
 from tests.harness.releases import LAST
 from tests.harness.watching import until
 from tests.options import long, scaled
-from tests.packaging.tree import ROOT
 
 LOWER_VERSION = """
 sed -i '1s/(.*)/(0.0.1)/' debian/changelog
 sed -i 's/^__version__ = .*/__version__ = "0.0.1"/' e2d/__init__.py
 """
-
-
-def package_of(commit: str, change: str = "") -> str:
-    """The package of an earlier commit, built after these lines of shell."""
-    name = commit.replace("~", "-before")
-    archive = workshop() / f"{name}.tar"
-    if run("git", "archive", "-o", archive, commit, cwd=ROOT).code != 0:
-        raise SkipTest(f"needs git, and a clone with the commit {commit}")
-    unpack = f"mkdir {SHARED}/{name}; cd $_; tar xf ../{archive.name}"
-    return builder().sh(f"{unpack}\n{change}\nmake -s deb").split()[-1]
 
 
 @long

@@ -1,41 +1,51 @@
 """
-packaging/e2d.spec is built and installed as docs/installing.rst says.
+The rpm is installed by rpm. `tests.debian.test_bundle` has it under a running systemd.
 
 This happens on Debian 13, where rpm knows of no other package. So it gets ``--nodeps``.
 """
 
 from __future__ import annotations
 
+import platform
 import re
 from functools import cache
 
-from tests.harness.environments import source_copy
-from tests.harness.installing import script
-from tests.harness.podman import PodmanTestCase, build
-from tests.options import long
+from twisted.trial.unittest import SkipTest
 
+from tests.harness.bundle import dist_file
+from tests.harness.environments import run, workshop
+from tests.harness.podman import PodmanTestCase, build
+from tests.harness.watching import until
+from tests.options import long
+from tests.packaging.tree import ROOT
+
+LAST_WITH_SPEC = "254e059"
 CONTAINERFILE = """\
 ARG BASE
 FROM $BASE
 RUN apt-get update && apt-get install -y --no-install-recommends \
     etcd-client etcd-server procps python3-build python3-pip python3-venv rpm systemd
-COPY . /source
-RUN cd /source && {build} --nodeps && rm -r /source
+ADD source.tar /source
+RUN cd /source && python3 -m build --sdist && rpmbuild -tb --nodeps dist/*.tar.gz \
+    && mv ~/rpmbuild/RPMS/*/e2d-*.rpm /old.rpm && rm -r /source
 """
 CONFIGURE = r"""
 sed -i s/CHOOSE/1/ /etc/e2d/e2d.yaml
 printf 'clientAddr: 127.0.0.1:2379\npeerAddr: 127.0.0.1:2380\n' >> /etc/e2d/e2d.yaml
 """
-INSTALL = f"{script('install-rpm')} --nodeps"
+INSTALL = "rpm --upgrade --nodeps /new.rpm"
+LEFT = "find /opt /usr /etc/systemd -name 'e2d*'"
 
 
 @cache
-def build_rpm() -> None:
-    """Build an image that holds the package, once."""
-    source = source_copy("rpm-source")
-    text = CONTAINERFILE.format(build=script("build-rpm"))
-    (source / "Containerfile").write_text(text)
-    build("podman build -t rpm .", source)
+def build_image() -> None:
+    """Build an image that holds the rpm 1.1.0-1, once."""
+    (context := workshop() / "rpm").mkdir(exist_ok=True)
+    archive = context / "source.tar"
+    if run("git", "archive", "-o", archive, LAST_WITH_SPEC, cwd=ROOT).code != 0:
+        raise SkipTest(f"needs git, and a clone with the commit {LAST_WITH_SPEC}")
+    (context / "Containerfile").write_text(CONTAINERFILE)
+    build("podman build -t rpm .", context)
 
 
 @long
@@ -43,35 +53,35 @@ class RpmTests(PodmanTestCase):
     """The package in a container, where systemd is installed and does not run."""
 
     def setUp(self) -> None:
-        """Install the package."""
+        """Start a container with the files of both packages."""
         super().setUp()
-        build_rpm()
+        new = dist_file(f"e2d-[0-9]*.{platform.machine()}.rpm")
+        build_image()
         # Debian's rpm runs scriptlets in namespaces of their own.
         options = "--name e2d --network none --cap-add SYS_ADMIN"
         self.output(f"podman run -d {options} localhost/rpm sleep inf")
-        self.inside(INSTALL)
+        self.output(f"podman cp {new} e2d:/new.rpm")
 
-    def start(self) -> None:
+    def start(self, options: str = "") -> None:
         """Configure a single node, and run the unit's command as the unit's user."""
         self.inside(CONFIGURE)
         self.inside("install -d -o e2d /run/e2d /var/lib/e2d-host")
-        self.output(
-            "podman exec -d -u e2d -e RUNTIME_DIRECTORY=/run/e2d e2d"
-            " /usr/libexec/e2d/start"
-        )
+        self.output(f"podman exec -d -u e2d {options} e2d /usr/libexec/e2d/start")
         self.wait_status("serving: healthy")
 
     def test_install(self) -> None:
         """The unit is valid and disabled, and no file names the build directory."""
+        self.inside(f"{INSTALL}; rpm --verify --nodeps e2d")
         self.assertEqual(self.inside("systemctl is-enabled e2d || :"), "disabled")
         self.assertEqual(
             self.inside("systemd-analyze verify --man=no e2d.service 2>&1"), ""
         )
-        self.assertEqual(self.inside("grep -rl /root/rpmbuild /usr/lib/e2d || :"), "")
+        self.assertEqual(self.inside(f"grep -rlF {ROOT}/build /opt/e2d || :"), "")
         self.assertEqual(self.inside("stat -c %U:%a /var/lib/e2d"), "e2d:700")
 
     def test_links_of_the_news(self) -> None:
         """Each leads to a file of the package."""
+        self.inside(INSTALL)
         news = self.inside("cat /usr/share/doc/e2d*/NEWS.md")
         links = re.findall(r"\]\((?!https?:)([^)#]+)", news)
         self.assertNotEqual(links, [])
@@ -79,16 +89,40 @@ class RpmTests(PodmanTestCase):
 
     def test_replacing_keeps_etcd(self) -> None:
         """When the package is replaced, etcd and the configuration stay."""
+        self.inside(INSTALL)
         self.start()
         before = self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml")
-        self.assertNotIn("not running yet", self.inside(f"{INSTALL} --replacepkgs"))
+        self.assertIn("has taken over", self.inside(f"{INSTALL} --replacepkgs"))
         self.wait_status("serving: healthy")
         self.assertEqual(self.inside("pgrep -x etcd; cat /etc/e2d/e2d.yaml"), before)
 
     def test_removal_keeps_data(self) -> None:
         """The program goes, with what twistd cached, and the data stays."""
+        self.inside(INSTALL)
         self.start()
         self.inside("/usr/lib/e2d/bin/twistd e2d --help; systemctl enable e2d")
+        self.erase()
+
+    def test_upgrade_from_the_spec(self) -> None:
+        """Etcd, the configuration and the paths of the programs stay."""
+        self.inside("rpm --install --nodeps /old.rpm")
+        self.start("-e RUNTIME_DIRECTORY=/run/e2d")
+        self.inside("/usr/lib/e2d/bin/twistd e2d --help; systemctl enable e2d")
+        kept = "pgrep -x etcd; cat /etc/e2d/e2d.yaml; systemctl is-enabled e2d"
+        before = self.inside(kept)
+        self.assertIn("has taken over", self.inside(INSTALL))
+        self.wait_status("serving: healthy")
+        self.assertEqual(self.inside(kept), before)
+        self.assertIn("/opt/e2d/releases/", self.inside("pgrep -au e2d"))
+        self.assertEqual(self.inside("ls /usr/lib/e2d"), "bin")
+        self.inside("cd /usr/lib/e2d/bin; ./e2d status; ./twistd e2d --help")
+        self.erase()
+
+    def erase(self) -> None:
+        """Stop the daemon in systemd's place, and check what an erasure leaves."""
+        self.inside("kill $(pgrep --oldest -u e2d)")
+        until("e2d has ended", lambda: not self.inside("pgrep -u e2d -r DRS || :"))
         self.inside("rpm --erase e2d")
-        self.assertEqual(self.inside("find /usr /etc/systemd -name 'e2d*'"), "")
+        self.assertEqual(self.inside(LEFT), "")
         self.assertIn("db", self.inside("ls /var/lib/e2d/member/snap"))
+        self.assertIn("clientAddr", self.inside("cat /etc/e2d/e2d.yaml.rpmsave"))

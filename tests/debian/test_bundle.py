@@ -1,0 +1,314 @@
+"""The self-contained packages under systemd."""
+
+from __future__ import annotations
+
+import platform
+import shutil
+from functools import cache
+
+from e2d import __version__
+from tests.debian.hosts import APT, SHARED, DebianTestCase, Host, package, package_of
+from tests.debian.manual import commands, configuration
+from tests.harness.bundle import HOST, bundle_folder, dist_file
+from tests.harness.environments import must, run, workshop
+from tests.options import long, scaled
+from tests.packaging.tree import ROOT
+
+RELEASE_1_1_0 = "254e059"
+CONFIG = "/etc/e2d/e2d.yaml"
+BIN = "/opt/e2d/current/bin"
+GET = f"{BIN}/etcdctl get kept --print-value-only"
+KEEP = "-o Dpkg::Options::=--force-confold"
+NEXT_BUILD = f"{__version__}.1-next"
+PROGRAMS = "find /opt /usr -name '*e2d' -o -name 'e2d*' -o -lname '/opt/e2d/*'"
+AGENT = "systemctl show --value -p InvocationID e2d-agent"
+WRITER = f"""
+count=0
+while etcdctl --command-timeout={scaled(60):g}s put $1/$((count += 1)) x; do
+    echo $1/$count >>/root/written
+    sleep 0.1
+done
+"""
+GLIBC_SPEC = """\
+Name: glibc
+Version: 2.28
+Release: 1
+Summary: Tells rpm of Debian's glibc
+License: none
+%description
+%files
+"""
+
+
+@cache
+def shared(pattern: str) -> str:
+    """A file of ``make dist``, where hosts see it."""
+    file = dist_file(pattern)
+    shutil.copy(file, workshop())
+    return f"{SHARED}/{file.name}"
+
+
+def deb(name: str = "e2d") -> str:
+    """A self-contained deb."""
+    return shared(f"{name}_*_{HOST}.deb")
+
+
+def rpm(name: str = "e2d") -> str:
+    """An rpm."""
+    return shared(f"{name}-[0-9]*.{platform.machine()}.rpm")
+
+
+@cache
+def next_build(kind: str) -> str:
+    """A package such as ``e2d.deb`` of another build, with a higher version."""
+    folder = workshop() / "next"
+    if not folder.exists():
+        shutil.copytree(bundle_folder(), folder, symlinks=True)
+        (folder / "BUILD").write_text(f"{NEXT_BUILD}\n")
+    built = must(run(ROOT / "scripts/build-packages", folder, HOST, workshop(), kind))
+    return built.out.strip().replace(str(workshop()), SHARED)
+
+
+def add_store(host: Host, store: str = "/srv/backups") -> None:
+    """Configure backups and drills."""
+    setting = f'snapshot: {{file: "file://{store}/", drill: {{delay: 1s}}}}'
+    host.sh(f"install -d -o e2d {store}; printf '\\n%s\\n' '{setting}' >>{CONFIG}")
+
+
+def start(*hosts: Host) -> None:
+    """Start a cluster as the manual says."""
+    for host in hosts:
+        host.sh("\n".join(commands("Start")))
+    for host in hosts:
+        host.wait_serving()
+
+
+def processes(host: Host) -> list[str]:
+    """The ids of the daemon and of the member's etcd, which is older than a drill's."""
+    return [host.unit("MainPID"), host.sh("pgrep --oldest -x etcd")]
+
+
+def program(host: Host, pid: str) -> str:
+    """The file that a process runs."""
+    return host.sh(f"readlink /proc/{pid}/exe")
+
+
+class BundleTestCase(DebianTestCase):
+    """Steps of several tests."""
+
+    def start_alone(self, host: Host) -> None:
+        """The installation has started nothing; start a cluster of one."""
+        self.assertEqual(host.unit("UnitFileState"), "disabled")
+        self.assertEqual(host.unit("ActiveState"), "inactive")
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        start(host)
+        host.sh(f"{BIN}/etcdctl put kept yes; systemctl reload e2d")
+        host.wait("journalctl -t e2d | grep Reloaded")
+
+    def replace(self, host: Host, command: str, directory: str) -> str:
+        """After a command the daemon runs from a directory, and no pid has changed."""
+        kept = f"cat {CONFIG}; systemctl is-enabled e2d"
+        before = (processes(host), host.sh(kept))
+        said = host.sh(command)
+        self.assertIn("has taken over", said)
+        host.wait_serving()
+        self.assertEqual((processes(host), host.sh(kept)), before)
+        self.assertIn(directory, program(host, host.unit("MainPID")))
+        self.assertNotIn("Traceback", host.journal())
+        return said
+
+
+@long
+class WithoutPythonTests(BundleTestCase):
+    """The debs on a Debian that has only apt and systemd."""
+
+    def test_cluster(self) -> None:
+        """Three machines serve, back up and drill."""
+        hosts = first, _, last = [self.bare_host(number) for number in (15, 16, 17)]
+        for host in hosts:
+            host.sh(f"dpkg -i {deb()}")
+            self.assertEqual(host.sh("find /usr/bin -name 'python*'"), "")
+            host.write(CONFIG, configuration())
+            add_store(host, f"{SHARED}/backups-bundle")
+        start(*hosts)
+        first.sh(f"{BIN}/etcdctl put kept yes; e2d snapshot save")
+        first.wait("e2d status | grep 'verified by a drill'")
+        last.reboot()
+        last.wait("e2d status | grep '3 of 3 voters'")
+        self.assertEqual(last.sh(GET), "yes")
+        last.sh("e2d snapshot verify --drill")
+
+    def test_life(self) -> None:
+        """An upgrade, a change to the agent and back, and a purge on Debian 12."""
+        self.life(self.bare_host())
+
+    def life(self, host: Host) -> None:
+        """The data and the configuration stay, and no program does."""
+        host.install(deb())
+        self.start_alone(host)
+        host.sh("/usr/local/bin/etcdctl get kept; /usr/local/bin/etcdutl version")
+        host.install("procps")
+        self.replace(host, f"{APT} install {next_build('e2d.deb')}", NEXT_BUILD)
+        self.assertEqual(host.sh("ls /opt/e2d/releases"), NEXT_BUILD)
+        host.sh(f"kill -KILL {processes(host)[1]}")
+        host.wait(GET)
+        self.assertIn(NEXT_BUILD, program(host, processes(host)[1]))
+
+        host.install(f"{KEEP} {deb('e2d-agent')}")
+        self.assertEqual(host.attempt("pgrep -u e2d").out, "")
+        host.sh(f"{APT} purge e2d; e2d --version")
+        host.install(f"{KEEP} {deb()}")
+        host.sh(f"{APT} purge e2d-agent")
+        add_store(host)
+        start(host)
+        self.assertEqual(host.sh(GET), "yes")
+        host.wait("e2d status | grep 'verified by a drill'")
+
+        host.sh(f"/opt/e2d/bin/twistd e2d --help; {APT} remove e2d")
+        self.assertEqual((host.sh(PROGRAMS), host.etcds()), ("", []))
+        host.sh(f"ls {CONFIG} /var/lib/e2d/member")
+        host.sh("\n".join(commands("Remove")))
+        self.assertEqual(host.sh("find /etc /var/lib -name 'e2d*'"), "")
+
+    def test_agent(self) -> None:
+        """It drills with its own etcd, and an upgrade restarts it only if it runs."""
+        host = self.bare_host()
+        host.install(deb("e2d-agent"))
+        self.assertEqual(host.sh(AGENT), "")
+        host.sh("""
+            cp /opt/e2d/current/runtime/libexec/e2d/etcd/3.6/etcd /srv/
+            systemd-run --unit theirs -p Type=notify /srv/etcd --data-dir /srv/data
+        """)
+        add_store(host)
+        host.sh("systemctl enable --now e2d-agent")
+        host.wait("e2d status | grep 'verified by a drill'")
+        before = host.sh(AGENT)
+        host.install(next_build("e2d-agent.deb"))
+        self.assertNotIn(host.sh(AGENT), (before, ""))
+        self.assertEqual(host.sh("ls /opt/e2d/releases"), NEXT_BUILD)
+        host.wait("e2d status")
+        host.sh(f"systemctl stop e2d-agent; dpkg -i {deb('e2d-agent')}")
+        self.assertNotEqual(host.attempt("systemctl is-active e2d-agent").code, 0)
+        host.sh(f"{APT} purge e2d-agent; systemctl is-active theirs")
+        self.assertEqual(host.sh(f"{PROGRAMS}; find /etc -name 'e2d*'"), "")
+
+    def test_prefix_in_use(self) -> None:
+        """A user's own e2d in /opt/e2d is refused before anything changes."""
+        host = self.bare_host()
+        before = host.sh(f"install -D /bin/true /opt/e2d/bin/e2d; {PROGRAMS}")
+        self.assertIn("another installation", host.attempt(f"dpkg -i {deb()}").out)
+        self.assertEqual(host.sh(PROGRAMS), before)
+
+    def test_opt_is_a_link(self) -> None:
+        """The package works behind the link, which a removal leaves."""
+        host = self.bare_host()
+        host.sh(f"mv /opt /srv/; ln -s srv/opt /opt; dpkg -i {deb()}; e2d --version")
+        host.sh("dpkg --remove e2d")
+        self.assertEqual(host.sh("readlink /opt; ls -A /opt/"), "srv/opt")
+
+    def test_without_sysusers_and_debconf(self) -> None:
+        """The package needs neither."""
+        host = self.bare_host()
+        host.sh("rm /bin/systemd-sysusers /usr/share/debconf/confmodule")
+        host.sh(f"dpkg -i {deb()}")
+        self.start_alone(host)
+        self.assertIn("is kept", host.sh("dpkg --purge e2d"))
+
+
+@long
+class TakeoverTests(BundleTestCase):
+    """Between Debian 13's own packages and the self-contained ones."""
+
+    def test_from_1_1_0(self) -> None:
+        """No write fails or is lost, and the cluster stays on etcd 3.5."""
+        released = package_of(RELEASE_1_1_0)
+        hosts = [self.installed(number, released) for number in (15, 16, 17)]
+        for host in hosts:
+            host.write(CONFIG, configuration())
+        start(*hosts)
+        for host in hosts:
+            self.take_over(host)
+        hosts[0].wait("e2d status --json | grep '\"safe_to_stop\": true'")
+        hosts[0].sh("e2d restart --rolling --yes")
+        for host in hosts:
+            host.sh(f"{APT} autopurge etcd-server etcd-client")
+            self.assertRegex(program(host, processes(host)[1]), r"^/opt/.*/3\.5/etcd$")
+            keys = host.sh(f"{BIN}/etcdctl get --prefix '' --keys-only").split()
+            self.assertEqual(set(host.sh("cat /root/written").split()) - {*keys}, set())
+
+    def take_over(self, host: Host) -> None:
+        """Install the deb under a writer. Nothing stays in the system's Python."""
+        host.sh("apt-mark manual procps")
+        host.write("/root/writer", WRITER)
+        host.sh(f"systemd-run -u writer sh /root/writer {host.machine.host}")
+        host.wait("test -s /root/written")
+        said = self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
+        self.assertIn("e2d.e2db", said)
+        host.sh("test ! -e /usr/local/bin/etcdctl")
+        self.assertEqual(host.sh("find /usr/lib/python3 -name 'e2d*'"), "")
+        self.assertNotRegex(host.sh("runuser -u e2d -- twistd3 --help"), "e2d|cache")
+        host.sh(f"{APT} autopurge; ls /usr/bin/etcd /var/lib/etcd")
+        host.sh("systemctl is-active writer; systemctl stop writer")
+
+    def test_back(self) -> None:
+        """The manual's command leads back to Debian's package, and empties /opt."""
+        host = self.there_and_back(package())
+        host.sh("test ! -e /opt/e2d")
+
+    def test_back_to_1_1_0(self) -> None:
+        """That package does not know of /opt/e2d, so the last release stays."""
+        host = self.there_and_back(package_of(RELEASE_1_1_0))
+        self.assertEqual(host.sh("ls /opt/e2d"), "releases")
+
+    def there_and_back(self, debians: str) -> Host:
+        """Run the bundled etcd on the data of Debian's, and then Debian's again."""
+        host = self.installed(deb=debians)
+        host.sh(f"sed -i s/CHOOSE/1/ {CONFIG}")
+        start(host)
+        self.replace(host, f"{APT} install {deb()}", "/opt/e2d/releases/")
+        host.sh("systemctl restart e2d; etcdctl put kept yes")
+        (back,) = commands("The self-contained packages")
+        self.replace(host, f"cd $(dirname {debians}); {back}", "/usr/bin/")
+        self.assertIn("yes", host.sh("systemctl restart e2d; etcdctl get kept"))
+        return host
+
+    def test_agent(self) -> None:
+        """A running agent of 1.1.0 is restarted from the new package."""
+        host = self.host()
+        host.install("etcd-server")
+        host.install(package_of(RELEASE_1_1_0).replace("/e2d_", "/e2d-agent_"))
+        add_store(host)
+        host.sh("systemctl enable --now e2d-agent")
+        host.wait("e2d snapshot save")
+        host.install(deb("e2d-agent"))
+        host.wait("pgrep -u e2d -f /opt/e2d/releases/; e2d snapshot verify --drill")
+
+
+@long
+class RpmTests(BundleTestCase):
+    """The rpms, with the rpm and the dnf of Debian 12."""
+
+    def test_life(self) -> None:
+        """An upgrade, a swap with the agent and back, and an erasure."""
+        host = self.bare_host()
+        host.install("dnf procps rpm")
+        self.assertIn("glibc >= 2.28", host.attempt(f"rpm -U {rpm()}").out)
+        host.write("/root/glibc.spec", GLIBC_SPEC)
+        host.sh("cd; rpmbuild -bb glibc.spec; rpm -i rpmbuild/RPMS/*/*.rpm")
+        dnf = "dnf -y --releasever=8"
+        host.sh(f"{dnf} install {rpm()}")
+        self.start_alone(host)
+        self.replace(host, f"rpm -U {next_build('e2d.rpm')}", NEXT_BUILD)
+        self.assertEqual(host.sh("ls /opt/e2d/releases"), NEXT_BUILD)
+
+        host.sh(f"{dnf} swap e2d {rpm('e2d-agent')}; e2d --version")
+        self.assertEqual(host.attempt("pgrep -u e2d").out, "")
+        host.sh(f"{dnf} swap e2d-agent {rpm()}")
+        add_store(host)
+        start(host)
+        self.assertEqual(host.sh(GET), "yes")
+        host.wait("e2d status | grep 'verified by a drill'")
+
+        host.sh(f"rpm --erase e2d; ls {CONFIG}.rpmsave /var/lib/e2d/member")
+        self.assertEqual((host.sh(PROGRAMS), host.etcds()), ("", []))
+        self.assertEqual(host.sh("find /etc/systemd -name 'e2d*'"), "")
