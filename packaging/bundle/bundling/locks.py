@@ -8,6 +8,7 @@ from configparser import ConfigParser
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 from .stages import BUNDLE, CACHE, GLIBC, MACHINES, ROOT, host, run, sha256, stage
 
@@ -17,7 +18,7 @@ PLATFORMS = {"amd64": "linux-64", "arm64": "linux-aarch64"}
 
 _HEADING = "# Written by scripts/build-dist --refresh-locks."
 _UNUSED = re.compile(
-    "_openmp_mutex|ca-certificates|ld_impl_.*|libgomp|libpython|libuuid|ncurses"
+    "_openmp_mutex|ca-certificates|icu|ld_impl_.*|libgomp|libpython|libuuid|ncurses"
     "|python_abi|readline|tk|tzdata|zstd"
 )
 """Python's package asks for these, but nothing that stays in the bundle needs them."""
@@ -26,10 +27,14 @@ _WHEELS = ("--only-binary=:all:", "--no-binary=sdnotify")
 """sdnotify is pure Python, and has no wheel."""
 
 
+def _channel(arch: str) -> list[str]:
+    return ["--override-channels", "-c", "conda-forge", "--platform", PLATFORMS[arch]]
+
+
 def _create(arch: str, *arguments: str | Path) -> str:
     return run(
         *("micromamba", "create", "--yes", "--root-prefix", CACHE / "conda"),
-        *("--override-channels", "-c", "conda-forge", "--platform", PLATFORMS[arch]),
+        *_channel(arch),
         *arguments,
         CONDA_OVERRIDE_GLIBC="{}.{}".format(*GLIBC),
     )
@@ -77,11 +82,31 @@ def build_python() -> Path:
     return stage("tools", [*inputs, str(CACHE)], fill) / "env/bin/python3"
 
 
+def _needs_icu(package: dict[str, Any]) -> bool:
+    return any(needed.startswith("icu ") for needed in package["depends"])
+
+
+def _without_icu(arch: str, package: dict[str, Any]) -> dict[str, Any]:
+    """
+    The package, or else the newest SQLite that does not add ICU's 15 MB.
+
+    That may be older than Python's package asks for. Python itself needs only 3.15.2.
+    """
+    if package["name"] != "libsqlite" or not _needs_icu(package):
+        return package
+    found = run("micromamba", "search", "--json", *_channel(arch), "libsqlite")
+    builds: list[dict[str, Any]] = json.loads(found)["result"]["pkgs"]
+    return max(
+        (build for build in builds if not _needs_icu(build)),
+        key=lambda build: [*map(int, build["version"].split(".")), build["timestamp"]],
+    )
+
+
 def _solve_conda(arch: str) -> list[str]:
     wanted = (f"python={PYTHON}", "libstdcxx", "pip")
     answer = json.loads(_create(arch, "-n", "lock", "--dry-run", "--json", *wanted))
     return sorted(
-        "{subdir}/{fn}#{sha256}".format_map(package)
+        "{subdir}/{fn}#{sha256}".format_map(_without_icu(arch, package))
         for package in answer["actions"]["LINK"]
         if not _UNUSED.fullmatch(package["name"])
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import cache, partial
 from pathlib import Path
+from zipfile import ZipFile
 
 from . import elf
 from .contents import record_conda, record_wheels
@@ -84,6 +85,9 @@ def _take_python(conda: Path, tree: Path) -> None:
     (conda / f"lib/python{PYTHON}").rename(tree / STDLIB)
     _forget_sources(tree / "runtime/bin/python3")
     remove(tree / STDLIB, *_UNUSED_STDLIB.split())
+    # Python takes the nearest parent directory with this file as its prefix, even /tmp,
+    # before it looks for os.py: see ZIP_LANDMARK in its Modules/getpath.py.
+    ZipFile(tree / f"{STDLIB.replace('.', '')}.zip", "w").close()
     [settings] = (tree / STDLIB).glob("_sysconfigdata_*.py")
     _replace(settings, "'TZPATH': '.*',", "'TZPATH': '/usr/share/zoneinfo',")
 

@@ -28,9 +28,11 @@ names = [module.name for module in pkgutil.walk_packages(e2d.__path__, "e2d.")]
 extensions = os.path.dirname(os.__file__) + "/lib-dynload"
 names += [module.name for module in pkgutil.iter_modules([extensions])]
 for name in names:
-    if name != "e2d.__main__":
+    if not name.endswith(".__main__"):
         importlib.import_module(name)
 import yaml._yaml, msgpack._cmsgpack, google._upb._message, zstandard.backend_c
+from e2d.undo.temporary_files import scratch_database
+scratch_database("CREATE TABLE keys (name)").execute("INSERT INTO keys VALUES (1)")
 """
 LOAD_AWS_MODELS = r"""
 import inspect, re, boto3
@@ -102,7 +104,7 @@ class OldestGlibcTests(TarballTestCase):
         etcdctl = (f"{FOLDER}/{ETCDS}/{line}/etcdctl", "--endpoints", node.endpoint)
         self.output(node.run(*enter, *etcdctl, *PATIENT, "put", "colour", "green"))
         self.output(node.e2d("snapshot", "save"))
-        self.assertIn("drill", self.output(node.e2d("snapshot", "verify", "--drill")))
+        self.assertIn("passed", self.output(node.e2d("snapshot", "verify", "--drill")))
         self.assertEqual(node.stop(), 0)
         self.assertNotRegex(node.log(), "Traceback|known bugs")
 
@@ -181,10 +183,19 @@ class LauncherTests(TarballTestCase):
         until("the hook has run", (node.root / "seen").exists)
         entries = (node.root / "seen").read_text().split("\0")[:-1]
         seen = dict(entry.split("=", 1) for entry in entries)
-        # The shell sets these.
-        for name in ("PWD", "SHLVL", "_"):
+        # The shell sets these, and any e2d sets the last.
+        for name in ("PWD", "SHLVL", "_", "GRPC_VERBOSITY"):
             seen.pop(name, None)
         self.assertEqual(seen, node.environment())
+
+    def test_parent_directories(self) -> None:
+        """A library above the folder, as anyone could put in /tmp, is not used."""
+        node = self.node()
+        must(run("cp", "-a", bundle_folder(), node.root / "e2d"))
+        [stdlib] = bundle_folder().glob("runtime/lib/python3.*")
+        (node.root / "lib").mkdir()
+        (node.root / "lib" / f"{stdlib.name.replace('.', '')}.zip").touch()
+        self.assertIn(__version__, self.output(node.run("e2d/bin/e2d", "--version")))
 
     def test_reexec_follows_the_link(self) -> None:
         """A daemon moves to a new release with the same etcd, and changes no file."""
