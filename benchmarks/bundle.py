@@ -2,7 +2,7 @@
 The tarball of ``make dist`` beside the same e2d and libraries from pip.
 
 The two take turns, with the same etcd: ``e2d run`` until the first put on an empty
-directory, and then ``e2d status``. pip's side has the Python that runs this script.
+directory, and then ``e2d status``. pip's side has ``$PYTHON``, or else this Python.
 Aim: the tarball is no slower.
 
 Also the time from the file to the first put, by install.sh. Aim: 60 s or less.
@@ -61,7 +61,8 @@ def install_with_pip(work: Path) -> Path:
         shutil.copytree(ROOT / name, source / name)
     for name in ("setup.cfg", "pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, source)
-    run("env", f"PYTHON={sys.executable}", ROOT / "scripts/make-venv", venv)
+    python = os.environ.get("PYTHON", sys.executable)
+    run("env", f"PYTHON={python}", ROOT / "scripts/make-venv", venv)
     pip = (venv / "bin/python", "-m", "pip", "install", "--compile")
     run(*pip, "-c", ROOT / "tests/constraints.txt", source)
     return venv / "bin/e2d"
