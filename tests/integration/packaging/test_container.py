@@ -82,7 +82,10 @@ class ContainerTests(PodmanTestCase):
 
     def test_drills(self) -> None:
         """The image has what a drill needs, and twistd and Python."""
-        self.start(f'{SINGLE}snapshot: {{file: "file:///var/lib/e2d/backups/"}}\n')
+        store = "/var/lib/e2d/backups/"
+        self.start(f'{SINGLE}snapshot: {{file: "file://{store}"}}\n', "E2D-H07")
+        self.inside(f"mkdir {store}")
+        self.wait_status("serving: ")
         self.inside("e2d snapshot save; e2d snapshot verify --drill")
         self.inside("twistd e2d --help; etcdutl version; python3 -c 'import ssl'")
 
