@@ -28,7 +28,7 @@ class UpgradeTests(DaemonTestCase):
         node.program = (str(prefix / "bin/e2d"),)
         node.serve()
         node.kill()
-        node.configure(snapshot=snapshot)
+        node.configure(snapshot={**snapshot, "interval": "2s"})
         node.serve()
         etcd, python = node.etcd_pid(), Path(f"/proc/{node.running.pid}/exe")
 
