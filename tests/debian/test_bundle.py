@@ -177,7 +177,10 @@ class WithoutPythonTests(BundleTestCase):
         self.assertEqual(host.sh(AGENT), "")
         host.sh("""
             cp /opt/e2d/current/runtime/libexec/e2d/etcd/3.6/etcd /srv/
-            systemd-run --unit theirs -p Type=notify /srv/etcd --data-dir /srv/data
+            systemd-run --unit theirs -p Type=notify /srv/etcd --data-dir /srv/data \
+                --{listen,advertise}-client-urls=http://127.0.0.1:2379 \
+                --{listen,initial-advertise}-peer-urls=http://127.0.0.1:2380 \
+                --initial-cluster=default=http://127.0.0.1:2380
         """)
         add_store(host)
         host.sh("systemctl enable --now e2d-agent")
