@@ -13,8 +13,9 @@ import click
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
 from e2d.cli.endpoints import load_for_client, member_url, members_of
 from e2d.cli.terminal import Failed, NotForAgent, WrongUsage
-from e2d.etcd.bundled import bundled_etcds
-from e2d.model.etcd import endpoints_of, parse_line
+from e2d.etcd.bundled import bundled_tool
+from e2d.etcd.process.versions import LINES
+from e2d.model.etcd import endpoints_of, line_text
 from e2d.support.files import explain_error
 
 if TYPE_CHECKING:
@@ -68,13 +69,12 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
 
 def _default_program(version: str | None) -> str:
     """The etcdctl of etcd's bundled line, else of PATH, else of the newest line."""
-    bundled = bundled_etcds()
-    line = parse_line(version or "")
-    if line not in bundled:
-        if not bundled or shutil.which("etcdctl"):
-            return "etcdctl"
-        line = max(bundled)
-    return os.path.join(os.path.dirname(bundled[line]), "etcdctl")
+    return (
+        bundled_tool("etcdctl", version)
+        or shutil.which("etcdctl")
+        or bundled_tool("etcdctl", line_text(LINES[-1]))
+        or "etcdctl"
+    )
 
 
 def _credentials(configuration: Configuration) -> dict[str, str]:

@@ -111,7 +111,7 @@ async def restart_all(daemon: DaemonClient) -> Status:
             )
     await save_snapshot_first(daemon)
     status = await order_and_follow(RESTART, daemon)
-    if status.etcd.wanted_line is not None:
+    if upgrade_progress(status) is not None:
         from twisted.internet.task import deferLater
 
         # Until then, another restart would not go on to the next line.

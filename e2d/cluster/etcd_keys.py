@@ -139,8 +139,8 @@ class LastSnapshot:
     :param state: a short digest of users and members, which change without a revision.
     :param seconds: how long it took: the next one waits at least as long.
     :param number: counts the snapshots; 0 if an e2d took it that does not count.
-    :param etcd_minor: the minor version of the member that sent it; 0 if not known.
-    :param in_use_bytes: of that member's database; 0 if not known.
+    :param etcd_minor: the minor version of etcd that its data has; 0 if not known.
+    :param in_use_bytes: of the sending member's database; 0 if not known.
     """
 
     name: str

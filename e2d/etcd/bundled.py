@@ -6,13 +6,20 @@ import os
 import sys
 
 from e2d.etcd.process.versions import LINES
-from e2d.model.etcd import MinorVersion, line_text
+from e2d.model.etcd import MinorVersion, line_text, parse_line
 
 
-def bundled_etcds(prefix: str = sys.prefix) -> dict[MinorVersion, str]:
+def bundled_etcds() -> dict[MinorVersion, str]:
     """The path of ``etcd`` for each line, oldest first. Its tools are beside it."""
-    paths = {line: os.path.join(prefix, _below_prefix(line)) for line in LINES}
+    paths = {line: os.path.join(sys.prefix, _below_prefix(line)) for line in LINES}
     return {line: path for line, path in paths.items() if os.path.lexists(path)}
+
+
+def bundled_tool(name: str, version: str | None) -> str | None:
+    """The path of ``etcdctl`` or ``etcdutl`` for a version, if its line is bundled."""
+    line = parse_line(version or "")
+    etcd = None if line is None else bundled_etcds().get(line)
+    return etcd and lasting_path(os.path.join(os.path.dirname(etcd), name))
 
 
 def is_bundled(path: str) -> bool:

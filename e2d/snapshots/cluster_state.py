@@ -22,6 +22,7 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.interfaces import IEtcdClient, Page
 from e2d.model import EtcdMember, EtcdStatus, Revision
+from e2d.model.etcd import MinorVersion
 
 _MAX_KEYS = 1000
 """More than `e2d.cluster.etcd_keys` ever has."""
@@ -63,6 +64,7 @@ class ClusterState:
     :param auth_was_on: as in `e2d.archive.manifest.Manifest`.
     :param key_hash: at ``revision``, if the snapshot is for a drill.
     :param unfound: why a restore would not find the last snapshot; None if it would.
+    :param stored_line: the line that the member's database names, if it can be read.
     """
 
     folder: ClusterFolder
@@ -75,6 +77,7 @@ class ClusterState:
     auth_was_on: int = 0
     key_hash: KeyHash | None = None
     unfound: str | None = None
+    stored_line: MinorVersion | None = None
 
     @property
     def last_snapshot(self) -> LastSnapshot | None:
@@ -94,15 +97,16 @@ class ClusterState:
 
     @property
     def etcd_minor(self) -> int:
-        """The minor version of the member: 6 for 3.6.14."""
-        return int(self.status.version.split(".")[1])
+        """The minor version of the data, or else of the member: 6 for 3.6.14."""
+        own = int(self.status.version.split(".")[1])
+        return own if self.stored_line is None else min(own, self.stored_line[1])
 
     def has_members_of(self, last: LastSnapshot) -> bool:
         """Whether the members and users are the same as in a snapshot."""
         return last.state == self.members_digest
 
     def has_line_of(self, last: LastSnapshot) -> bool:
-        """Whether a restore of a snapshot would keep this member's line of etcd."""
+        """Whether a restore of a snapshot would keep the cluster's line of etcd."""
         return last.etcd_minor in {0, self.etcd_minor}
 
     def fits(self, last: LastSnapshot) -> bool:

@@ -53,6 +53,7 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import Alarm, format_id
+from e2d.model.etcd import MinorVersion
 from e2d.snapshots.cluster_state import (
     ClusterState,
     UsersWatch,
@@ -161,6 +162,7 @@ class SnapshotTaker:
     :param nonce: returns random bytes, given their number.
     :param changes: as of `GenerationCheck`; likewise ``address``.
     :param is_own: whether this node's disk agrees with a folder; called in a thread.
+    :param stored_line: reads `ClusterState.stored_line`; called in a thread.
     :param when_full: returns the folder of a full etcd that has lost its lineage key.
     :param is_exclusive: whether to refuse a store that has only other lineages.
     :ivar only_seals: whether this node can't open the last snapshot that it sealed.
@@ -181,6 +183,7 @@ class SnapshotTaker:
     _is_own: Callable[[ClusterFolder], bool] = lambda _folder: True
     _when_full: Callable[[], ClusterFolder | None] = lambda: None
     _is_exclusive: bool = False
+    _stored_line: Callable[[], MinorVersion | None] = lambda: None
     only_seals: bool = field(default=False, init=False)
     stalls: StallWatch = field(init=False)
     hashing: DeferredLock = field(factory=DeferredLock, init=False)
@@ -272,6 +275,7 @@ class SnapshotTaker:
             unfound=unfound,
             auth=auth,
             auth_was_on=self._auth_was_on(folder),
+            stored_line=await self._run_in_pool(self._stored_line),
         )
 
     def _auth_was_on(self, folder: ClusterFolder) -> int:

@@ -38,7 +38,7 @@ from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
 )
-from e2d.model import Address, NodeMeta, mark_cluster
+from e2d.model import Address, NodeMeta, NodeStatus, mark_cluster
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning, WarningCode, coded
 from e2d.support.files import RunInPool
@@ -207,7 +207,12 @@ def neighbouring_etcds(
             and meta.cluster.name == own_cluster
             and meta.etcd_version is not None
         ):
-            yield PeerEtcd(meta.name, meta.etcd_version, meta.data is not None)
+            yield PeerEtcd(
+                meta.name,
+                meta.etcd_version,
+                is_member=meta.data is not None,
+                serves=meta.status in {NodeStatus.RUNNING, NodeStatus.LEARNING},
+            )
 
 
 def peers_of(configuration: Configuration) -> partial[EtcdPeers]:

@@ -22,6 +22,8 @@ from tests.harness.restores import (
 from tests.harness.watching import get, until
 from tests.options import long
 
+SNAPSHOT = "/.e2d/snapshot"
+
 
 def running_lines(*nodes):
     """The line of each node's etcd, as etcd itself reports it."""
@@ -85,8 +87,12 @@ class ClusterTests(LinesCase):
 
     def test_restore_and_upgrade(self):
         """A drill, a restore and joins keep the line; a rolling restart adds one."""
-        cluster = self.bundled(self.package("3.4", "3.5", "3.7"), 3.4)
-        nodes = cluster.found()
+        cluster = self.bundled(self.package("3.4", "3.5", "3.7"), None)
+        nodes = cluster.prepare(3)
+        set_version(3.4, nodes[2])  # the oldest line of all three wins
+        start(*nodes)
+        cluster.await_voters("n1", "n2", "n3")
+        self.assertEqual(running_lines(*nodes), ["3.4"] * 3)
         save(cluster, nodes[0])
         lose(*nodes)
         set_version("3.7", *nodes)
@@ -115,7 +121,12 @@ class BundleTests(LinesCase):
         self.current = Path(self.mktemp()).absolute()
         self.current.symlink_to(bundle_folder())
         program = (str(self.current / "bin/e2d"),)
-        self.three = self.bundled(program, "3.5", evictAfter="40s")
+        self.three = self.bundled(
+            program,
+            "3.5",
+            evictAfter="40s",
+            snapshot={**self.directory(), "interval": "1h"},
+        )
         self.nodes = self.three.found()
         self.three.write(self.nodes[0])
 
@@ -170,6 +181,23 @@ class BundleTests(LinesCase):
         self.assertEqual(running_lines(*self.nodes), ["3.5"] * 3)
         self.three.check(*self.nodes)
 
+    def test_restore_after_upgrade(self):
+        """The upgraded cluster is saved at once, and comes back on the new line."""
+        first = self.nodes[0]
+        set_version("3.6", *self.nodes)
+        command(first, "restart", "--rolling", "--yes")
+        until(
+            "a snapshot has the new line",
+            lambda: json.loads(first.all(SNAPSHOT)[SNAPSHOT])["etcd_minor"] == 6,
+            FORMING,
+            POLL,
+        )
+        lose(*self.nodes)
+        set_version(None, *self.nodes)
+        start(*self.nodes)
+        self.assert_restored(self.three, *self.nodes)
+        self.assertEqual(running_lines(*self.nodes), ["3.6"] * 3)
+
     def await_storage(self, line):
         """Wait until each member has this storage version."""
 
@@ -189,7 +217,7 @@ class SingleTests(LinesCase):
         _, node = self.single(self.package("3.5", "3.6"), None)
         set_version("3.5", node)
         refused = command(node, "restart", "--yes", code=1)
-        self.assertRegex(refused.err, "cannot be applied.*downgrade enable 3.5")
+        self.assertRegex(refused.err, "reached etcd 3.6; set etcd.version to .3.6")
         reboot(node)
         self.assertEqual(running_lines(node), ["3.6"])
         listed = json.loads(node.run(*node.program, "version", "--json").out)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import secrets
+import shlex
 
 from e2d import shell
 from e2d.agent.identity import own_lineage
 from e2d.archive.names import ClusterFolder
 from e2d.cli.terminal import Failed
+from e2d.etcd.bundled import bundled_tool
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.interfaces import ISnapshotStore
@@ -53,7 +55,8 @@ async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str])
     name = f"e2d-{secrets.token_hex(4)}"
     flags = ["--data-dir", "restored.etcd", "--bump-revision", str(bump)]
     flags += ["--mark-compacted", "--initial-cluster-token", name]
-    restore = shell.command("etcdutl snapshot restore", f"{name}.db", *flags)
+    tool = shlex.quote(bundled_tool("etcdutl", backup.etcd_version) or "etcdutl")
+    restore = shell.command(f"{tool} snapshot restore", f"{name}.db", *flags)
     members, lines = beat.members if beat else (), list[str]()
     cluster = ",".join(f"{e.name}={url}" for e in members for url in e.peer_urls)
     for each in members:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import define, field
 
-from e2d.etcd.bundled import bundled_etcds
+from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.etcd.data.database import read_stored_line
 from e2d.etcd.data.line import (
     cluster_line,
@@ -23,7 +23,7 @@ from e2d.etcd.data.line import (
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.command_line import EtcdSettings
 from e2d.etcd.process.upgrades import REQUIRED_TO_UPGRADE, PeerEtcd, next_line
-from e2d.etcd.process.versions import RELEASES_URL
+from e2d.etcd.process.versions import LINES, RELEASES_URL
 from e2d.model import ChildProblem, EtcdStart, EtcdVersion, InitialState, ProblemKind
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.support.files import RunInPool
@@ -58,10 +58,10 @@ class BinaryChooser:
         return await self._run_in_pool(lambda: has_data(self.settings.data_dir))
 
     async def for_line(self, line: MinorVersion | None) -> Binary:
-        """The etcd of a line. None stands for the line of a new cluster."""
+        """The etcd of a line. None stands for the newest."""
         if not self.chooses:
             return await self._finder.find(self.settings.binary)
-        line = line or self.settings.options.line or max(self._bundled)
+        line = line or max(self._bundled)
         if line in self._bundled:
             return await self._finder.find(self._bundled[line])
         try:
@@ -75,65 +75,98 @@ class BinaryChooser:
         raise _refusal(
             f"etcd {line_text(line)} is needed, but it does not come with e2d, and PATH"
             f" has {found}",
-            f"unpack it from {RELEASES_URL} into /usr/local/bin, or set etcd.binary",
+            self._how_to_get(line),
         )
+
+    def _how_to_get(self, line: MinorVersion) -> str:
+        if line not in LINES:
+            return "this e2d does not support that line: see `e2d explain E2D-H22`"
+        remedy = f"unpack it from {RELEASES_URL} into /usr/local/bin"
+        if newer := self._bundled.get((line[0], line[1] + 1)):
+            remedy += f", or upgrade by setting etcd.binary to {lasting_path(newer)}"
+        return remedy
 
     async def for_data(self, data_dir: str) -> Binary:
         """The etcd for a data directory, or for a new cluster if that is empty."""
         if not self.chooses or not await self._run_in_pool(lambda: has_data(data_dir)):
-            return await self.for_line(None)
+            return await self.for_line(self.settings.options.line)
         line = await self._run_in_pool(lambda: member_line(data_dir))
-        return await self.for_line(line or self._assumed(f"the data in {data_dir}"))
+        if line is None:
+            raise _refusal(
+                f"cannot tell which etcd wrote the data: {_no_version(data_dir)}",
+                "if that file is intact, set etcd.binary to that etcd for one start"
+                " (`e2d version` lists them)",
+            )
+        return await self.for_line(line)
 
     async def for_snapshot(self, path: str, written_by: str) -> Binary:
-        """:param written_by: the version of the member that sent it, if known."""
+        """
+        The etcd for a snapshot. One from a cluster's first seconds names no line.
+
+        :param written_by: the version of the member that sent it, if known.
+        """
         if not self.chooses:
             return await self.for_line(None)
         stored = await self._run_in_pool(lambda: read_stored_line(path))
-        line = max(filter(None, (stored, parse_line(written_by))), default=None)
-        return await self.for_line(line or self._assumed("the snapshot"))
+        line = stored or parse_line(written_by) or self.settings.options.line
+        if line is None:
+            raise _refusal(
+                "the snapshot does not say which etcd wrote it",
+                "name that etcd in etcd.version or etcd.binary",
+            )
+        return await self.for_line(line)
 
     async def for_start(self, start: EtcdStart, peers: Iterable[PeerEtcd]) -> Binary:
-        """The etcd for this node's member: a new one, one that joins, or an old one."""
-        if not self.chooses or start.state is InitialState.NEW:
-            return await self.for_line(None)
-        if await self.has_data():
+        """The etcd for this node's member: an old one, a new one, or one that joins."""
+        if not self.chooses or await self.has_data():
             return await self.for_data(self.settings.data_dir)
         # Other nodes of the ring may hold the data of a member that is long gone.
-        names = {name for name, _ in start.peers}
-        lines = [p.version.line for p in peers if p.is_member and p.name in names]
+        listed = [peer for peer in peers if peer.name in dict(start.peers)]
+        if start.state is InitialState.NEW:
+            # If the nodes differ, the oldest line can still be raised afterwards.
+            own = self.settings.options.line or max(self._bundled)
+            return await self.for_line(min([own, *_lines(listed)]))
+        # A member that does not serve may announce an etcd that it refuses to start.
+        members = [peer for peer in listed if peer.is_member]
+        lines = _lines(peer for peer in members if peer.serves) or _lines(members)
         if not lines:
             raise _refusal(
-                "cannot join yet: no member has announced which etcd it runs",
+                "cannot join: no member has announced which etcd it runs",
                 "check etcd on the members with `e2d status`, or set etcd.binary here",
             )
         return await self.for_line(min(lines))
 
     async def for_upgrade(
-        self, wanted: MinorVersion, running: Iterable[EtcdVersion]
+        self, wanted: MinorVersion, running: Mapping[str, EtcdVersion]
     ) -> Binary:
         """
         The etcd for an operator's restart: one line closer to the wanted one.
 
-        :param running: the versions of all members, as far as they are known.
+        :param running: the versions of the members that serve, by name.
         """
         data_dir = self.settings.data_dir
         present = await self._run_in_pool(lambda: member_line(data_dir))
-        if present is None:
+        if present is None or present == wanted:
             return await self.for_data(data_dir)
+        stay = f'set etcd.version to "{line_text(present)}"'
         cluster = await self._run_in_pool(lambda: cluster_line(data_dir))
+        if cluster is None:
+            raise _refusal(_no_version(data_dir), f"{stay} until all members serve")
         line = next_line(present, cluster, wanted)
+        if line < cluster:
+            raise _refusal(
+                f"the cluster has reached etcd {line_text(cluster)}",
+                f"{stay}, or prepare a downgrade (see `e2d explain E2D-H22`)",
+            )
         if line > present and present in self._bundled:
             installed = (await self.for_line(present)).version
             required = min(installed, REQUIRED_TO_UPGRADE.get(present, installed))
-            oldest = min((v for v in running if v.line == present), default=required)
-            if oldest < required:
-                raise _refusal(
-                    f"a member still runs etcd {oldest}, and the upgrade needs"
-                    f" {required} or later on all",
-                    "first run `e2d restart --rolling` with etcd.version"
-                    f' "{line_text(present)}"',
-                )
+            for name, version in running.items():
+                if version.line == present and version < required:
+                    raise _refusal(
+                        f"{name} runs etcd {version}, and needs {required} or later",
+                        f"first {stay}, and run `e2d restart --rolling`",
+                    )
         return await self.for_line(line)
 
     async def record(self, data_dir: str, line: MinorVersion) -> None:
@@ -161,14 +194,13 @@ class BinaryChooser:
             advice = "this e2d has no bundled etcd, and takes the one on PATH"
         return [f"etcd.version is {options.version}, but etcd is {version}: {advice}"]
 
-    def _assumed(self, what: str) -> MinorVersion:
-        """The operator's word for data that names no line."""
-        if self.settings.options.line is None:
-            raise _refusal(
-                f"cannot tell which line of etcd {what} belongs to",
-                "set etcd.version to the line that wrote it",
-            )
-        return self.settings.options.line
+
+def _lines(peers: Iterable[PeerEtcd]) -> list[MinorVersion]:
+    return [peer.version.line for peer in peers]
+
+
+def _no_version(data_dir: str) -> str:
+    return f"{data_dir}/member/snap/db is missing or unreadable, or has no version yet"
 
 
 def _refusal(message: str, remedy: str) -> LaunchFailed:

@@ -181,6 +181,8 @@ class Launcher:
     @property
     def binary(self) -> str:
         """The path of this node's etcd, or a name that is searched on PATH."""
+        if self._chooser.chooses and self._command:
+            return self._command[0]
         return self._chooser.name_for(self.version.line if self.version else None)
 
     @property
@@ -221,7 +223,9 @@ class Launcher:
         """Ask the binary for its version in the background, before a start needs it."""
         # Errors are ignored here: the start finds them again and reports them.
         request = Deferred.fromCoroutine(self._chooser.for_data(self.settings.data_dir))
-        self._version_request = request.addBoth(lambda _: None)
+        # It is announced, so that the nodes of a new cluster can agree on a line.
+        known = request.addCallback(lambda binary: self._set_version(binary.version))
+        self._version_request = known.addErrback(lambda _: None)
 
     async def cancel_version_request(self) -> None:
         """Cancel `request_version`; return when its process is gone."""
@@ -232,26 +236,34 @@ class Launcher:
         """The binary for a start. A refused upgrade leaves the member on its line."""
         await self._version_request
         ordered, self._ordered_line = self._ordered_line, None
+        still_wanted = ordered is not None and ordered == self.wanted_line
         is_restored = start.quarantined
-        if ordered and not is_restored and await self._chooser.has_data():
+        if still_wanted and not is_restored and await self._chooser.has_data():
             try:
-                return await self._checked_upgrade(ordered, start)
-            except LaunchFailed as error:
-                self._log.warn(
-                    "{reason}; {remedy}", reason=str(error), remedy=error.problem.remedy
-                )
+                binary = await self._checked_binary(start, ordered)
+                await self._chooser.record(self.settings.data_dir, binary.version.line)
+            except (LaunchFailed, DataDirectoryError) as error:
+                self._log.warn("etcd stays on its line: {reason}", reason=str(error))
         return await self._chooser.for_start(start, self._peers())
 
-    async def _checked_upgrade(self, wanted: MinorVersion, start: EtcdStart) -> Binary:
-        running = [peer.version for peer in self._peers() if peer.is_member]
-        if self.version is not None:
-            running.append(self.version)
-        try:
+    async def _checked_binary(
+        self, start: EtcdStart, wanted: MinorVersion | None
+    ) -> Binary:
+        """
+        The binary for a restart, if it takes the data and the flags.
+
+        :param wanted: the line to move towards; None keeps the line.
+        """
+        if wanted is None:
+            binary = await self._chooser.for_data(self.settings.data_dir)
+        else:
+            running = {str(p.name): p.version for p in self._peers() if p.serves}
+            if self.version is not None:
+                running["this node"] = self.version
             binary = await self._chooser.for_upgrade(wanted, running)
-            await self._checked_command(binary, start)
-        except LaunchFailed as error:
-            message = f"etcd.version cannot be applied: {error}"
-            raise LaunchFailed(evolve(error.problem, message=message)) from error
+        self._require_allowed(binary.version)
+        command = await self._checked_command(binary, start)
+        await self._binary_finder.check_flags(binary, command[1:])
         return binary
 
     def _require_allowed(self, version: EtcdVersion) -> None:
@@ -269,13 +281,7 @@ class Launcher:
             name=NodeName("any"), peers=(), token="", state=InitialState.EXISTING
         )
         try:
-            if upgrade and self.wanted_line is not None:
-                binary = await self._checked_upgrade(self.wanted_line, start)
-            else:
-                binary = await self._chooser.for_data(self.settings.data_dir)
-            self._require_allowed(binary.version)
-            command = await self._checked_command(binary, start)
-            await self._binary_finder.check_flags(binary, command[1:])
+            await self._checked_binary(start, self.wanted_line if upgrade else None)
             problem = await self._run_in_pool(self._new_port_problem)
         except LaunchFailed as error:
             problem = error.problem
@@ -377,6 +383,11 @@ class Launcher:
     ) -> None:
         try:
             await self._chooser.record(self.settings.data_dir, line)
+        except DataDirectoryError as error:
+            self._continue_on_existing_data(
+                launch, error, "etcd's line can't be recorded on disk"
+            )
+        try:
             await self._write_record(launch)
         except (DataDirectoryError, OSError) as error:
             self._continue_on_existing_data(
@@ -517,7 +528,7 @@ class Launcher:
         """
         data_dir = self.settings.data_dir
         running = launch.release if launch and self._chooser.chooses else None
-        if running is not None:
+        if running is not None and await self._chooser.has_data():
             # New members take their line from the version that this node announces.
             self._set_version(running)
             with contextlib.suppress(DataDirectoryError):  # the next start reports it

@@ -64,15 +64,17 @@ class PeerEtcd:
     :param name: the name of the node.
     :param version: the version of its etcd.
     :param is_member: the node has a member's data.
+    :param serves: its etcd serves, as a voter or a learner.
     """
 
     name: NodeName
     version: EtcdVersion
     is_member: bool
+    serves: bool = False
 
 
 def next_line(
-    present: MinorVersion, cluster: MinorVersion | None, wanted: MinorVersion
+    present: MinorVersion, cluster: MinorVersion, wanted: MinorVersion
 ) -> MinorVersion:
     """
     The line on which a member restarts, on its way to the wanted one.

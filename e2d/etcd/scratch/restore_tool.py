@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from attrs import frozen
 
 from e2d.etcd.process.binary import Binary
-from e2d.etcd.process.versions import GOOD_ETCD
+from e2d.etcd.process.versions import RELEASES_URL
 from e2d.etcd.scratch.programs import ProgramRunner
 from e2d.interfaces import FirstMember, JobFailed
 
@@ -83,7 +83,8 @@ async def find_restore_tool(
     raise JobFailed(
         f"{name} {etcd.version.major}.{etcd.version.minor} is needed to restore"
         f" snapshots and to defragment offline, but was not found beside {etcd.path} or"
-        f" on PATH{''.join(problems[:1])}: install it {GOOD_ETCD}"
+        f" on PATH{''.join(problems[:1])}: install it from {RELEASES_URL} (for"
+        " Debian's etcd: `apt install etcd-client`)"
     )
 
 

@@ -115,11 +115,11 @@ class Drill:
         except JobFailed:  # an agent checks its backups without etcd, too
             if not self._is_agent:
                 raise
-            found = "no working etcd with its etcdutl"
+            found = "no working etcd for this data with its etcdutl"
         raise NoEtcdToDrill(
             f"no drill runs, since e2d finds {found}: unpack {version or 'one'} from"
             " https://github.com/etcd-io/etcd/releases, and set etcd.binary to its etcd"
-            " (without that key, e2d's self-contained package has 3.5 to 3.7)"
+            " (without that key, e2d's self-contained package has 3.5 and later)"
         )
 
     async def verify_newest(self, title: str) -> None:

@@ -19,6 +19,7 @@ from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.config.configuration import Configuration
 from e2d.config.quantities import DAY
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
 from e2d.interfaces import (
     IDaemonReactor,
@@ -276,6 +277,7 @@ def make_taker(
             read_identity(f"{configuration.data_dir}/e2d"), folder
         ),
         is_exclusive=configuration.is_agent,
+        stored_line=lambda: cluster_line(configuration.data_dir),
         nonce=secrets.token_bytes,
     )
 

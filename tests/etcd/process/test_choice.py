@@ -44,9 +44,9 @@ class Finder:
         return Binary(path=name, version=INSTALLED[name])
 
 
-def member(name, line):
+def member(name, line, *, serves=True):
     """Another node with data."""
-    return PeerEtcd(name, INSTALLED[line], True)
+    return PeerEtcd(name, INSTALLED[line], True, serves)
 
 
 class ChooserTests(SynchronousTestCase):
@@ -151,30 +151,42 @@ class ChooserTests(SynchronousTestCase):
         """It is not guessed."""
         self.give_data("3.0")
         self.assertIn("cannot tell", self.refused(self.restart()))
-        self.assertEqual(self.chosen(self.restart(version="3.5")), "3.5")
+        self.assertIn("cannot tell", self.refused(self.restart(version="3.7")))
+
+    def test_missing_database(self):
+        """No line changes while the data cannot be checked."""
+        shutil.copy(RECORD, self.record)
+        Path(self.give_data("3.6")).unlink()
+        for line in ((3, 5), (3, 7)):
+            self.assertIn("missing", self.refused(self.chooser().for_upgrade(line, {})))
+
+    def test_halted_member(self):
+        """The etcd that a member refuses to start does not count for a new one."""
+        peers = [member("n2", "3.6"), member("n3", "3.5", serves=False)]
+        self.assertEqual(self.chosen(self.chooser().for_start(EXISTING, peers)), "3.6")
 
     def test_joining(self):
         """The oldest listed member decides. A removed member's node does not count."""
         peers = [member("n2", "3.7"), member("n3", "3.6"), member("removed", "3.5")]
         choice = self.chooser(version="3.7").for_start(EXISTING, peers)
         self.assertEqual(self.chosen(choice), "3.6")
-        self.assertIn("cannot join yet", self.refused(self.restart(version="3.7")))
+        self.assertIn("cannot join", self.refused(self.restart(version="3.7")))
 
     def test_snapshot(self):
-        """The manifest tells the line of a cluster that had no version yet."""
+        """The sender's version counts only if the cluster had none yet."""
         chooser = self.chooser(version="3.7")
         choice = chooser.for_snapshot(self.give_data("3.0"), "3.5.16")
         self.assertEqual(self.chosen(choice), "3.5")
-        choice = chooser.for_snapshot(self.give_data("3.6"), "")
+        choice = chooser.for_snapshot(self.give_data("3.6"), "3.7.4")
         self.assertEqual(self.chosen(choice), "3.6")
 
     def test_upgrade(self):
         """It goes one line up, once no member runs Debian's old 3.5."""
         self.give_data("3.5")
         upgrade = self.chooser().for_upgrade
-        self.assertEqual(self.chosen(upgrade((3, 7), [INSTALLED["3.5"]])), "3.6")
-        old = [INSTALLED["3.5"], EtcdVersion(3, 5, 16)]
-        self.assertIn("needs 3.5.26", self.refused(upgrade((3, 7), old)))
+        self.assertEqual(self.chosen(upgrade((3, 7), {"n2": INSTALLED["3.5"]})), "3.6")
+        old = {"n2": INSTALLED["3.5"], "n3": EtcdVersion(3, 5, 16)}
+        self.assertIn("n3 runs etcd 3.5.16", self.refused(upgrade((3, 7), old)))
         self.assertEqual(self.chosen(upgrade((3, 5), old)), "3.5")
 
     def test_warnings(self):
