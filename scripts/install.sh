@@ -377,12 +377,14 @@ run_package_manager() {
     say "installing $name with $1"
     ignore_signals
     # apt and rpm handle Ctrl-C even if it is ignored, so they must not get it.
-    if ! output=$($(command -v setsid) "$@" "$file" 2>&1 9<&-); then
+    if ! output=$($(command -v setsid) "$@" "$file" 2>&1 9<&-) \
+        || printf %s "$output" | grep -q 'scriptlet failed'
+    then
         printf '%s\n' "$output" >&2
         fail "$1 could not install $name; fix what it reports above, and run this again"
     fi
     printf '%s\n' "$output" | grep -E '^(e2d:|e2d .*taken over|the installed|warning:)' || :
-    # rpm succeeds even if the package's script fails.
+    # The package's script may not have run at all.
     [ "$(cat "$prefix/package/BUILD")" = "$(cat "$prefix/current/BUILD" 2>/dev/null)" ] \
         || fail "$name is unpacked but not in use; fix the error above, and run this again"
 }
@@ -425,7 +427,7 @@ add_service_files() {
     for program in setup start start-agent stop-etcd; do
         add_link "$current/libexec/$program" /usr/libexec/e2d/$program || return
     done
-    if [ "$kind" = e2d ] && [ -d /etc/needrestart ]; then
+    if [ "$kind" = e2d ]; then
         add_file needrestart.conf /etc/needrestart/conf.d/e2d.conf || return
     fi
     # These are copies, because systemd reads them before it mounts /opt.

@@ -22,7 +22,7 @@ from e2d.cluster.etcd_keys import (
 )
 from e2d.interfaces import IEtcdClient, Page
 from e2d.model import EtcdMember, EtcdStatus, Revision
-from e2d.model.etcd import MinorVersion
+from e2d.model.etcd import MinorVersion, parse_line
 
 _MAX_KEYS = 1000
 """More than `e2d.cluster.etcd_keys` ever has."""
@@ -100,6 +100,11 @@ class ClusterState:
         """The minor version of the data, or else of the member: 6 for 3.6.14."""
         own = int(self.status.version.split(".")[1])
         return own if self.stored_line is None else min(own, self.stored_line[1])
+
+    @property
+    def is_upgrading(self) -> bool:
+        """Whether the member runs another line than its database names."""
+        return self.stored_line not in {None, parse_line(self.status.version)}
 
     def has_members_of(self, last: LastSnapshot) -> bool:
         """Whether the members and users are the same as in a snapshot."""

@@ -115,7 +115,9 @@ class UnloggedChanges:
             other_line = self._last is not None and not state.has_line_of(self._last)
             self._is_unusable = other_line or self._last != state.last_snapshot
             self._compare_users(state)
-            self._raft_index = None if state.auth is None else index
+            # The database file learns of an upgrade a moment after Raft's log.
+            unsettled = state.auth is None or state.is_upgrading
+            self._raft_index = None if unsettled else index
         if not self._users_differ:
             self._saved_at = began
 

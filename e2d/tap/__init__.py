@@ -147,8 +147,15 @@ def load_only(path: str | None, flags: Mapping[str, str]) -> None:
     _composition_for(loaded)
     for name in (*LOADED, "e2d.api.service", "e2d.tap.ring"):
         import_module(name)
-    if loaded.configuration.snapshot.file is not None:
+    if any(not hook.command for hook in loaded.configuration.hooks):
+        import_module("e2d.hooks.url")
+    if (store := loaded.configuration.snapshot.file) is not None:
+        from e2d.tap.backups.stores import is_s3
+
         import_module("e2d.tap.backups.building")
+        import_module("e2d.etcd.client.http2")
+        if is_s3(store):
+            import_module("e2d.snapshots.stores.s3")
 
 
 class Daemon(Service):

@@ -21,7 +21,7 @@ _STEPS = """\
 a backup agent does not run etcd, so restore it by hand. Fetch the backup once:
   {fetch}
 Copy the file to each member, and run this there with the member's own --name,
---initial-advertise-peer-urls and --initial-cluster:
+--initial-advertise-peer-urls and --initial-cluster (copy etcdutl too, if need be):
   {restore}
 Then stop all members, move each data directory aside, put restored.etcd in its place
 with the same owner, and start them. If the database was full, also run

@@ -176,7 +176,10 @@ class Launcher:
 
     def reconfigure(self, settings: EtcdSettings) -> None:
         """Use other settings from the next start on."""
+        before = self.wanted_line
         self.settings = self._chooser.settings = settings
+        if self._command is None and self.wanted_line != before:
+            self.request_version()
 
     @property
     def binary(self) -> str:

@@ -46,9 +46,14 @@ def make_store(
     return LazyStore(url, run_in_pool, open_store)
 
 
+def is_s3(url: str) -> bool:
+    """Whether a store needs boto3."""
+    return not url.startswith("file://") and other_scheme(url) is None
+
+
 def load_library(url: str) -> None:
     """Load boto3 now, and not in the 3 seconds for which etcd waits for the store."""
-    if not url.startswith("file://") and other_scheme(url) is None:
+    if is_s3(url):
         with suppress(ImportError):  # the store's first use reports it
             import_module("e2d.snapshots.stores.s3")
 

@@ -272,18 +272,6 @@ class SystemdTests(DaemonTestCase):
             self.assertIn("STOPPING=1", systemd.lines)
 
 
-@on_newest_line
-class WeightTests(DaemonTestCase):
-    """What a daemon holds while nothing happens."""
-
-    def test_no_openssl(self, etcd: EtcdLine) -> None:
-        """Who configured no TLS has none in memory, though Twisted would load it."""
-        node = self.serving(etcd)
-        mapped = Path(f"/proc/{node.running.pid}/maps").read_text()
-        self.assertIn("grpc", mapped)
-        self.assertNotIn("cryptography", mapped)
-
-
 class LateTests(TestCase):
     """What can wait, waits."""
 

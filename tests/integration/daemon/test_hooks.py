@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import signal
 import sys
-from pathlib import Path
 
 from tests.docs.pages import blocks
 from tests.harness.daemon import DaemonTestCase
@@ -36,8 +35,6 @@ class HookTests(DaemonTestCase):
         node.serve()
         until("the manual's hook has written its file", listed.exists)
         self.assertEqual(listed.read_text(), f"http://{node.endpoint}\n")
-        maps = Path(f"/proc/{node.running.pid}/maps").read_text()
-        self.assertNotIn("cryptography", maps, "only a URL needs treq and TLS")
 
         chat.status = 500
         node.configure(hooks=[*hooks, {"url": chat.url}])

@@ -101,6 +101,12 @@ class LoadingTests(DaemonTestCase):
         self.assertEqual(early & WITH_HTTP_CLIENT, set())
         self.assertEqual(loaded & {*NOT_CONFIGURED, *RING_AND_BACKUPS, "h2"}, set())
 
+    def test_command_hook(self, etcd: EtcdLine) -> None:
+        """Only a URL needs treq and TLS."""
+        early, loaded = modules_of(self.daemon(etcd, hooks=[{"command": ["true"]}]))
+        self.assertEqual(early & WITH_HTTP_CLIENT, set())
+        self.assertEqual(loaded & NOT_CONFIGURED, {"e2d.hooks.command"})
+
     def test_ring_and_snapshots(self, etcd: EtcdLine) -> None:
         """They bring no other feature with them."""
         node = self.daemon(etcd)

@@ -290,7 +290,9 @@ class DowngradeTests(DaemonTestCase):
     def test_new_snapshot(self) -> None:
         """One is taken at once; for the older one, the advice is to install 3.7."""
         node, before = self.downgraded()
-        until("a snapshot of 3.6", lambda: _manifests(node.root / "store", "3.6"))
+        until("another snapshot", lambda: _manifests(node.root / "store", "3.")[1:])
+        restored_by_3_6 = node.e2d("snapshot", "verify", "--drill")
+        self.assertEqual(restored_by_3_6.code, 0, restored_by_3_6)
         done = node.e2d("snapshot", "verify", "--drill", before.stem.split("-")[-1])
         self.assertIn("install etcd 3.7", done.out + done.err)
         self.assertNotIn("downgrade enable", done.out + done.err)
