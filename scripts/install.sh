@@ -378,7 +378,7 @@ run_package_manager() {
     ignore_signals
     # apt and rpm handle Ctrl-C even if it is ignored, so they must not get it.
     if ! output=$($(command -v setsid) "$@" "$file" 2>&1 9<&-) \
-        || printf %s "$output" | grep -q 'scriptlet failed'
+        || printf %s "$output" | grep -q '(e2d-[^)]*) scriptlet failed'
     then
         printf '%s\n' "$output" >&2
         fail "$1 could not install $name; fix what it reports above, and run this again"

@@ -179,6 +179,7 @@ class Launcher:
         before = self.wanted_line
         self.settings = self._chooser.settings = settings
         if self._command is None and self.wanted_line != before:
+            self._version_request.cancel()
             self.request_version()
 
     @property
@@ -226,9 +227,13 @@ class Launcher:
         """Ask the binary for its version in the background, before a start needs it."""
         # Errors are ignored here: the start finds them again and reports them.
         request = Deferred.fromCoroutine(self._chooser.for_data(self.settings.data_dir))
-        # It is announced, so that the nodes of a new cluster can agree on a line.
-        known = request.addCallback(lambda binary: self._set_version(binary.version))
+        known = request.addCallback(self._set_intended_version)
         self._version_request = known.addErrback(lambda _: None)
+
+    def _set_intended_version(self, binary: Binary) -> None:
+        """Let the nodes of a new cluster agree on a line before any of them starts."""
+        if self._command is None:
+            self._set_version(binary.version)
 
     async def cancel_version_request(self) -> None:
         """Cancel `request_version`; return when its process is gone."""
@@ -338,6 +343,7 @@ class Launcher:
             start=start,
         )
         self._launch_id, self._command = launch.launch_id, launch.command
+        self.version = binary.version  # a reload may have set another meanwhile
         self._write_warnings.clear()
         await self._write_record_if_possible(launch, binary.version.line)
         return PreparedLaunch(
