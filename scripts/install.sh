@@ -451,7 +451,8 @@ show() { printf '    %s\n' "$@"; }
 
 advise_for_prefix() {
     if [ -n "$old_kind" ]; then
-        say "$installed. If a daemon runs, switch it to this build; etcd keeps running:"
+        say "$installed. Restart a running agent. Switch a running daemon to this build," \
+            "with its -c FILE if it has one; etcd keeps running:"
         show "$e2d reexec"
     elif [ "$kind" = e2d ]; then
         say "$installed, and not started. To run one node, with its data in ./data:"

@@ -131,8 +131,9 @@ def upgrade_progress(status: Status) -> str | None:
         f"{member.name} runs {member.version}" for member in members if member.version
     )
     return printable(
-        f"etcd.version {wanted} is not reached yet ({versions}): check that all nodes"
-        f" have it, and run `{shell.command(RESTART.command, *same_daemon())}`"
+        f"this node's etcd.version {wanted} is not reached yet ({versions}). Each node"
+        " moves one line towards its own setting; once all name the line that you"
+        f" want, run `{shell.command(RESTART.command, *same_daemon())}`"
     )
 
 

@@ -82,7 +82,9 @@ class BinaryChooser:
         if line not in LINES:
             return "this e2d does not support that line: see `e2d explain E2D-H22`"
         remedy = f"unpack it from {RELEASES_URL} into /usr/local/bin"
-        if newer := self._bundled.get((line[0], line[1] + 1)):
+        if line == self.settings.options.line:
+            remedy += ", or change etcd.version"
+        elif newer := self._bundled.get((line[0], line[1] + 1)):
             remedy += f", or upgrade by setting etcd.binary to {lasting_path(newer)}"
         return remedy
 
@@ -187,7 +189,7 @@ class BinaryChooser:
         if version is None or options.line in {None, version.line}:
             return []
         if self.chooses:
-            advice = "each `e2d restart --rolling` moves the cluster by one line"
+            advice = "with it on all nodes, run `e2d restart --rolling` for each line"
         elif options.binary is not None:
             advice = "etcd.binary takes precedence, so remove one of the two keys"
         else:
