@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-import shlex
 
 from e2d import shell
 from e2d.agent.identity import own_lineage
@@ -55,8 +54,8 @@ async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str])
     name = f"e2d-{secrets.token_hex(4)}"
     flags = ["--data-dir", "restored.etcd", "--bump-revision", str(bump)]
     flags += ["--mark-compacted", "--initial-cluster-token", name]
-    tool = shlex.quote(bundled_tool("etcdutl", backup.etcd_version) or "etcdutl")
-    restore = shell.command(f"{tool} snapshot restore", f"{name}.db", *flags)
+    tool = bundled_tool("etcdutl", backup.etcd_version) or "etcdutl"
+    restore = shell.command("", tool, "snapshot", "restore", f"{name}.db", *flags)
     members, lines = beat.members if beat else (), list[str]()
     cluster = ",".join(f"{e.name}={url}" for e in members for url in e.peer_urls)
     for each in members:
