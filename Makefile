@@ -175,7 +175,7 @@ check: $(VENV)/.installed-check  ## style, types, layers, documentation
 	$(bin)/mypy e2d simulation twisted/plugins $(benchmarks) $(wildcard benchmarks/*/*.py) \
 		scripts/run-tests tests/e2db/typed_usage.py
 	$(bin)/mypy scripts/demo
-	$(bin)/mypy scripts/fetch-etcd packaging/bundle/bundling packaging/bundle/launch.py
+	$(bin)/mypy scripts/fetch-etcd packaging/bundle/bundling packaging/bundle/*.py
 	$(bin)/lint-imports --no-logo
 	@$(MAKE) --no-print-directory docs
 	$(bin)/towncrier build --draft --version next >/dev/null

@@ -51,6 +51,13 @@ _MANUALS = {
     "completions/e2d.fish": "fish/vendor_completions.d",
 }
 _CACHE_PLUGINS = "from twisted import plugin, plugins; plugin.getCache(plugins)"
+_IMPORT_ALL = """
+import importlib, pkgutil, e2d
+
+for module in pkgutil.walk_packages(e2d.__path__, "e2d."):
+    if not module.name.endswith("__main__"):
+        importlib.import_module(module.name)
+"""
 _PRINT_WARNINGS = """
 import sys
 from e2d.etcd.process.versions import is_supported, version_warnings
@@ -98,6 +105,8 @@ def _fill_code(tree: Path) -> None:
     run(python, "-IBc", _CACHE_PLUGINS)
     plugins = f"{SITE}/twisted/plugins/dropin.cache"
     (tree / plugins).write_bytes((work / plugins).read_bytes())
+    run(python, "-X", "save_methods", "-IBc", _IMPORT_ALL)
+    copy(work / SITE / "attr/compiled", tree / SITE / "attr/compiled")
     _add_manuals(python, work / "manuals", tree)
     remove(tree, "work")
 

@@ -18,7 +18,7 @@ from .locks import (
     pip,
     wheel_options,
 )
-from .stages import BUNDLE, CODE, Failed, files, remove, run, stage
+from .stages import BUNDLE, CODE, Failed, copy, files, remove, run, stage
 
 STDLIB = f"runtime/lib/python{PYTHON}"
 SITE = f"{STDLIB}/site-packages"
@@ -105,6 +105,16 @@ def _add_wheels(arch: str, site: Path) -> None:
     _replace(site / "twisted/plugin.py", is_newer, "False  # changed for e2d's bundle")
 
 
+def _use_compiled_methods(attrs: Path) -> None:
+    copy(BUNDLE / "compiled_methods.py", attrs / "_e2d.py")
+    for pattern, replacement in (
+        (r"from \. import _compat, _config,", r"\g<0> _e2d,"),
+        (r'= compile\(script, filename, "exec"\)', "= _e2d.compiled(script, filename)"),
+        (r"type_hash = hash\(", "type_hash = _e2d.name_hash("),
+    ):
+        _replace(attrs / "_make.py", pattern, replacement)
+
+
 def _take_libraries(conda: Path, runtime: Path) -> None:
     waiting = list(elf.binaries(runtime))
     while waiting:
@@ -129,6 +139,7 @@ def _fill(arch: str, tree: Path) -> None:
     record_conda(tree, conda)
     _take_python(conda, tree)
     _add_wheels(arch, tree / SITE)
+    _use_compiled_methods(tree / SITE / "attr")
     record_wheels(tree, tree / SITE)
     _take_libraries(conda, runtime)
     remove(tree, "conda")
@@ -146,5 +157,5 @@ def _fill(arch: str, tree: Path) -> None:
 def make_runtime(arch: str) -> Path:
     """A tree with runtime/ and licenses/."""
     code = [CODE / f"{name}.py" for name in ("contents", "elf", "locks", "runtime")]
-    inputs = [*code, LOCKS, BUNDLE / "licenses"]
+    inputs = [*code, LOCKS, BUNDLE / "licenses", BUNDLE / "compiled_methods.py"]
     return stage(f"runtime-{arch}", inputs, partial(_fill, arch))

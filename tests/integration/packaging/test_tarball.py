@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import tarfile
 from pathlib import Path
 
@@ -248,6 +249,26 @@ class ContentTests(TarballTestCase):
         flags = [path.read_bytes()[4] for path in library.rglob("*.pyc")]
         self.assertEqual(set(flags), {1})
         self.assertEqual(len(flags), len(list(library.rglob("*.py"))))
+
+    def test_generated_methods(self) -> None:
+        """Those of e2d are compiled already; another class of such a name is not."""
+        program = """if True:
+            import sys, attrs
+            sys.addaudithook(lambda e, a: e == "compile" and print(a[1]))
+            import e2d.tap.composition
+            __name__ = "e2d.cli.rolling_restart"
+            @attrs.frozen
+            class Round:
+                other: int
+            print(Round(1))
+        """
+        python = bundle_folder() / "runtime/bin/python3"
+        printed = subprocess.check_output([python, "-IBc", program], text=True)
+        self.assertEqual(
+            re.findall(r"<attrs generated \w+ (.*)>", printed),
+            ["e2d.cli.rolling_restart.Round"],
+        )
+        self.assertIn("Round(other=1)", printed)
 
     def test_first_lines(self) -> None:
         """Each executable script names the system's shell."""
