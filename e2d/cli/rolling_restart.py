@@ -121,20 +121,25 @@ async def restart_all(daemon: DaemonClient) -> Status:
 
 
 def upgrade_progress(status: Status) -> str | None:
-    """The versions that the members run, if that is not yet the one wanted line."""
-    members = status.cluster.members or ()
-    lines = {parse_line(member.version) for member in members if member.version}
+    """A notice, unless all members are known to run the wanted line."""
     wanted = status.etcd.wanted_line
-    if wanted is None or lines <= {parse_line(wanted)}:
+    if wanted is None:
         return None
-    versions = ", ".join(
-        f"{member.name} runs {member.version}" for member in members if member.version
-    )
-    return printable(
-        f"this node's etcd.version {wanted} is not reached yet ({versions}). Each node"
-        " moves one line towards its own setting; once all name the line that you"
-        f" want, run `{shell.command(RESTART.command, *same_daemon())}`"
-    )
+    members = status.cluster.members or ()
+    known = [(member.name, member.version) for member in members if member.version]
+    if any(parse_line(version) != parse_line(wanted) for _, version in known):
+        versions = ", ".join(f"{name} runs {version}" for name, version in known)
+        return printable(
+            f"this node's etcd.version {wanted} is not reached yet ({versions}). Each"
+            " node moves one minor version towards its own setting; once all have the"
+            f" right setting, run `{shell.command(RESTART.command, *same_daemon())}`"
+        )
+    if not members or len(known) < len(members):
+        return printable(
+            f"could not check that all members run etcd {wanted}: see"
+            f" `{shell.command('e2d status', *same_daemon())}`"
+        )
+    return None
 
 
 async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:

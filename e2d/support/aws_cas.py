@@ -24,10 +24,10 @@ def trust_host_cas(session: Session) -> None:
         return
     cas, context = cas_in(get_cert_path(True)), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     own = set(cas)
-    for each in sorted(set(host_cas(os.environ)) - own):
+    for pem in sorted(set(host_cas(os.environ)) - own):
         with suppress(ssl.SSLError):  # OpenSSL would refuse the whole file
-            context.load_verify_locations(cadata=each)
-            cas.append(each)
+            context.load_verify_locations(cadata=pem)
+            cas.append(pem)
     if set(cas) != own:
         with suppress(OSError, AttributeError):  # not Linux: botocore's own remain
             session.set_config_variable("ca_bundle", _file_with("\n".join(cas)))

@@ -13,5 +13,5 @@ _PATTERNS = ("api/page/page.*", "etcd/scratch/confine.py", "runbook/E2D-*")
 def own_files() -> Mapping[str, bytes]:
     """All of them by name, as the first call found them: an upgrade replaces them."""
     package = Path(__file__).parents[1]
-    paths = sorted(path for each in _PATTERNS for path in package.glob(each))
+    paths = sorted(path for pattern in _PATTERNS for path in package.glob(pattern))
     return {path.name: path.read_bytes() for path in paths}

@@ -122,8 +122,9 @@ def _trusting_host_cas(host: str) -> IOpenSSLClientConnectionCreator:
     """OpenSSL itself reads ``SSL_CERT_DIR``, and CAs that have trust settings."""
     roots = []
     if "SSL_CERT_DIR" not in os.environ:
-        with suppress(BadCertificate):
-            roots = [Certificate.loadPEM(each.encode()) for each in host_cas({})]
+        for pem in host_cas({}):
+            with suppress(BadCertificate):
+                roots.append(Certificate.loadPEM(pem.encode()))
     trusted = trustRootFromCertificates(roots) if roots else None
     return optionsForClientTLS(host, trustRoot=trusted)
 

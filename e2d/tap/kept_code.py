@@ -111,9 +111,9 @@ class KeptCode(Service):
                 if name not in sys.modules:
                     self._loaders[name] = _KeptSource(name, path)
             elif name not in NOT_KEPT and not path.endswith("__pycache__"):
-                for each in os.listdir(path):
-                    inner = f"{name}.{each}".removesuffix(".py")
-                    self._keep(inner.removesuffix(".__init__"), f"{path}/{each}")
+                for entry in os.listdir(path):
+                    inner = f"{name}.{entry}".removesuffix(".py")
+                    self._keep(inner.removesuffix(".__init__"), f"{path}/{entry}")
 
     def _keep_others(self) -> None:
         for name in LOADED:

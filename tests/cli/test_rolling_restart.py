@@ -13,7 +13,12 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.daemon.answers import RestartOrder
-from e2d.cli.rolling_restart import DEFRAG, follow_restarts, order_and_follow
+from e2d.cli.rolling_restart import (
+    DEFRAG,
+    follow_restarts,
+    order_and_follow,
+    upgrade_progress,
+)
 from e2d.status.document import Status, status_of
 from tests.cli.daemon.test_following import ShowingDaemon
 from tests.status.test_document import full_report
@@ -23,6 +28,28 @@ def status(state: str, **fields: object) -> Status:
     """Of a node that serves, during the second order."""
     usual = status_of(full_report())
     return evolve(usual, restart=evolve(usual.restart, state=state, **fields))
+
+
+class UpgradeProgressTests(SynchronousTestCase):
+    """`upgrade_progress`."""
+
+    def progress(self, *versions):
+        """The notice for members of these versions, if 3.6 is wanted."""
+        seen = status("done")
+        members = [evolve(seen.cluster.members[0], version=v) for v in versions]
+        cluster = evolve(seen.cluster, members=members)
+        etcd = evolve(seen.etcd, wanted_line="3.6")
+        return upgrade_progress(evolve(seen, cluster=cluster, etcd=etcd))
+
+    def test_known(self):
+        """There is a notice until all members run the wanted version."""
+        self.assertIsNone(self.progress("3.6.1", "3.6.2"))
+        self.assertIn("not reached yet", self.progress("3.6.1", "3.5.2", None))
+
+    def test_unknown(self):
+        """An unknown version does not pass for the wanted one."""
+        self.assertIn("could not check", self.progress("3.6.1", None))
+        self.assertIn("could not check", self.progress())
 
 
 class FollowTests(SynchronousTestCase):

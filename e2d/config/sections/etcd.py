@@ -91,9 +91,10 @@ class EtcdOptions:
         "etcd.version",
         _LineChoice(choices=EtcdLine),
         default=None,
-        default_words="the cluster's line; the newest for a new cluster",
-        about="The line of the bundled etcd. An existing cluster moves towards it by "
-        "one line at each `e2d restart --rolling`. `etcd.binary` takes precedence.",
+        default_words="the cluster's; the newest for a new cluster",
+        about="The minor version of the bundled etcd. An existing cluster moves one "
+        "minor version towards it at each `e2d restart --rolling`. "
+        "`etcd.binary` takes precedence.",
     )
     extra_args: tuple[tuple[str, str | None], ...] = key(
         "etcd.extraArgs",

@@ -22,9 +22,14 @@ from e2d.etcd.data.line import (
 )
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.command_line import EtcdSettings
-from e2d.etcd.process.upgrades import REQUIRED_TO_UPGRADE, PeerEtcd, next_line
+from e2d.etcd.process.upgrades import (
+    REQUIRED_TO_UPGRADE,
+    PeerEtcd,
+    next_line,
+    version_problem,
+)
 from e2d.etcd.process.versions import LINES, RELEASES_URL
-from e2d.model import ChildProblem, EtcdStart, EtcdVersion, InitialState, ProblemKind
+from e2d.model import EtcdStart, EtcdVersion, InitialState
 from e2d.model.etcd import MinorVersion, line_text, parse_line
 from e2d.support.files import RunInPool
 
@@ -80,7 +85,7 @@ class BinaryChooser:
 
     def _how_to_get(self, line: MinorVersion) -> str:
         if line not in LINES:
-            return "this e2d does not support that line: see `e2d explain E2D-H22`"
+            return "this e2d does not support that version: see `e2d explain E2D-H22`"
         remedy = f"unpack it from {RELEASES_URL} into /usr/local/bin"
         if line == self.settings.options.line:
             remedy += ", or change etcd.version"
@@ -189,7 +194,10 @@ class BinaryChooser:
         if version is None or options.line in {None, version.line}:
             return []
         if self.chooses:
-            advice = "with it on all nodes, run `e2d restart --rolling` for each line"
+            advice = (
+                "set it on all nodes, and run `e2d restart --rolling` once for each"
+                " minor version"
+            )
         elif options.binary is not None:
             advice = "etcd.binary takes precedence, so remove one of the two keys"
         else:
@@ -206,6 +214,4 @@ def _no_version(data_dir: str) -> str:
 
 
 def _refusal(message: str, remedy: str) -> LaunchFailed:
-    return LaunchFailed(
-        ChildProblem(kind=ProblemKind.VERSION_UNFIT, message=message, remedy=remedy)
-    )
+    return LaunchFailed(version_problem(message, remedy))

@@ -11,16 +11,14 @@ data has yet to be written.
 from __future__ import annotations
 
 import contextlib
-import errno
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from attrs import define, evolve, field, frozen
 
-from twisted.internet.defer import Deferred, DeferredLock, succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
-from e2d.etcd.bundled import bundled_etcds
 from e2d.etcd.data.database import read_data_format
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
@@ -37,6 +35,7 @@ from e2d.etcd.process.command_line import (
     quota_bytes_in,
 )
 from e2d.etcd.process.gateway import gateway_can_work, gateway_warnings
+from e2d.etcd.process.launch_file import LaunchFile
 from e2d.etcd.process.launch_record import (
     LaunchRecord,
     Orphan,
@@ -47,6 +46,7 @@ from e2d.etcd.process.log_file import open_log
 from e2d.etcd.process.preflight import (
     bind_obstacle,
     data_in_use_problem,
+    disk_problem,
     start_obstacle,
 )
 from e2d.etcd.process.procfs import Processes
@@ -70,19 +70,8 @@ from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.files import RunInPool
 
-_RECORD = "launch"
-
 _OOM_SCORE_INCREASE = 100
 """Added to e2d's own score, of 1000: out of memory, Linux kills e2d before etcd."""
-
-_PROBLEM_KINDS = {
-    errno.EACCES: ProblemKind.PERMISSION_DENIED,
-    errno.EPERM: ProblemKind.PERMISSION_DENIED,
-    errno.ENOSPC: ProblemKind.DISK_FULL,
-    errno.EDQUOT: ProblemKind.DISK_FULL,
-    errno.EIO: ProblemKind.DISK_FAILED,
-    errno.EROFS: ProblemKind.DISK_FAILED,
-}
 
 
 def log_path(data_dir: str) -> str:
@@ -97,19 +86,9 @@ def _read_cas(path: str) -> TrustedCAs | None:
     return pem_files.read_trusted(path)
 
 
-def _disk_problem(error: DataDirectoryError | OSError, what: str) -> ChildProblem:
-    cause = error.__cause__ if isinstance(error, DataDirectoryError) else error
-    number = cause.errno if isinstance(cause, OSError) else None
-    return ChildProblem(
-        kind=_PROBLEM_KINDS.get(number or 0, ProblemKind.EXITED),
-        message=f"{what}: {error}",
-        remedy="fix this error; etcd cannot be started until then",
-    )
-
-
 def os_error_problem(error: OSError) -> ChildProblem:
     """The problem that an unexpected error of the operating system is reported as."""
-    return _disk_problem(error, "an operating system error prevented etcd's start")
+    return disk_problem(error, "an operating system error prevented etcd's start")
 
 
 @frozen(kw_only=True)
@@ -141,8 +120,8 @@ class Launcher:
     :param environment: e2d's own; etcd inherits few variables of it.
     :param make_id: returns 16 or more random hexadecimal digits, new each time.
     :param peers: returns the other nodes of the cluster, as far as they are known.
-    :param bundled: the path of etcd for each bundled line.
-    :ivar version: of the etcd binary, None until the binary was asked.
+    :ivar version: of the etcd that runs, or else of the one that would be started. None
+        until the binary was asked.
     :ivar trusted_cas: of the etcd that was last started or adopted, if known.
     """
 
@@ -154,13 +133,11 @@ class Launcher:
     _make_id: Callable[[], str]
     _peers: Callable[[], Iterable[PeerEtcd]] = tuple
     _processes: Processes = field(factory=Processes)
-    _bundled: Mapping[MinorVersion, str] = field(factory=bundled_etcds)
     trusted_cas: TrustedCAs | None = field(default=None, init=False)
     version: EtcdVersion | None = field(default=None, init=False)
-    _launch_id: str | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
     _write_warnings: list[str] = field(factory=list, init=False)
-    _record_lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _file: LaunchFile = field(init=False)
     _binary_finder: BinaryFinder = field(init=False)
     _chooser: BinaryChooser = field(init=False)
     _ordered_line: MinorVersion | None = field(default=None, init=False)
@@ -169,9 +146,10 @@ class Launcher:
     _log: Logger = field(factory=Logger, init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._file = LaunchFile(self._records)
         self._binary_finder = BinaryFinder(self._reactor, self._environment)
         self._chooser = BinaryChooser(
-            self._binary_finder, self._run_in_pool, self.settings, self._bundled
+            self._binary_finder, self._run_in_pool, self.settings
         )
 
     def reconfigure(self, settings: EtcdSettings) -> None:
@@ -251,7 +229,9 @@ class Launcher:
                 binary = await self._checked_binary(start, ordered)
                 await self._chooser.record(self.settings.data_dir, binary.version.line)
             except (LaunchFailed, DataDirectoryError) as error:
-                self._log.warn("etcd stays on its line: {reason}", reason=str(error))
+                self._log.warn(
+                    "etcd keeps its minor version: {reason}", reason=str(error)
+                )
         return await self._chooser.for_start(start, self._peers())
 
     async def _checked_binary(
@@ -342,7 +322,7 @@ class Launcher:
             command=command,
             start=start,
         )
-        self._launch_id, self._command = launch.launch_id, launch.command
+        self._file.launch_id, self._command = launch.launch_id, launch.command
         self.version = binary.version  # a reload may have set another meanwhile
         self._write_warnings.clear()
         await self._write_record_if_possible(launch, binary.version.line)
@@ -394,10 +374,10 @@ class Launcher:
             await self._chooser.record(self.settings.data_dir, line)
         except DataDirectoryError as error:
             self._continue_on_existing_data(
-                launch, error, "etcd's line can't be recorded on disk"
+                launch, error, "etcd's version can't be recorded on disk"
             )
         try:
-            await self._write_record(launch)
+            await self._file.write(launch)
         except (DataDirectoryError, OSError) as error:
             self._continue_on_existing_data(
                 launch, error, "etcd's start can't be recorded on disk"
@@ -416,17 +396,11 @@ class Launcher:
     ) -> None:
         """Turn a write error into a warning; see Note [Start on a full disk]."""
         if launch.start.state is not InitialState.EXISTING:
-            raise LaunchFailed(_disk_problem(error, what)) from error
+            raise LaunchFailed(disk_problem(error, what)) from error
         self._write_warnings.append(
             f"{what}: {error}; etcd was started anyway, on its existing data"
         )
         self._log.warn("{reason}", reason=self._write_warnings[-1])
-
-    async def _write_record(self, launch: LaunchRecord) -> None:
-        # One write at a time: a slow write must not replace a later one.
-        async with self._record_lock:
-            if launch.launch_id == self._launch_id:
-                await self._records.write(_RECORD, launch.to_record())
 
     def execute(self, prepared: PreparedLaunch, on_exit: OnExit) -> Child:
         """
@@ -459,34 +433,19 @@ class Launcher:
         """Add the pid to the record; without it, a later e2d searches by launch id."""
         start_time = self._processes.start_time(child.pid)
         try:
-            await self._write_record(
-                prepared.launch.with_process(child.pid, start_time)
-            )
+            await self._file.write(prepared.launch.with_process(child.pid, start_time))
         except (DataDirectoryError, OSError) as error:
             self._log.warn(
                 "etcd's pid could not be recorded on disk: {reason}", reason=str(error)
             )
 
     async def remove_record(self) -> None:
-        """
-        Remove the record of the etcd that this object started or adopted: it has ended.
-
-        The record of another launch stays, because its etcd may still run.
-        """
-        await self._record_lock.acquire()
+        """Forget the etcd that this object started or adopted: it has ended."""
         try:
-            launch = await self._read_record()
-            if launch is not None and launch.launch_id == self._launch_id:
-                await self._records.remove(_RECORD)
-        except (DataDirectoryError, OSError) as error:
-            self._log.warn(
-                "The record of etcd's start could not be removed: {reason}",
-                reason=str(error),
-            )
+            await self._file.remove()
         finally:
-            self._launch_id = self._command = None
+            self._command = None
             self._write_warnings.clear()
-            self._record_lock.release()
 
     async def adopt(self, on_exit: OnExit) -> tuple[Child, LaunchRecord | None] | None:
         """
@@ -496,7 +455,7 @@ class Launcher:
         :raises LaunchFailed: a process that no e2d started uses the data.
         :raises OSError: the processes can't be listed.
         """
-        launch = await self._read_record()
+        launch = await self._file.read()
         data_dir = self.settings.data_dir
         found = await self._run_in_pool(
             lambda: find_orphan(launch, data_dir, self._processes)
@@ -510,21 +469,12 @@ class Launcher:
         )
         if child is None:
             return None
-        self._launch_id = found.launch_id
+        self._file.launch_id = found.launch_id
         self._prefer_for_oom_kill(None)
         launch = found.launch
         self.trusted_cas = None if launch is None else launch.trusted_cas
         self._command = () if launch is None else launch.command
         return child, launch
-
-    async def _read_record(self) -> LaunchRecord | None:
-        try:
-            record = await self._records.read(_RECORD)
-        except (DataDirectoryError, OSError) as error:
-            # A process that runs on our data is found without the record, too.
-            self._log.warn("{reason}", reason=str(error))
-            return None
-        return None if record is None else LaunchRecord.from_record(record)
 
     async def compare_settings(self, launch: LaunchRecord | None) -> str | None:
         """

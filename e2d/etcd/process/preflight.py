@@ -15,7 +15,28 @@ from collections.abc import Iterable
 from e2d import shell
 from e2d.etcd.process.diagnosis import LISTEN_RULES
 from e2d.etcd.process.procfs import Processes, RunningProcess
+from e2d.interfaces import DataDirectoryError
 from e2d.model import Address, ChildProblem, ProblemKind
+
+_PROBLEM_KINDS = {
+    errno.EACCES: ProblemKind.PERMISSION_DENIED,
+    errno.EPERM: ProblemKind.PERMISSION_DENIED,
+    errno.ENOSPC: ProblemKind.DISK_FULL,
+    errno.EDQUOT: ProblemKind.DISK_FULL,
+    errno.EIO: ProblemKind.DISK_FAILED,
+    errno.EROFS: ProblemKind.DISK_FAILED,
+}
+
+
+def disk_problem(error: DataDirectoryError | OSError, what: str) -> ChildProblem:
+    """The problem that a failed write before the start is reported as."""
+    cause = error.__cause__ if isinstance(error, DataDirectoryError) else error
+    number = cause.errno if isinstance(cause, OSError) else None
+    return ChildProblem(
+        kind=_PROBLEM_KINDS.get(number or 0, ProblemKind.EXITED),
+        message=f"{what}: {error}",
+        remedy="fix this error; etcd cannot be started until then",
+    )
 
 
 def start_obstacle(

@@ -157,7 +157,7 @@ def _data_format_problem(
     if version.line >= _DATABASE_HAS_MEMBERS and (
         mistaken or data.learner_count > max_learners
     ):
-        return _problem(
+        return version_problem(
             f"etcd {version} would mistake voters for learners: up to 3.5.19, etcd"
             " does not record in its database that a learner was promoted",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
@@ -165,7 +165,7 @@ def _data_format_problem(
         )
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
-        return _problem(
+        return version_problem(
             f"etcd {version} would use the peer URLs from before the switch to TLS: up"
             " to 3.5.19, etcd does not record a new peer URL in its database",
             f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
@@ -182,7 +182,7 @@ def _v2_problem(
     clients = data.v2.client_requests and version.line >= (3, 6)
     if clients or (data.v2.member_requests and panics_on_v2_member_requests(version)):
         reader = (data.cluster_version or (3, 5)) if clients else (3, 6)
-        return _problem(
+        return version_problem(
             f"etcd's write-ahead log contains v2 API requests that etcd {version}"
             " cannot read",
             f"run etcd {line_text(reader)} here first, once with etcd.extraArgs"
@@ -190,7 +190,7 @@ def _v2_problem(
         )
     checks_keys = not any(each.endswith(_SKIP_V2_CHECK) for each in flags)
     if data.v2.keys and version.line == (3, 6) and checks_keys:
-        return _problem(
+        return version_problem(
             f"the data contains v2 API keys or users, which etcd {version} refuses",
             "if they are no longer needed, set etcd.extraArgs"
             f" {{v2-deprecation: {_SKIP_V2_CHECK}}} on every member",
@@ -222,7 +222,7 @@ def _skipped_version_problem(
     who: str, line: MinorVersion, version: EtcdVersion
 ) -> ChildProblem:
     major, minor = line
-    return _problem(
+    return version_problem(
         f"{who}, so etcd {version} cannot be started here: etcd must be upgraded one"
         " minor version at a time",
         f"run etcd {major}.{minor + 1} on every member first",
@@ -235,7 +235,7 @@ def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     how = f"`e2d etcdctl downgrade enable {back}`, which takes effect within seconds"
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, in 3.4.32 or later"
-    return _problem(
+    return version_problem(
         f"the data was written by etcd {line_text(line)}, and the installed etcd"
         f" {version} is older",
         f"run etcd {line_text(line)} here; a downgrade goes one minor version at a"
@@ -243,5 +243,6 @@ def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     )
 
 
-def _problem(message: str, remedy: str) -> ChildProblem:
+def version_problem(message: str, remedy: str) -> ChildProblem:
+    """A reason why a version of etcd cannot be started."""
     return ChildProblem(kind=ProblemKind.VERSION_UNFIT, message=message, remedy=remedy)

@@ -108,9 +108,9 @@ class HostTestCase(DaemonTestCase):
         ocean = {"type": "digitalocean/tags", "matches": {"etcd": ""}}
         return [self.command("discover", discovery=each) for each in (aws, ocean)]
 
-    def trusts(self, place: str) -> None:
+    def trusts(self, place: str, source: Path | None = None) -> None:
         """All clients work with the CAs there, and a hook inherits no variable."""
-        self.install(place)
+        self.install(place, source)
         failed = [each for each in (self.list_store(), *self.discover()) if each.code]
         self.assertEqual(failed, [], place)
         node, file = self.node, self.node.root / "variables"
@@ -137,8 +137,11 @@ class PipTests(HostTestCase):
     """With the libraries of PyPI."""
 
     def test_red_hat(self) -> None:
-        """Red Hat's path is trusted."""
-        self.trusts(RED_HAT)
+        """Red Hat's path is trusted, even if one CA in the file is damaged."""
+        cas = self.node.root / "cas"
+        damaged = self.other.read_text().replace("MI", "xx")
+        cas.write_text(damaged + self.cas.read_text())
+        self.trusts(RED_HAT, cas)
 
     @long
     def test_other_places(self) -> None:

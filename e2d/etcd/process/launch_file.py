@@ -1,0 +1,56 @@
+"""Reads, writes and removes the file with the `LaunchRecord`."""
+
+from __future__ import annotations
+
+from attrs import define, field
+
+from twisted.internet.defer import DeferredLock
+from twisted.logger import Logger
+
+from e2d.etcd.data.record_store import RecordStore
+from e2d.etcd.process.launch_record import LaunchRecord
+from e2d.interfaces import DataDirectoryError
+
+_RECORD = "launch"
+
+
+@define(eq=False, repr=False)
+class LaunchFile:
+    """:ivar launch_id: of the etcd that this e2d started or adopted, while it runs."""
+
+    _records: RecordStore
+    launch_id: str | None = field(default=None, init=False)
+    _lock: DeferredLock = field(factory=DeferredLock, init=False)
+    _log: Logger = field(factory=Logger, init=False)
+
+    async def read(self) -> LaunchRecord | None:
+        """The record, None if there is none or it can't be read."""
+        try:
+            record = await self._records.read(_RECORD)
+        except (DataDirectoryError, OSError) as error:
+            # A process that runs on our data is found without the record, too.
+            self._log.warn("{reason}", reason=str(error))
+            return None
+        return None if record is None else LaunchRecord.from_record(record)
+
+    async def write(self, launch: LaunchRecord) -> None:
+        """Write the record, unless its etcd has ended. Raises the disk's errors."""
+        # One write at a time: a slow write must not replace a later one.
+        async with self._lock:
+            if launch.launch_id == self.launch_id:
+                await self._records.write(_RECORD, launch.to_record())
+
+    async def remove(self) -> None:
+        """The record of another launch stays, because its etcd may still run."""
+        async with self._lock:
+            try:
+                launch = await self.read()
+                if launch is not None and launch.launch_id == self.launch_id:
+                    await self._records.remove(_RECORD)
+            except (DataDirectoryError, OSError) as error:
+                self._log.warn(
+                    "The record of etcd's start could not be removed: {reason}",
+                    reason=str(error),
+                )
+            finally:
+                self.launch_id = None
