@@ -424,7 +424,7 @@ replace_file() {
 
 add_service_files() {
     add_link "$prefix/bin/e2d" /usr/bin/e2d || return
-    for program in setup start start-agent stop-etcd; do
+    for program in own-keys setup start start-agent stop-etcd; do
         add_link "$current/libexec/$program" /usr/libexec/e2d/$program || return
     done
     if [ "$kind" = e2d ]; then
@@ -473,7 +473,9 @@ advise_for_system() {
     fi
     start="systemctl enable --now --no-block $kind"
     has systemctl || start="runuser -u e2d -- $e2d run -c $CONFIGURATION"
-    say "$installed, and not started. Next:"
+    say "$installed, and not started. For a secure configuration, see:"
+    show "$e2d init --help"
+    say "or write your own:"
     show "$sudo\${EDITOR:-vi} $CONFIGURATION" "$sudo$e2d config check -c $CONFIGURATION" \
         "$sudo$start"
 }

@@ -17,6 +17,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
+from attrs import evolve
 
 from e2d.cli.options import config_option
 from e2d.cli.terminal import WrongUsage, require_agent_command, warn_of_ignored
@@ -34,6 +35,8 @@ from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
 from e2d.model.text_files import text_of
+from e2d.model.warning_codes import WarningCode
+from e2d.support.config_directory import directory_of
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf
@@ -68,6 +71,8 @@ def check(path: str | None, *, as_json: bool) -> None:
     Certificates, keys and hooks are checked as well if their files are on this machine.
     The exit code is 0 if the configuration can be used, and 2 if not.
     """
+    from e2d.support.exposure import exposure_warnings
+
     errors: tuple[Problem, ...]
     warnings: tuple[Problem, ...] = ()
     notice = ""
@@ -84,7 +89,7 @@ def check(path: str | None, *, as_json: bool) -> None:
             *_certificate_problems(loaded, errors=True),
         )
         warnings = (
-            *loaded.warnings,
+            *_unacknowledged(loaded, *loaded.warnings, *exposure_warnings(loaded)),
             *_certificate_problems(loaded, errors=False),
             *snapshot_warnings(loaded),
             *_hook_warnings(loaded),
@@ -121,7 +126,7 @@ def show_configuration(path: str | None, *, as_json: bool) -> None:
     except ConfigurationError as error:
         click.echo(str(error), err=True)
         sys.exit(_WRONG_CONFIGURATION)
-    _print_warnings(loaded.notice, loaded.warnings)
+    _print_warnings(loaded.notice, _unacknowledged(loaded, *loaded.warnings))
     if as_json:
         click.echo(json.dumps(as_json_document(loaded.configuration), indent=2))
     else:
@@ -183,18 +188,28 @@ def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
 
 def load_quietly(path: str | None, needs: Needs) -> Loaded:
     """As `load`, without the warning: for a file that no daemon has to accept."""
-    host_ip: str | None = "127.0.0.1"
+    host = host_facts("127.0.0.1")
     if needs.addresses:
-        from e2d.discovery.host import host_address
+        from e2d.discovery.host import available_addresses, host_address
 
-        host_ip = host_address()
+        host = evolve(host, host_ip=host_address(), addresses=available_addresses)
     return read_configuration(
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=HostFacts(host_ip=host_ip, has_store=_has_store, discovery_types=_plugins),
+        host=host,
         original=OriginalFlags(environment=os.environ),
         needs=needs,
+    )
+
+
+def host_facts(host_ip: str) -> HostFacts:
+    """The facts of this host, as if it had only this address."""
+    return HostFacts(
+        host_ip=host_ip,
+        has_store=_has_store,
+        discovery_types=_plugins,
+        directory_of=directory_of,
     )
 
 
@@ -223,12 +238,18 @@ def load_or_refuse(path: str | None, needs: Needs) -> Loaded:
         raise WrongUsage(str(error)) from None
 
 
+def _unacknowledged(loaded: Loaded, *warnings: Problem) -> tuple[Problem, ...]:
+    hidden = set(map(WarningCode, loaded.configuration.acknowledged))
+    return tuple(warning for warning in warnings if warning.code not in hidden)
+
+
 def _print_warnings(notice: str, warnings: tuple[Problem, ...]) -> None:
     """Print warnings to standard error."""
     if notice:
         click.echo(notice, err=True)
     for warning in warnings:
-        click.echo(f"warning: {warning}", err=True)
+        code = f" ({warning.code.value})" if warning.code else ""
+        click.echo(f"warning: {warning}{code}", err=True)
 
 
 def _json_report(errors: tuple[Problem, ...], warnings: tuple[Problem, ...]) -> str:
@@ -249,6 +270,7 @@ def _problem_document(problem: Problem) -> dict[str, object]:
         "key": problem.key,
         "message": problem.message,
         "suggestion": problem.suggestion,
+        **({"code": problem.code.value} if problem.code else {}),
     }
 
 

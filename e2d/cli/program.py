@@ -15,6 +15,7 @@ import click
 from e2d import __version__
 
 COMMANDS: Mapping[str, tuple[str, str]] = {
+    "init": ("init.command", "Write a secure configuration, with its keys."),
     "run": ("run", "Run the daemon in the foreground."),
     "status": (
         "status.commands",

@@ -48,11 +48,15 @@ class HostFacts:
         has neither.
     :param discovery_types: lists the names that plugins add to ``discovery.type``.
     :param has_store: whether a plugin brings a store of snapshots for a URL's scheme.
+    :param addresses: lists all addresses of the host.
+    :param directory_of: gives the absolute directory of a file; None for a pipe.
     """
 
     host_ip: str | None
     discovery_types: Callable[[], Iterable[str]] = tuple
     has_store: Callable[[str], bool] = lambda _scheme: False
+    addresses: Callable[[], Iterable[str]] = tuple
+    directory_of: Callable[[str], str | None] = lambda _path: None
 
 
 def build(settings: Settings, host: HostFacts, findings: Findings) -> Configuration:

@@ -21,7 +21,7 @@ from e2d.config.endpoints import (
     WrittenEndpoint,
 )
 from e2d.config.keys import ALPHA, Key, derived_key, key, keys_of, sections_of
-from e2d.config.kinds import PATH, Integer, Level, Text
+from e2d.config.kinds import PATH, Boolean, Integer, Level, ListOf, Text
 from e2d.config.quantities import Duration
 from e2d.config.sections.certificates import Certificates
 from e2d.config.sections.discovery import Discovery
@@ -34,6 +34,7 @@ from e2d.config.sections.recovery import Recovery
 from e2d.config.sections.snapshot import Snapshots
 from e2d.model import Address
 from e2d.model.tls_stage import TLSStage
+from e2d.model.warning_codes import STANDING
 
 
 @frozen(kw_only=True)
@@ -90,6 +91,29 @@ class Configuration:
         since=ALPHA,
         about="etcd's directory, relative to the working directory. e2d's own records "
         "are in `e2d/` below it.",
+    )
+    portable: bool = key(
+        "portable",
+        Boolean(),
+        default=False,
+        about="Lets one directory work on every node; `e2d init` sets it. Relative "
+        "paths, except those of programs and the store, start at this file's directory "
+        "DIR. `dataDir` defaults to `DIR-data`, but to `/var/lib/e2d` for `/etc/e2d`. "
+        "A host with several addresses uses the one in `discovery.initialPeers`.",
+    )
+    acknowledged: tuple[str, ...] = key(
+        "acknowledged",
+        ListOf(
+            item=Text(
+                words=f"a warning about settings ({', '.join(sorted(STANDING))})",
+                pattern="|".join(sorted(STANDING)),
+            ),
+            what="codes",
+        ),
+        default=(),
+        about="Warnings about settings that you have chosen to live with, such as "
+        "`E2D-W53`. The status leaves them out, but never a failure. A reload applies "
+        "changes.",
     )
     cluster_name: str = derived_key(
         "cluster.name",

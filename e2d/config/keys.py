@@ -51,7 +51,7 @@ KIND = "Configuration"
 AGENT_KIND = "BackupAgent"
 AGENT_KEYS = (
     *("dataDir", "overrideName", "cluster.name", "snapshot", "api", "hooks"),
-    *("clientAddr", "caCert", "certs.client"),
+    *("clientAddr", "caCert", "certs.client", "portable", "acknowledged"),
     *("etcd.auth", "etcd.binary", "etcd.quotaBackendBytes"),
 )
 """The keys and the whole sections that an agent takes."""

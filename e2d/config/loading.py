@@ -19,6 +19,7 @@ from e2d.config.document import MAXIMUM_BYTES, parse
 from e2d.config.keys import BETA, KIND
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags, given_settings
+from e2d.config.portable import resolve_paths, with_listed_address
 from e2d.config.problems import ConfigurationError, Findings, Place, Problem
 from e2d.config.settings import Given, Settings, is_for_agent, read_settings
 from e2d.config.writing import in_one_line
@@ -58,6 +59,7 @@ def load(
     host: HostFacts,
     original: OriginalFlags = NO_FLAGS,
     needs: Needs = EVERYTHING,
+    directory: str | None = None,
 ) -> Loaded:
     """
     Read a configuration.
@@ -67,6 +69,7 @@ def load(
     :param host: what the configuration depends on besides.
     :param original: flags and variables, for keys that the text does not give.
     :param needs: the keys that the caller reads; others may have any value.
+    :param directory: of the file, if the text is from one.
     :raises ConfigurationError: with every error that concerns those keys.
     """
     findings = Findings(source)
@@ -77,6 +80,9 @@ def load(
         findings.warn(None, "", "a backup agent ignores Go e2d's flags and variables")
     given = {} if is_for_agent(root) else given_settings(original, findings)
     settings = read_settings(root, findings, given)
+    if settings.get("portable"):
+        resolve_paths(settings, directory, findings)
+        host = with_listed_address(host, settings)
     configuration = build(settings, host, findings)
     check(settings, configuration, findings)
     errors = findings.errors()
@@ -155,7 +161,8 @@ def read_configuration(
     name = DEFAULT_FILE if path is None else path
     try:
         with opener(name) as stream:
-            return load_text(_read(stream, name), source=name)
+            text = _read(stream, name)
+        return load_text(text, source=name, directory=host.directory_of(name))
     except FileNotFoundError:
         if path is None:
             return default(host, original, needs)

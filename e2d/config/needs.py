@@ -15,7 +15,7 @@ from e2d.config.configuration import KEYS, SECTIONS
 from e2d.config.problems import Problem
 from e2d.config.settings import ALIASES
 
-_ALWAYS = ("apiVersion", "kind")
+_ALWAYS = ("apiVersion", "kind", "portable")
 _ADDRESSES = ("clientAddr", "peerAddr", "gossipAddr", "metrics.addr")
 
 

@@ -7,6 +7,8 @@ from difflib import SequenceMatcher
 
 from attrs import define, evolve, field, frozen
 
+from e2d.model.warning_codes import WarningCode
+
 _SHOWN_LENGTH = 80
 """Messages show this many characters of a value, so that they stay short."""
 
@@ -44,6 +46,7 @@ class Problem:
     :param message: what is wrong, with the offending value.
     :param suggestion: what to write instead, or "".
     :param about: the paths whose values are in doubt, if these are not just ``key``.
+    :param code: of a warning that can be acknowledged.
     """
 
     source: str
@@ -52,6 +55,7 @@ class Problem:
     message: str
     suggestion: str = ""
     about: tuple[str, ...] = ()
+    code: WarningCode | None = None
 
     def __str__(self) -> str:
         where = self.source
@@ -137,7 +141,8 @@ class Findings:
 
     def warnings(self) -> tuple[Problem, ...]:
         """The warnings, in the order of the text."""
-        return tuple(sorted(self._warnings, key=_order))
+        ordered = sorted(self._warnings, key=_order)
+        return tuple(evolve(found, code=WarningCode.CONFIGURATION) for found in ordered)
 
     def _found(
         self, place: Place | None, key: str, message: str, suggestion: str

@@ -20,7 +20,7 @@ def show(configuration: Configuration) -> str:
 
     Loaded on any host it means the same, but for the secrets.
     """
-    return _yaml(as_document(configuration))
+    return as_yaml(as_document(configuration))
 
 
 def as_json_document(configuration: Configuration) -> dict[str, object]:
@@ -62,10 +62,11 @@ def in_one_line(values: Iterable[tuple[str, object]]) -> str:
     document: dict[str, Written] = {}
     for path, value in values:
         _place(document, KEYS[path], KEYS[path].kind.write(value))
-    return _yaml(_masked(document), flow=True).strip()
+    return as_yaml(_masked(document), flow=True).strip()
 
 
-def _yaml(document: Mapping[str, object], *, flow: bool = False) -> str:
+def as_yaml(document: Mapping[str, object], *, flow: bool = False) -> str:
+    """YAML that e2d reads back as the same values."""
     text = yaml.dump(
         document,
         Dumper=_Dumper,
@@ -125,6 +126,8 @@ def _unwritten(configuration: Configuration) -> Iterator[str]:
     """Keys that are left out, since giving them changes what the others mean."""
     if not configuration.gossip_ring.enabled:
         yield "gossipAddr"  # given, it makes a node gossip
+    if not configuration.portable:
+        yield "portable"  # e2d 1.1 would refuse the key
     if configuration.is_agent:
         yield from (path for path in KEYS if not agent_takes(path))
     if not configuration.tls:

@@ -8,35 +8,13 @@ plan that waits, it has a code with a page in ``docs/runbook``.
 from __future__ import annotations
 
 from datetime import datetime
-from enum import Enum
 
 from attrs import frozen
 
 from e2d.cluster.codes import Code
 from e2d.model.summary import NodeWarning
-
-
-class WarningCode(Enum):
-    """The codes that no plan has. They share their numbers with `Code`."""
-
-    CONFIGURATION = "E2D-W33"
-    ETCD = "E2D-W34"
-    NOT_RECORDED = "E2D-W35"
-    GOSSIP = "E2D-W36"
-    SIZE = "E2D-W37"
-    BACKUP = "E2D-W38"
-    RETENTION = "E2D-W39"
-    DRILL = "E2D-W40"
-    DISCOVERY = "E2D-W41"
-    CERTIFICATE = "E2D-W42"
-    API = "E2D-W43"
-    KEYS_DIFFER = "E2D-W44"
-    DEFRAG = "E2D-W46"
-    NEARLY_FULL = "E2D-W47"
-    HOOK = "E2D-W48"
-    SLOW_DISK = "E2D-W50"
-    SLOW_LINK = "E2D-W51"
-    LEADER_CHANGES = "E2D-W52"
+from e2d.model.warning_codes import STANDING as STANDING  # noqa: PLC0414
+from e2d.model.warning_codes import WarningCode as WarningCode  # noqa: PLC0414
 
 
 @frozen
@@ -46,6 +24,7 @@ class StatusWarning:
 
     :param private_text: replaces the text on the control socket. It may name keys.
     :param since: when it first appeared, which the reporter fills in.
+    :param is_choice: whether an operator may have chosen this, and can acknowledge it.
     """
 
     code: WarningCode | Code
@@ -53,6 +32,7 @@ class StatusWarning:
     private_text: str | None = None
     remedy: str | None = None
     since: datetime | None = None
+    is_choice: bool = False
 
     def published(self, node: str | None = None) -> NodeWarning:
         """The warning without its private text."""
@@ -68,6 +48,11 @@ def coded(code: WarningCode | Code, *texts: str | None) -> list[StatusWarning]:
     return [StatusWarning(code, text) for text in texts if text is not None]
 
 
+def choices(code: WarningCode, *texts: str) -> list[StatusWarning]:
+    """A warning for each text, which ``acknowledged`` can hide."""
+    return [StatusWarning(code, text, is_choice=True) for text in texts]
+
+
 CONCERNS = {
     Code.NO_SPACE.value: "its database is full",
     WarningCode.NEARLY_FULL.value: "its database may run out of room",
@@ -79,9 +64,6 @@ CONCERNS = {
     WarningCode.CERTIFICATE.value: "a certificate needs attention",
 }
 """What puts the cluster or its data at risk, the most urgent first."""
-
-STANDING = {WarningCode.CONFIGURATION.value, WarningCode.ETCD.value}
-"""Warnings about settings and versions, which may stand for months."""
 
 FAILING = len(CONCERNS) + 2
 """The `urgency` of a failure that does not put data at risk, such as that of a hook."""

@@ -30,6 +30,7 @@ class BaseReporter:
 
     :param jobs: returns the last job of each kind.
     :param timeline: as `IDaemonView.timeline`.
+    :param shows: whether a warning belongs in the status.
     """
 
     _clock: IReactorTime
@@ -40,6 +41,7 @@ class BaseReporter:
     _jobs: Callable[[], Mapping[JobKind, Job]] = dict
     _features: Sequence[IFeature] = ()
     _timeline: Callable[[], Timeline | None] = lambda: None
+    _shows: Callable[[StatusWarning], bool] = lambda _warning: True
     _warned_at: dict[tuple[str, str], datetime] = field(factory=dict, init=False)
 
     def decisions(self) -> Sequence[Decision]:
@@ -74,7 +76,8 @@ class BaseReporter:
         for feature in self._features:
             report = feature.report(report)
             warnings += feature.warnings()
-        return evolve(report, warnings=tuple(self._dated(warnings, report)))
+        shown = list(filter(self._shows, warnings))
+        return evolve(report, warnings=tuple(self._dated(shown, report)))
 
     def _dated(
         self, warnings: list[StatusWarning], report: Report

@@ -30,7 +30,7 @@ from e2d.config.building import HostFacts
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
-from e2d.discovery.host import host_address
+from e2d.discovery.host import available_addresses, host_address
 from e2d.discovery.providers import plugins
 from e2d.interfaces import (
     ConfigurationRefused,
@@ -38,6 +38,7 @@ from e2d.interfaces import (
     IDaemonReactor,
 )
 from e2d.snapshots.plugins import has_plugin
+from e2d.support.config_directory import directory_of
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import import_without, share_one_arena
@@ -99,7 +100,11 @@ def _read_configuration(path: str | None, flags: Mapping[str, str]) -> Loaded:
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
         host=HostFacts(
-            host_ip=host_address(), has_store=has_plugin, discovery_types=plugins
+            host_ip=host_address(),
+            has_store=has_plugin,
+            discovery_types=plugins,
+            addresses=available_addresses,
+            directory_of=directory_of,
         ),
         original=OriginalFlags(flags=flags, environment=os.environ),
     )
@@ -235,8 +240,8 @@ class Daemon(Service):
         )
         if self._loaded.notice:
             self._log.info("{notice}", notice=self._loaded.notice)
-        for warning in self._composition.warnings():
-            self._log.warn("{warning}", warning=warning)
+        for warning in filter(self._composition.shows, self._composition.warnings()):
+            self._log.warn("{warning}", warning=warning.text)
         self._reactor.callWhenRunning(
             _handle_signals, self._reactor, self._reload_on_signal
         )
@@ -370,7 +375,10 @@ class Daemon(Service):
         running, wanted = self._loaded.configuration, fresh.configuration
         ring_keys = None if self._parts is None else self._parts.gossip_keys()
         with_keys = with_ring_keys(running, wanted, ring_keys)
-        with_peers = with_seeds(evolve(with_keys, hooks=wanted.hooks), wanted)
+        with_peers = with_seeds(
+            evolve(with_keys, hooks=wanted.hooks, acknowledged=wanted.acknowledged),
+            wanted,
+        )
         applied = with_reloadable_changes(with_peers, wanted)
         in_force = changed_keys(running, with_keys)
         at_once = changed_keys(with_keys, with_peers)
@@ -378,7 +386,8 @@ class Daemon(Service):
         after_restart = changed_keys(applied, wanted)
         if (in_force or at_once or at_next_start) and self._parts is not None:
             self._loaded = evolve(fresh, configuration=applied)
-            self._composition.use_configuration(self._loaded)
+        # Even without a change: its warnings are also about other files.
+        self._composition.use_configuration(self._loaded)
         if self._parts is not None:
             self._parts.look_for_peers(applied)
             self._parts.events.use_hooks(applied.hooks)

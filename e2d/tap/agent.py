@@ -129,6 +129,7 @@ class AgentComposition(BaseComposition):
             node=evolve(self._node_report(), name=name),
             client_url=etcd_url(configuration, address),
             features=features,
+            shows=self.shows,
             timeline=backups.timeline.current,
             jobs=self._jobs.jobs,
             problem=problem,

@@ -106,7 +106,7 @@ class Composition(BaseComposition):
         self._jobs.subscribe(loop.wake)
         ring = self._make_ring()
         gossip = None if ring is None else ring.gossip
-        etcd = etcd_parts(reactor, configuration, gossip)
+        etcd = etcd_parts(reactor, configuration, gossip, loop)
         backups = self._make_backups(etcd.client, loop)
         rotation = self._make_rotation(etcd, ring, loop)
         defragmenter = self._make_defragmenter(etcd)
@@ -166,6 +166,7 @@ class Composition(BaseComposition):
             ring=gossip,
             jobs=self._jobs.jobs,
             features=features,
+            shows=self.shows,
             timeline=(lambda: None) if backups is None else backups.timeline.current,
         )
         loop.summarize_with(view.summary)
@@ -358,7 +359,7 @@ class Composition(BaseComposition):
             watch=(lambda _ids: None) if discovery is None else discovery.watch,
             certificates=etcd.certificates.findings,
             refuses_plaintext=etcd.server.refuses_plaintext,
-            ca_file=(lambda: None) if rotation is None else rotation.rotator.ca_file,
+            ca_file=(lambda: None) if rotation is None else rotation.ca_file,
             store=_no_store if backups is None else backups.store_check.current_answer,
             store_fails=bool if backups is None else backups.store_fails,
             change_log=(lambda: None) if backups is None else backups.change_log,

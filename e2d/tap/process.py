@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from sys import byteorder
 from typing import TYPE_CHECKING
@@ -20,7 +20,8 @@ from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model import NodeKeys
 from e2d.status.report import NodeReport
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, WarningCode, choices, coded
+from e2d.support.exposure import exposure_warnings
 from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState
 from e2d.support.services import OrderedServices
@@ -76,12 +77,12 @@ class Parts:
 class _ProcessParts(Feature):
     """What concerns e2d's own process: its configuration, and ``e2d reexec``."""
 
-    _configuration_warnings: Callable[[], Sequence[str]]
+    _configuration_warnings: Callable[[], Sequence[StatusWarning]]
     _reexec: Reexec | None
     _jobs: JobRunner
 
     def warnings(self) -> Sequence[StatusWarning]:
-        return coded(WarningCode.CONFIGURATION, *self._configuration_warnings())
+        return self._configuration_warnings()
 
     def commands(self) -> Mapping[str, Command]:
         from e2d.api.control_commands import reexec_commands
@@ -113,7 +114,7 @@ class BaseComposition:
     _reload_if_changed: Callable[[], None] = lambda: None
     _reexec: Reexec | None = None
     not_applied: Sequence[str] = field(default=(), init=False)
-    _warnings: tuple[str, ...] | None = field(default=None, init=False)
+    _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
 
     @_jobs.default
@@ -153,28 +154,38 @@ class BaseComposition:
         """Use another configuration for the warnings and the status from now on."""
         self._loaded, self._warnings = loaded, None
 
-    def warnings(self) -> tuple[str, ...]:
+    def shows(self, warning: StatusWarning) -> bool:
+        """Whether a warning is not acknowledged."""
+        acknowledged = self._loaded.configuration.acknowledged
+        return not (warning.is_choice and warning.code.value in acknowledged)
+
+    def warnings(self) -> tuple[StatusWarning, ...]:
         """
-        Warnings about the configuration, a line each.
+        Warnings about the configuration.
 
         They are computed once for each configuration, since that reads files.
         """
         if self._warnings is None:
-            self._warnings = self._find_warnings()
+            self._warnings = tuple(self._find_warnings())
         if not self.not_applied:
             return self._warnings
         keys = ", ".join(self.not_applied)
-        return (*self._warnings, f"the change of {keys} applies once you restart e2d")
+        waiting = f"the change of {keys} applies once you restart e2d"
+        return (*self._warnings, StatusWarning(WarningCode.CONFIGURATION, waiting))
 
-    def _find_warnings(self) -> tuple[str, ...]:
-        configuration = self._loaded.configuration
+    def _find_warnings(self) -> Iterator[StatusWarning]:
+        loaded = self._loaded
         # bbolt writes in the machine's byte order; `e2d.archive` reads little endian.
         unsupported = "big-endian machines are not supported: do not rely on backups"
-        return (
-            *([unsupported] if byteorder == "big" else []),
-            *(str(warning) for warning in self._loaded.warnings),
-            *password_file_warnings(configuration),
+        yield from coded(
+            WarningCode.CONFIGURATION,
+            unsupported if byteorder == "big" else None,
+            *password_file_warnings(loaded.configuration),
         )
+        for problem in exposure_warnings(loaded):
+            code = problem.code or WarningCode.CONFIGURATION
+            yield StatusWarning(code, problem.text, is_choice=problem.code is not None)
+        yield from choices(WarningCode.CONFIGURATION, *map(str, loaded.warnings))
 
 
 def _absolute_source(source: str) -> str:

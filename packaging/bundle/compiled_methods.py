@@ -28,7 +28,7 @@ def compiled(source: str, filename: str) -> CodeType:
             made_from, code = marshal.loads(file.read())  # noqa: S302 - as a .pyc
         if (made_from, code.co_filename) == (source, filename):
             return code
-    except OSError:
+    except (OSError, EOFError, TypeError, ValueError):  # missing or damaged
         pass
     code = compile(source, filename, "exec")
     if "save_methods" in sys._xoptions:  # noqa: SLF001 - it is documented

@@ -53,6 +53,26 @@ class ConfigTests(SynchronousTestCase):
         self.assertRegex(result.stderr, r"^warning: <stdin>:3:16: `unsafeNoFsync`.*\n$")
         self.assertEqual("ok\n", result.stdout)
 
+    def test_open_doors(self) -> None:
+        """Each has a warning with its code, until that is acknowledged."""
+        for code, text in (
+            ("E2D-W53", "clientAddr: 10.0.0.1:1\npeerAddr: 127.0.0.1:2\n"),
+            ("E2D-W53", "clientAddr: 127.0.0.1:1\npeerAddr: 10.0.0.1:2\n"),
+            ("E2D-W54", _EXPLICIT + "snapshot: {file: file:///x/}\n"),
+        ):
+            result = self.run_config("check", "-c", "-", text=text)
+            self.assertRegex(result.stderr, rf"^warning: .*\({code}\)\n$")
+            chosen = f"{text}acknowledged: [{code}]"
+            result = self.run_config("check", "-c", "-", text=chosen)
+            self.assertEqual((result.stdout, result.stderr), ("ok\n", ""))
+
+    def test_failure_is_not_acknowledged(self) -> None:
+        """The error lists the codes that can be."""
+        text = _EXPLICIT + "acknowledged: [E2D-W38]"
+        result = self.run_config("check", "-c", "-", text=text)
+        self.assertEqual(result.exit_code, 2)
+        self.assertRegex(result.stderr, "E2D-W53.*not `E2D-W38`")
+
     def test_keys_of_snapshots(self) -> None:
         """Missing key files of snapshots are warnings."""
         text = "snapshot: {file: file:///x/, encryption: true, keyFiles: /nowhere/key}"

@@ -13,7 +13,6 @@ from e2d.config.original_flags import FLAGS
 from tests.docs.pages import blocks
 
 ROOT = Path(__file__).parents[2]
-MARKDOWN = re.compile(r"^```yaml\n(.*?)^```", re.MULTILINE | re.DOTALL)
 RST = re.compile(r"^\.\. code-block:: yaml\n\n((?: {3}.*\n|\n)+)", re.MULTILINE)
 
 
@@ -39,8 +38,9 @@ class DocumentedTests(SynchronousTestCase):
 
     def test_readme(self) -> None:
         """The README's three nodes."""
-        (three,) = shown(MARKDOWN, "README.md")
-        self.assert_three(three)
+        (command,) = re.findall(r"\$ e2d init .*", (ROOT / "README.md").read_text())
+        # tests/system/test_getting_started.py runs it.
+        self.assertEqual(command, blocks("getting-started", "console")[0].strip())
 
     def test_every_flag_of_the_original(self) -> None:
         """The page about the original has each of its flags."""

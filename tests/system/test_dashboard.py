@@ -67,7 +67,12 @@ class DashboardTests(ClusterTestCase):
         self.store = Path(self.mktemp()).absolute()
         self.store.mkdir()
         snapshot = {"file": f"file://{self.store}/", "drill": {"delay": drill_delay}}
-        cluster = self.cluster(snapshot=snapshot, evictAfter="1h", unsafeNoFsync=False)
+        cluster = self.cluster(
+            snapshot=snapshot,
+            evictAfter="1h",
+            unsafeNoFsync=False,
+            acknowledged=["E2D-W54"],
+        )
         nodes = cluster.prepare(3)
         for each in nodes:
             each.start()

@@ -1,0 +1,1 @@
+"""``e2d init``, which writes a configuration with its keys."""

@@ -1,0 +1,136 @@
+"""The options and the output of ``e2d init``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from e2d import shell
+from e2d.cli.init import files, settings, store
+from e2d.cli.options import path_option
+from e2d.cli.terminal import WrongUsage, run_with_reactor
+from e2d.config import Configuration
+from e2d.config.portable import SERVICE_DIRECTORY
+from e2d.model import Address
+from e2d.status.text import printable
+
+
+@click.command()
+@click.option("--name", metavar="NAME", help="The cluster's name. Default: e2d.")
+@click.option(
+    "--peers",
+    metavar="A,B,C",
+    help="The addresses of all machines. Default: a single node.",
+)
+@click.option(
+    "--discovery",
+    metavar="TYPE",
+    help="Find the machines instead: aws/autoscaling-group, "
+    + ", ".join(f"{kind}={value}" for kind, value in settings.DISCOVERY_VALUES.items())
+    + ".",
+)
+@click.option(
+    "--size",
+    type=int,
+    metavar="N",
+    help="How many members the cluster has. Default: the number of peers.",
+)
+@click.option(
+    "--store",
+    "url",
+    metavar="URL",
+    help="An empty place for the backups: s3://bucket/path/, or a directory.",
+)
+@click.option(
+    "--agent", is_flag=True, help="Only back up the etcd that runs on this machine."
+)
+@path_option(
+    "--out-dir",
+    metavar="DIR",
+    default=".",
+    help="Where node/ and keep/ are written. Default: the current directory.",
+)
+def init(
+    *,
+    name: str | None,
+    peers: str | None,
+    discovery: str | None,
+    size: int | None,
+    url: str | None,
+    agent: bool,
+    out_dir: str,
+) -> None:
+    """
+    Write a secure configuration for a new cluster, or for a backup agent.
+
+    Run it once for the whole cluster. node/ is the same for every machine, and keep/
+    has all that you need if they are lost. Nothing is overwritten or started.
+    """
+    if agent and (peers, discovery, size) != (None, None, None):
+        raise WrongUsage("--agent takes no --peers, --discovery or --size")
+    if agent and url is None:
+        raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
+    directory = Path(out_dir)
+    files.refuse_existing(directory)
+    snapshot = {} if url is None else store.settings_for(url)
+    if agent:
+        from e2d.cli.init.local_etcd import agent_settings
+
+        etcd, found = run_with_reactor(agent_settings)
+        _print(*found)
+        secrets = files.agent_secrets(etcd)
+        text = settings.agent_text(name, etcd, snapshot)
+    else:
+        members = settings.members(peers, discovery, size)
+        secrets = files.cluster_secrets()
+        text = settings.cluster_text(name, members, snapshot)
+    configuration = settings.checked(text)
+    if url is not None:
+        store.try_store(configuration)
+        _print(f"The store {snapshot['file']} is empty, and accepts uploads.")
+    files.write(directory, text, secrets)
+    notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
+    _print(*_next_steps(directory, configuration), "")
+    _print(*(f"Note: {note}." for note in notes))
+
+
+def _print(*lines: str) -> None:
+    for line in lines:
+        click.echo(printable(line))
+
+
+def _next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
+    node = directory / "node"
+    keep = directory / "keep"
+    yield f"Wrote {node}/ and {keep}/. Both contain secret keys."
+    yield ""
+    yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
+    yield "   If they are lost, nothing else can decrypt the backups."
+    if configuration.gossip_ring.enabled:
+        yield f"2. Copy {node}/ to each machine. Beside that copy, run as root:"
+        node = Path("node")
+    else:
+        yield "2. Run as root:"
+    copy = shell.command("cp -r --backup=numbered", f"{node}/.", SERVICE_DIRECTORY)
+    unit = "e2d-agent" if configuration.is_agent else "--no-block e2d"
+    yield f"     {copy}"
+    yield f"     systemctl enable --now {unit}"
+    yield "   Or, without the service:"
+    yield f"     {shell.command('e2d run -c', f'{node}/e2d.yaml')}"
+    yield "3. Check it:"
+    yield "     e2d status"
+    if configuration.is_agent:
+        return
+    peers = configuration.discovery.initial_peers
+    if peers or not configuration.gossip_ring.enabled:
+        host = peers[0].host if peers else "127.0.0.1"
+        address = Address(host, configuration.client.listen.port)
+        yield "4. Connect as a client, in keep/client/:"
+        yield "     " + shell.command(
+            "etcdctl --cacert ca.crt --cert client.crt --key client.key",
+            *("--endpoints", f"https://{address}", "member", "list"),
+        )
+    else:
+        yield "4. keep/client/ has the certificate for a first client."

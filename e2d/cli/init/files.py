@@ -1,0 +1,156 @@
+"""Makes the keys of ``e2d init``, and writes its two directories."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from secrets import token_hex
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+from e2d.archive.sealing import KEY_BYTES
+from e2d.cli.terminal import Failed, aborting_on_interrupt
+from e2d.config.sections.certificates import Certificates
+from e2d.pki.issuing import (
+    LeafKind,
+    certificate_pem,
+    common_name,
+    issue,
+    make_authority,
+)
+from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, key_pem
+from e2d.pki.renewal import LeafNeeds, request_for
+from e2d.support.files import sync_directory, write_file
+
+CA_CERT = "pki/ca.crt"
+CA_KEY = "pki/ca.key"
+ESCROW = "pki/escrow.pub"
+BACKUP_KEY = "pki/backup.key"
+_PASSWORD = "pki/password"  # noqa: S105 - a path
+
+_CA_LIFETIME = timedelta(days=3650)
+
+_CLUSTER_README = """\
+Keep this directory secret, and away from the machines and the store.
+
+node/       What every machine has in /etc/e2d. If you change the configuration
+            or the CA there, bring this copy up to date.
+escrow.key  Decrypts the backups without the CA's key. No node needs it.
+client/     A certificate for the user "admin", valid for a year. For another:
+              e2d certs generate client --cert-dir node/pki --out-dir shop --client-cn shop
+
+To test the backups:
+  e2d snapshot verify -c node/e2d.yaml --drill
+  e2d snapshot verify -c node/e2d.yaml --open-with escrow.key
+
+If all machines are lost, do not run `e2d init` again. Correct the addresses in
+node/e2d.yaml, and run on each new machine:
+  cp -r --backup=numbered node/. /etc/e2d
+  systemctl enable --now --no-block e2d
+They restore the cluster, or `e2d status` says what they need.
+"""  # noqa: E501 - a command
+
+_AGENT_README = """\
+Keep this directory secret, and away from the machines and the store.
+
+node/ is what every agent has in /etc/e2d, with the key of the backups. If you
+change the configuration or the key there, bring this copy up to date.
+
+To test the backups:
+  e2d snapshot verify -c node/e2d.yaml --drill
+
+If all machines are lost, do not run `e2d init` again. This prints the steps:
+  e2d snapshot restore -c node/e2d.yaml
+"""
+
+
+def cluster_secrets() -> dict[str, bytes]:
+    """A new CA, an escrow key and a client's certificate, by their paths."""
+    now = datetime.now(tz=UTC)  # noqa: TID251 - a command, at the time of day
+    new_key = KEY_TYPES[DEFAULT_KEY_TYPE]
+    authority = make_authority(new_key(), _CA_LIFETIME, now)
+    needs = LeafNeeds(
+        kind=LeafKind.CLIENT,
+        subject=common_name("admin"),
+        lifetime=timedelta(seconds=Certificates().lifetime),
+        renew_before=timedelta(),
+    )
+    client_key = new_key()
+    client = issue(request_for(needs, None, authority), client_key, authority, now)
+    escrow = new_key()
+    return {
+        f"node/{CA_CERT}": certificate_pem(authority.certificate),
+        f"node/{CA_KEY}": key_pem(authority.key),
+        f"node/{ESCROW}": escrow.public_key().public_bytes(
+            Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
+        ),
+        "keep/escrow.key": key_pem(escrow),
+        "keep/client/ca.crt": certificate_pem(authority.certificate),
+        "keep/client/client.crt": certificate_pem(client),
+        "keep/client/client.key": key_pem(client_key),
+        "keep/README": _CLUSTER_README.encode(),
+    }
+
+
+def agent_secrets(settings: dict[str, Any]) -> dict[str, bytes]:
+    """A new key for backups. A password is moved from the settings into a file."""
+    contents = {
+        f"node/{BACKUP_KEY}": f"{token_hex(KEY_BYTES)}\n".encode(),
+        "keep/README": _AGENT_README.encode(),
+    }
+    if auth := settings.get("etcd", {}).get("auth"):
+        contents[f"node/{_PASSWORD}"] = os.fsencode(f"{auth.pop('password')}\n")
+        auth["passwordFile"] = _PASSWORD
+    return contents
+
+
+def refuse_existing(directory: Path) -> None:
+    """:raises Failed: an earlier run may have written here."""
+    for name in ("node", "keep", "node-data"):
+        if os.path.lexists(directory / name):
+            raise Failed(
+                f"{directory / name} already exists, and a cluster or its backups may"
+                " depend on it; choose another --out-dir"
+            )
+
+
+def write(directory: Path, text: str, secrets: Mapping[str, bytes]) -> None:
+    """Write both directories. ``node/`` only appears once ``keep/`` is complete."""
+    contents = {"node/e2d.yaml": text.encode(), **secrets}
+    contents |= {
+        f"keep/{name}": content
+        for name, content in contents.items()
+        if name.startswith("node/")
+    }
+    try:
+        directory.mkdir(0o755, parents=True, exist_ok=True)
+        with (
+            aborting_on_interrupt(),
+            TemporaryDirectory(prefix=".e2d-init-", dir=directory) as work,
+        ):
+            _fill(Path(work), contents)
+            refuse_existing(directory)
+            for name in ("keep", "node"):
+                Path(work, name).rename(directory / name)
+        sync_directory(str(directory))
+    except OSError as error:
+        raise Failed(
+            f"cannot write to {directory}: {error.strerror}; choose another --out-dir"
+        ) from None
+
+
+def _fill(work: Path, contents: Mapping[str, bytes]) -> None:
+    """All may read the configuration, as in a package. The rest is private."""
+    for name, content in contents.items():
+        (work / name).parent.mkdir(parents=True, exist_ok=True)
+        write_file(str(work / name), content)
+    for path in work.rglob("*"):
+        if path.is_dir():
+            path.chmod(0o755 if path.name == "node" else 0o700)
+            sync_directory(str(path))
+        elif path.suffix in {".yaml", ".crt", ".pub"}:
+            path.chmod(0o644)

@@ -1,0 +1,194 @@
+"""Makes the text of the configuration from the options of ``e2d init``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from textwrap import indent
+
+from e2d.cli.config import host_facts
+from e2d.cli.init.files import BACKUP_KEY, CA_CERT, CA_KEY, ESCROW
+from e2d.cli.terminal import WrongUsage
+from e2d.config import Configuration, ConfigurationError, load
+from e2d.config.endpoints import (
+    CLIENT_PORT,
+    GOSSIP_PORT,
+    PEER_PORT,
+    is_ip,
+    is_loopback,
+    read_peer,
+)
+from e2d.config.keys import AGENT_KIND, BETA, KIND
+from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
+from e2d.config.problems import quoted
+from e2d.config.sections.discovery import NEEDED_BY_TYPE
+from e2d.config.writing import as_yaml
+from e2d.model import Address
+
+Keys = Mapping[str, object]
+
+DISCOVERY_VALUES = {
+    "aws/tags": "TAG=VALUE",
+    "digitalocean/tags": "TAG",
+    "dns": "NAME",
+    "exec": "PROGRAM",
+    "file": "PATH",
+}
+"""What ``--discovery TYPE=...`` has to give, for the providers that need something."""
+
+_OPTIONS = {
+    "cluster": "--name",
+    "requiredClusterSize": "--size",
+    "discovery.initialPeers": "--peers",
+    "gossipAddr": "--peers",
+    "certs.altNames": "--peers",
+    "discovery": "--discovery",
+    "snapshot": "--store",
+}
+"""The option that a key comes from, by the beginning of its path."""
+
+_ANY_MACHINE = "192.0.2.1"
+"""The nodes may be other machines than this one. The address is from RFC 5737."""
+
+
+def members(peers: str | None, discovery: str | None, size: int | None) -> Keys:
+    """The keys with which the nodes find each other."""
+    if peers is not None and discovery is not None:
+        raise WrongUsage("give either --peers or --discovery, not both")
+    if peers is not None:
+        return _listed(_addresses(peers), size)
+    if discovery is not None:
+        if size is None:
+            raise WrongUsage("--discovery needs --size, such as --size 3")
+        return {"requiredClusterSize": size, "discovery": _provider(discovery)}
+    if size not in {None, 1}:
+        raise WrongUsage("--size needs --peers or --discovery")
+    return {"requiredClusterSize": 1}
+
+
+def _addresses(peers: str) -> list[Address]:
+    addresses = []
+    for word in peers.replace(",", " ").split():
+        try:
+            address = read_peer(word, GOSSIP_PORT)
+        except ValueError as error:
+            raise WrongUsage(f"--peers: {quoted(word)} {error}") from None
+        if address.port in {CLIENT_PORT, PEER_PORT}:
+            raise WrongUsage(
+                f"--peers: {address} has a port of etcd, not that of e2d's gossip;"
+                " leave the port out"
+            )
+        if address in addresses:
+            raise WrongUsage(f"--peers has {address} twice; list each machine once")
+        addresses.append(address)
+    if not addresses:
+        raise WrongUsage("--peers is empty; for a single node, leave it out")
+    return addresses
+
+
+def _listed(peers: list[Address], size: int | None) -> Keys:
+    if size is None and len(peers) not in range(1, 10, 2):
+        raise WrongUsage(
+            f"--peers has {len(peers)} machines, but a cluster has 1, 3, 5, 7 or 9"
+            " members; change the list, or give --size"
+        )
+    keys: dict[str, object] = {
+        "requiredClusterSize": len(peers) if size is None else size,
+        "discovery": {"initialPeers": [str(peer) for peer in peers]},
+    }
+    port, *other_ports = {peer.port for peer in peers}
+    if port != GOSSIP_PORT and not other_ports:
+        keys["gossipAddr"] = f":{port}"
+    # Clients connect by these names. A node only knows its addresses.
+    keys["altNames"] = sorted({peer.host for peer in peers if not is_ip(peer.host)})
+    return keys
+
+
+def _provider(option: str) -> Keys:
+    kind, _, value = option.partition("=")
+    tag, _, tag_value = value.partition("=")
+    if kind not in DISCOVERY_VALUES:
+        return {"type": option}
+    if not value or (kind == "aws/tags" and not tag_value):
+        raise WrongUsage(
+            f"--discovery {kind} needs a value: write {kind}={DISCOVERY_VALUES[kind]}"
+        )
+    if kind in {"exec", "file"} and not os.path.isabs(value):
+        raise WrongUsage(f"--discovery {kind}: give the absolute path on the nodes")
+    key = NEEDED_BY_TYPE[kind]
+    return {"type": kind, key: {tag: tag_value} if key == "matches" else value}
+
+
+def peer_notes(configuration: Configuration) -> Iterator[str]:
+    """Say what the nodes need in order to reach each other."""
+    if not configuration.gossip_ring.enabled:
+        return
+    peers = configuration.discovery.initial_peers
+    ports_differ = len({peer.port for peer in peers}) > 1
+    if ports_differ or sum(is_loopback(peer.host) for peer in peers) > 1:
+        yield (
+            "these peers cannot share one file: give each node a copy of node/, with"
+            " its own clientAddr, peerAddr, gossipAddr and api.addr"
+        )
+        return
+    gossip = configuration.gossip.listen.port
+    yield (
+        f"the machines must reach each other at the TCP ports 2379, 2380 and {gossip},"
+        f" and at the UDP port {gossip}"
+    )
+
+
+def cluster_text(name: str | None, members: Keys, snapshot: Keys) -> str:
+    """The file of a cluster's nodes. ``snapshot`` is empty without a store."""
+    finding = dict(members)
+    certs: dict[str, object] = {"clientCommonName": "e2d"}
+    if names := finding.pop("altNames", None):
+        certs["altNames"] = names
+    backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)
+    return f"""\
+{_head(KIND, name)}
+# How many members the cluster has, and how they find each other.
+{as_yaml(finding)}
+# Each node issues its own certificates, and clients need one too. The CA's key
+# also encrypts gossip and backups, and signs the backups.
+{as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}
+# Backups. The escrow key decrypts them even after the CA has been replaced.
+{backups if snapshot else indent(backups, "#")}"""
+
+
+def agent_text(name: str | None, etcd: Keys, snapshot: Keys) -> str:
+    """The file of a backup agent."""
+    return f"""\
+{_head(AGENT_KIND, name)}
+# How the agent reaches the member on its machine.
+{as_yaml(etcd)}
+# Backups. The key encrypts and signs them.
+{_backups(snapshot, BACKUP_KEY)}"""
+
+
+def _head(kind: str, name: str | None) -> str:
+    return f"""\
+# Use this directory on every machine of the cluster. `man e2d.yaml` has all keys.
+apiVersion: {BETA}
+kind: {kind}
+{as_yaml({"cluster": {"name": "e2d" if name is None else name}})}
+# Paths start at this directory. If that is {SERVICE_DIRECTORY}, the data is in
+# {SERVICE_DATA}. For any other DIR it is in DIR-data, unless you set dataDir.
+portable: true
+"""
+
+
+def _backups(snapshot: Keys, key_file: str) -> str:
+    return as_yaml({"snapshot": {**snapshot, "encryption": True, "keyFiles": key_file}})
+
+
+def checked(text: str) -> Configuration:
+    """Read the text as a node will, and report an error by its option."""
+    host = host_facts(_ANY_MACHINE)
+    try:
+        loaded = load(text, source="", host=host, directory=SERVICE_DIRECTORY)
+    except ConfigurationError as error:
+        problem = error.problems[0]
+        options = (_OPTIONS[key] for key in _OPTIONS if problem.key.startswith(key))
+        raise WrongUsage(f"{next(options, 'e2d.yaml')}: {problem.text}") from None
+    return loaded.configuration

@@ -1,0 +1,116 @@
+"""Tries the store for ``e2d init``, and makes it usable for the service."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import re
+import stat
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from e2d.cli.backups.access import with_store
+from e2d.cli.terminal import Failed, WrongUsage
+from e2d.config import Configuration
+from e2d.interfaces import ISnapshotStore, StoreError
+
+if TYPE_CHECKING:
+    from e2d.tap.threads import SnapshotThreads
+
+_S3_VARIABLES = {
+    "endpoint": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
+    "region": ("AWS_REGION", "AWS_DEFAULT_REGION"),
+}
+"""
+The service does not have this shell's variables, and would turn to another server.
+
+https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html
+"""
+
+_CLOSED_TO_SERVICE = re.compile(r"/(boot|etc|home|root|run/user|tmp|usr|var/tmp)/")
+"""The units hide these, or make them read-only."""
+
+
+def settings_for(url: str) -> dict[str, object]:
+    """The keys of ``snapshot`` that name this store on every node."""
+    path = url.removeprefix("file://")
+    if not path:
+        raise WrongUsage("--store is empty; give s3://bucket/path/, or a directory")
+    if "://" not in path:
+        url = f"file://{os.path.abspath(path)}"
+    keys: dict[str, object] = {"file": url.removesuffix("/") + "/"}
+    s3 = {
+        key: value
+        for key, names in _S3_VARIABLES.items()
+        if (value := next(filter(None, map(os.environ.get, names)), None))
+    }
+    if s3 and url.startswith("s3://"):
+        keys["s3"] = s3
+    return keys
+
+
+def try_store(configuration: Configuration) -> None:
+    """:raises Failed: the store cannot be listed or written, or is not empty."""
+    advice = "Nothing was written"
+    if not configuration.is_agent:
+        advice += (
+            ". If only the nodes can reach the store, leave out --store, and then"
+            " uncomment it in e2d.yaml"
+        )
+
+    async def run(_pool: SnapshotThreads, store: ISnapshotStore) -> None:
+        try:
+            if found := (await store.objects_after("", 4)).objects:
+                raise Failed(
+                    f"{store.url} is not empty: it has {found[0].name}; choose another"
+                    " --store. To add a machine or to restore, use the node/ directory"
+                    " of the first `e2d init`: new keys cannot open its backups"
+                )
+            # Never completed: a new cluster needs an empty store, and e2d may lack the
+            # right to delete.
+            upload = await store.upload("e2d-init", 1)
+            try:
+                await upload.write(b"\n")
+            finally:
+                await upload.abort()
+        except StoreError as error:
+            raise Failed(f"{error}. {advice}") from None
+
+    with_store(configuration, run)
+
+
+def prepare(configuration: Configuration) -> Iterator[str]:
+    """Let the service write to the store, or say what it needs for that."""
+    url = configuration.snapshot.file
+    if url is None:
+        yield "there are NO BACKUPS until you set the section snapshot in e2d.yaml"
+        return
+    if not url.startswith("file://"):
+        yield (
+            "the store was tried with your credentials. The service takes its own from"
+            " the machine's role, or from variables in /etc/e2d.conf (mode 600)"
+        )
+        return
+    path = url.removeprefix("file://")
+    yield f"all machines must share {path}, and it must survive their loss"
+    if _CLOSED_TO_SERVICE.match(f"{os.path.realpath(path)}/"):
+        yield f"the service CANNOT write to {path}; give it a store below /mnt or /srv"
+    elif _give_to_service(path):
+        yield f"{path} now belongs to the user e2d, who needs one uid on all machines"
+    else:
+        yield f"the service's user e2d must be able to write to {path} (not checked)"
+
+
+def _give_to_service(path: str) -> bool:
+    """Only root's own directory changes hands, and only if nothing else is in it."""
+    with suppress(KeyError, OSError):
+        user = pwd.getpwnam("e2d")
+        found = os.stat(path)
+        is_shared = found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+        is_empty = set(os.listdir(path)) <= {"lost+found"}
+        is_link = os.path.realpath(path) != os.path.normpath(path)
+        if found.st_uid == 0 and is_empty and not is_shared and not is_link:
+            os.chown(path, user.pw_uid, user.pw_gid)
+        return os.stat(path).st_uid == user.pw_uid
+    return False

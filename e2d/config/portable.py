@@ -1,0 +1,66 @@
+"""Applies ``portable: true``, with which one directory works on every node."""
+
+from __future__ import annotations
+
+import posixpath
+
+from attrs import evolve
+
+from e2d.config.building import HostFacts
+from e2d.config.configuration import KEYS
+from e2d.config.kinds import PATH
+from e2d.config.problems import Findings
+from e2d.config.sections.hooks import Hook
+from e2d.config.settings import Settings
+
+SERVICE_DIRECTORY = "/etc/e2d"
+SERVICE_DATA = "/var/lib/e2d"
+
+_WITH_PATHS = {
+    *(path for path, key in KEYS.items() if key.kind is PATH),
+    *("snapshot.keyFiles", "hooks"),
+} - {"etcd.binary"}
+
+
+def resolve_paths(
+    settings: Settings, directory: str | None, findings: Findings
+) -> None:
+    """
+    Make the paths of the settings absolute, and choose the data directory.
+
+    :param directory: of the configuration file; None if it is not in a file.
+    """
+    if directory is None:
+        if not settings.given("dataDir"):
+            message = "`portable` needs a file's directory"
+            findings.error(
+                settings.place("portable"), "portable", message, "use -c FILE"
+            )
+        return
+    for path in _WITH_PATHS & settings.values.keys():
+        if not settings.places[path].origin:  # flags start at the working directory
+            settings.values[path] = _resolved(settings.values[path], directory)
+    # Outside the directory, so that a copy for another node has no member's data.
+    data = SERVICE_DATA if directory == SERVICE_DIRECTORY else f"{directory}-data"
+    settings.values.setdefault("dataDir", data)
+
+
+def _resolved(value: object, directory: str) -> object:
+    match value:
+        case str():
+            return posixpath.join(directory, value)
+        case tuple():
+            return tuple(_resolved(item, directory) for item in value)
+        case Hook(url_file=str(path)):
+            return evolve(value, url_file=posixpath.join(directory, path))
+        case _:
+            return value
+
+
+def with_listed_address(host: HostFacts, settings: Settings) -> HostFacts:
+    """Of a host's several addresses, prefer the one at which its peers look for it."""
+    peers = settings.get("discovery.initialPeers")
+    assert isinstance(peers, tuple)
+    listed = {peer.host for peer in peers}
+    found = (address for address in host.addresses() if address in listed)
+    return evolve(host, host_ip=next(found, host.host_ip))

@@ -1,0 +1,41 @@
+"""The codes of warnings. Each has a page in ``docs/runbook``."""
+
+from enum import Enum
+
+
+class WarningCode(Enum):
+    """The codes that no plan has. They share their numbers with those of plans."""
+
+    CONFIGURATION = "E2D-W33"
+    ETCD = "E2D-W34"
+    NOT_RECORDED = "E2D-W35"
+    GOSSIP = "E2D-W36"
+    SIZE = "E2D-W37"
+    BACKUP = "E2D-W38"
+    RETENTION = "E2D-W39"
+    DRILL = "E2D-W40"
+    DISCOVERY = "E2D-W41"
+    CERTIFICATE = "E2D-W42"
+    API = "E2D-W43"
+    KEYS_DIFFER = "E2D-W44"
+    DEFRAG = "E2D-W46"
+    NEARLY_FULL = "E2D-W47"
+    HOOK = "E2D-W48"
+    SLOW_DISK = "E2D-W50"
+    SLOW_LINK = "E2D-W51"
+    LEADER_CHANGES = "E2D-W52"
+    NO_TLS = "E2D-W53"
+    NOT_ENCRYPTED = "E2D-W54"
+    READABLE_SECRET = "E2D-W55"  # noqa: S105 - a code
+    OPEN_PEER_PORT = "E2D-W56"
+
+
+STANDING = {
+    WarningCode.CONFIGURATION.value,
+    WarningCode.ETCD.value,
+    WarningCode.NO_TLS.value,
+    WarningCode.NOT_ENCRYPTED.value,
+    WarningCode.READABLE_SECRET.value,
+    WarningCode.OPEN_PEER_PORT.value,
+}
+"""Warnings about settings and versions, which may stand for months."""

@@ -1,0 +1,136 @@
+"""``e2d init`` without a store or an etcd, and the files that it writes."""
+
+import errno
+import os
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from click.testing import CliRunner
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.cli.config import host_facts
+from e2d.cli.init import files
+from e2d.cli.init.command import init
+from e2d.config import load
+from e2d.support.exposure import exposure_warnings
+
+
+class InitTests(SynchronousTestCase):
+    """The options of a cluster."""
+
+    def setUp(self):
+        """Choose a directory that does not exist yet."""
+        self.out = Path(self.enterContext(TemporaryDirectory())) / "my cluster"
+
+    def init(self, words=""):
+        """Run the command."""
+        arguments = [*words.split(), "--out-dir", str(self.out)]
+        return CliRunner().invoke(init, arguments, catch_exceptions=False)
+
+    def written(self, words="", change=str):
+        """The configuration that it writes, which has no warning."""
+        self.out /= "next"
+        done = self.init(words)
+        self.assertEqual(done.exit_code, 0, done.output)
+        text = change((self.out / "node/e2d.yaml").read_text())
+        loaded = load(text, source="", host=host_facts("10.0.0.1"), directory="/x")
+        self.assertEqual([*loaded.warnings, *exposure_warnings(loaded)], [])
+        return loaded.configuration
+
+    def contents(self):
+        """All files."""
+        return {p: p.read_bytes() for p in self.out.rglob("*") if p.is_file()}
+
+    def test_single(self):
+        """Without options it is one node with TLS. It says that backups are off."""
+        said = self.init().output
+        self.assertIn("NO BACKUPS", said)
+        self.assertIn(f"e2d run -c '{self.out}/node/e2d.yaml'\n", said)
+        node = self.written()
+        self.assertEqual((node.required_cluster_size, node.tls), (1, True))
+        self.assertEqual(node.certs.client_common_name, "e2d")
+
+    def test_store_later(self):
+        """The section in the comment gives encrypted backups."""
+        node = self.written(
+            change=lambda t: t.replace("#sn", "sn").replace("#  ", "  ")
+        )
+        self.assertTrue(node.snapshot.encryption)
+        self.assertEqual(node.snapshot.key_files, ("/x/pki/escrow.pub",))
+
+    def test_peers(self):
+        """Names are certified, a common port is used, and text stays text."""
+        node = self.written("--name 010 --peers a.example:80,[fd00::1]:80,10.0.0.1:80")
+        self.assertEqual((node.cluster_name, node.required_cluster_size), ("010", 3))
+        self.assertEqual(node.certs.alt_names, ("a.example",))
+        self.assertEqual(str(node.gossip.listen), "10.0.0.1:80")
+
+    def test_discovery(self):
+        """Each provider gets the key that it needs."""
+        for option, key, value in (
+            ("aws/autoscaling-group", "matches", ()),
+            ("aws/tags=role=etcd", "matches", (("role", "etcd"),)),
+            ("digitalocean/tags=etcd", "matches", (("etcd", ""),)),
+            ("dns=etcd.example", "name", "etcd.example"),
+            ("exec=/bin/peers", "command", ("/bin/peers",)),
+            ("file=/srv/peers", "file", "/srv/peers"),
+        ):
+            node = self.written(f"--size 5 --discovery {option}")
+            self.assertEqual(getattr(node.discovery, key), value)
+
+    def test_wrong_usage(self):
+        """One line names the option, and nothing is written."""
+        for words, expected in {
+            "--peers a,b": "--peers has 2 machines",
+            "--peers a,b,a": "a:7980 twice",
+            "--peers ,": "--peers is empty",
+            "--peers a,b,c:x": "--peers: `c:x`",
+            "--peers a:2380,b:2380,c:2380": "--peers: .*gossip",
+            "--peers a --discovery dns": "not both",
+            "--peers a --size 4": "--size: ",
+            "--size 3": "needs --peers",
+            "--discovery dns=a": "needs --size",
+            "--discovery dns --size 3": "dns=NAME",
+            "--discovery aws --size 3": "--discovery: .*aws/tags",
+            "--name a/b": "--name: ",
+            "--store ftp://a": "--store: ",
+            "--agent": "needs --store",
+            "--agent --size 3": "takes no",
+        }.items():
+            done = self.init(words)
+            self.assertRegex(done.output, rf"\AError: .*{expected}.*\n\Z")
+            self.assertEqual((done.exit_code, self.out.exists()), (2, False), words)
+
+    def test_overwrites_nothing(self):
+        """Not even after keep/ was moved away."""
+        self.init()
+        (self.out / "keep").rename(self.out / "safe")
+        before = self.contents()
+        self.assertEqual(self.init().exit_code, 1)
+        self.assertEqual(self.contents(), before)
+
+    def test_modes(self):
+        """Keys are private under any umask, and the nodes get only the CA's."""
+        self.addCleanup(os.umask, os.umask(0))
+        self.init()
+        keys = [p for p, content in self.contents().items() if b"PRIVATE" in content]
+        self.assertEqual({p.stat().st_mode & 0o777 for p in keys}, {0o600})
+        on_nodes = [p.name for p in keys if p.is_relative_to(self.out / "node")]
+        self.assertEqual(on_nodes, ["ca.key"])
+        everything = [self.out, *self.out.rglob("*")]
+        self.assertEqual([p for p in everything if p.stat().st_mode & 0o022], [])
+
+    def test_broken_off(self):
+        """A full disk or Ctrl-C leaves no key behind."""
+        write = files.write_file
+        for error in (OSError(errno.ENOSPC, "No space"), KeyboardInterrupt()):
+
+            def failing(path, content, error=error):
+                write(path, content)
+                if path.endswith("escrow.key"):
+                    raise error
+
+            self.patch(files, "write_file", failing)
+            self.assertEqual(self.init().exit_code, 1)
+            self.assertEqual(list(self.out.iterdir()), [])
