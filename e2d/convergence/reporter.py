@@ -89,7 +89,9 @@ class Reporter(BaseReporter):
         )
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
-        yield from coded(WarningCode.ETCD, *self._server.warnings())
+        standing = self._server.standing_warnings()
+        for text in self._server.warnings():
+            yield StatusWarning(WarningCode.ETCD, text, is_choice=text in standing)
         yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:

@@ -33,6 +33,9 @@ class IEtcdServer(Interface):
     def warnings() -> Sequence[str]:
         """Warnings for the operator about the binary or the process, one line each."""
 
+    def standing_warnings() -> Sequence[str]:
+        """Those of `warnings` about the chosen settings and version."""
+
     def subscribe(listener: Callable[[], None]) -> None:
         """Call ``listener`` after each change of `state`."""
 

@@ -92,6 +92,10 @@ class FakeEtcdServer:
         """See `IEtcdServer.warnings`."""
         return ()
 
+    def standing_warnings(self) -> Sequence[str]:
+        """See `IEtcdServer.standing_warnings`."""
+        return ()
+
     def subscribe(self, listener: Callable[[], None]) -> None:
         """See `IEtcdServer.subscribe`."""
         self._listeners.append(listener)
@@ -238,6 +242,10 @@ class WorldServer:
 
     def warnings(self) -> Sequence[str]:
         """See `IEtcdServer.warnings`."""
+        return ()
+
+    def standing_warnings(self) -> Sequence[str]:
+        """See `IEtcdServer.standing_warnings`."""
         return ()
 
     def subscribe(self, listener: Callable[[], None]) -> None:

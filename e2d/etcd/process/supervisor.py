@@ -177,16 +177,20 @@ class EtcdSupervisor:
 
     def warnings(self) -> Sequence[str]:
         """Warnings for the operator, one line each."""
-        version = self._launcher.version
         lines = (
-            *settings_warnings(self._settings),
-            *(() if version is None else version_warnings(version)),
+            *self.standing_warnings(),
             *self._launcher.warnings,
             self._settings_warning,
             self._foreign_member_warning(),
             self._process.stop_problem,
         )
         return tuple(line for line in lines if line is not None)
+
+    def standing_warnings(self) -> Sequence[str]:
+        """See `IEtcdServer.standing_warnings`."""
+        version = self._launcher.version
+        known_bugs = () if version is None else version_warnings(version)
+        return (*settings_warnings(self._settings), *known_bugs)
 
     def _foreign_member_warning(self) -> str | None:
         """A warning if another member answers at the address of our etcd."""

@@ -349,6 +349,7 @@ class StartTests(SupervisorTests):
         self.successResultOf(self._start(b"etcd Version: 3.5.1\n"))
         self.assertIsInstance(self.supervisor.state(), Starting)
         self.assertIn("known bugs", self.supervisor.warnings()[0])
+        self.assertIn("known bugs", self.supervisor.standing_warnings()[0])
 
     def test_nothing_is_left_behind(self) -> None:
         """A failed start leaves no process, no timer and no open file."""

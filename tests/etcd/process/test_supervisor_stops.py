@@ -57,6 +57,7 @@ class StopTests(SupervisorTests):
         self.reactor.advance(30.0)
         self.assertNoResult(stopping)
         self.assertIn("dmesg", self.supervisor.warnings()[-1])
+        self.assertEqual(self.supervisor.standing_warnings(), ())
         etcd.end(signal=9)
         self.successResultOf(stopping)
         self.assertEqual(self.supervisor.warnings(), ())
