@@ -17,6 +17,9 @@ TrustedCAs = Mapping[str, int]
 
 MAX_PROBLEM_LENGTH = 500
 
+PEER_NAME = "etcd-peer"
+"""The common name in the peer certificates that e2d and Go e2d issue."""
+
 
 class Stage(IntEnum):
     """The stages of a rotation. Nodes in neighbouring ones accept each other."""
@@ -90,6 +93,8 @@ class TrustReport:
     :param stage: of its files; None if they are of neither CA of the order.
     :param loaded: False while its etcd runs with other CAs than the file has.
     :param problem: why it cannot follow the order, and what to do.
+    :param named: whether its peer certificate has `PEER_NAME`; None up to e2d 1.1.
+    :param all_named: whether it knows that the certificates of all members have it.
     """
 
     issuer: str | None = None
@@ -97,6 +102,8 @@ class TrustReport:
     stage: Stage | None = None
     loaded: bool = True
     problem: str | None = None
+    named: bool | None = None
+    all_named: bool = False
 
     def values(self) -> list[object]:
         """The report as it is sent."""
@@ -106,6 +113,8 @@ class TrustReport:
             None if self.stage is None else int(self.stage),
             self.loaded,
             _line(self.problem),
+            self.named,
+            self.all_named,
         ]
 
     @classmethod
@@ -114,13 +123,16 @@ class TrustReport:
         if not isinstance(values, list):
             return None
         try:
-            issuer, order, stage, loaded, problem, *_ = values
+            issuer, order, stage, loaded, problem, *later = values
+            named, all_named, *_ = *later, None, None
             return cls(
                 issuer=None if issuer is None else read_ca_id(issuer),
                 order=None if order is None else RotationOrder.from_values(order),
                 stage=None if stage is None else Stage(stage),
                 loaded=loaded is True,
                 problem=_line(problem),
+                named=named if isinstance(named, bool) else None,
+                all_named=all_named is True,
             )
         except ValueError:
             return None
@@ -142,9 +154,11 @@ class CAFile:
     :param trusted: what it holds now.
     :param started_with: what it held when etcd started; None if that is not known.
     :param defect: why etcd would not work if it started now.
+    :param requires_name: whether e2d has made the running etcd require `PEER_NAME`.
     """
 
     report: TrustReport
     trusted: TrustedCAs
     started_with: TrustedCAs | None
     defect: str | None = None
+    requires_name: bool = False

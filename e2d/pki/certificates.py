@@ -69,6 +69,16 @@ def names_of(certificate: x509.Certificate) -> tuple[str, ...]:
     )
 
 
+def common_name_of(certificate: x509.Certificate) -> str:
+    """
+    The common name, or "". Of several, Go takes the last.
+
+    :raises ValueError: the subject can't be read.
+    """
+    names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return str(names[-1].value) if names else ""
+
+
 def _name_text(name: x509.DNSName | x509.IPAddress) -> str:
     """A name as gRPC writes it, which compares strings."""
     value = name.value

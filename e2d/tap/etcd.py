@@ -29,7 +29,7 @@ from e2d.etcd.client.session import ClusterSessions
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.etcd.data.record_store import RecordStore
-from e2d.etcd.process.command_line import EtcdSettings
+from e2d.etcd.process.command_line import EtcdSettings, PeerAccess
 from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.lifecycle import SupervisionLimits
 from e2d.etcd.process.supervisor import EtcdSupervisor
@@ -37,6 +37,7 @@ from e2d.etcd.process.upgrades import PeerEtcd
 from e2d.interfaces import (
     IDaemonReactor,
     IGossipRing,
+    ILoop,
 )
 from e2d.model import Address, NodeMeta, NodeStatus, mark_cluster
 from e2d.status.report import Report
@@ -49,6 +50,7 @@ from e2d.tap.feature import Feature
 from e2d.tap.threads import ShrinkingThreadPool, SnapshotThreads
 
 if TYPE_CHECKING:
+    from e2d.etcd.certs.peer_port import PeerPort
     from e2d.etcd.certs.renewer import CertificateRenewer
 
 
@@ -63,6 +65,7 @@ class EtcdParts(Feature):
     This node's etcd. Its services are the lock, the threads and the connections.
 
     :param renewer: None without ``caKey``.
+    :param peer_port: None without TLS.
     """
 
     directory: DataDirectory
@@ -72,16 +75,20 @@ class EtcdParts(Feature):
     certificates: CertificateMonitor
     renewer: CertificateRenewer | None
     on_disk: RunInPool
+    peer_port: PeerPort | None
+    peer_access: Callable[[], PeerAccess | None]
 
     def report(self, report: Report) -> Report:
         """Add when the certificates expire."""
         return evolve(report, certificates=self.certificates.expiries)
 
     def warnings(self) -> Iterator[StatusWarning]:
-        """Records and certificates that could not be written."""
+        """Records and certificates that could not be written, and an open peer port."""
         yield from coded(WarningCode.NOT_RECORDED, *self.directory.warnings)
         if self.renewer is not None:
             yield from coded(WarningCode.CERTIFICATE, *self.renewer.warnings)
+        if self.peer_port is not None:
+            yield from self.peer_port.warnings(self.peer_access())
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""
@@ -93,7 +100,10 @@ class EtcdParts(Feature):
 
 
 def etcd_parts(
-    reactor: IDaemonReactor, configuration: Configuration, ring: IGossipRing | None
+    reactor: IDaemonReactor,
+    configuration: Configuration,
+    ring: IGossipRing | None,
+    loop: ILoop,
 ) -> EtcdParts:
     """Make the parts; ``ring`` is None where this node does not gossip."""
     data_dir = os.path.abspath(configuration.data_dir)
@@ -124,14 +134,17 @@ def etcd_parts(
         utc_now=wall_clock,
         lock=lock,
     )
+    records = RecordStore(os.path.join(data_dir, "e2d"), on_disk)
+    peer_port = _make_peer_port(reactor, configuration, records, on_disk, loop)
     launcher = Launcher(
         reactor,
-        RecordStore(os.path.join(data_dir, "e2d"), on_disk),
+        records,
         on_disk,
         EtcdSettings.from_configuration(configuration, data_dir),
         environment=os.environ,
         make_id=lambda: secrets.token_hex(16),
         peers=lambda: neighbouring_etcds(ring, configuration.cluster_name),
+        may_restrict=None if peer_port is None else peer_port.may_restrict,
     )
     server = EtcdSupervisor(
         reactor,
@@ -165,9 +178,40 @@ def etcd_parts(
     if renewer is not None:
         # The first time before anything else goes on: etcd needs the files to start.
         services += [ResourceService(renewer.renew, lambda: None), renewer]
+    if peer_port is not None:
+        services.append(peer_port)
     return EtcdParts(
-        services, directory, server, client, peers, certificates, renewer, on_disk
+        services,
+        directory,
+        server,
+        client,
+        peers,
+        certificates,
+        renewer,
+        on_disk,
+        peer_port,
+        lambda: launcher.peer_access,
     )
+
+
+def _make_peer_port(
+    reactor: IDaemonReactor,
+    configuration: Configuration,
+    records: RecordStore,
+    on_disk: RunInPool,
+    loop: ILoop,
+) -> PeerPort | None:
+    if not configuration.tls:
+        return None
+    from e2d.etcd.certs.ca_directory import CADirectory
+    from e2d.etcd.certs.peer_port import PeerPort
+
+    files = CADirectory(configuration)
+    port = PeerPort(
+        clock=reactor, files=files, records=records, run_in_pool=on_disk, loop=loop
+    )
+    loop.follow(port.observe)
+    return port
 
 
 def _make_renewer(

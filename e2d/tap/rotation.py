@@ -10,7 +10,9 @@ from attrs import evolve, frozen
 from e2d.config.configuration import Configuration
 from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.certs.rotator import CARotator
+from e2d.etcd.process.command_line import PeerAccess
 from e2d.interfaces import Command, IDaemonReactor, ILoop
+from e2d.model.trust import CAFile
 from e2d.status.report import Report
 from e2d.status.warnings import StatusWarning
 from e2d.tap.clock import wall_clock
@@ -26,6 +28,18 @@ class RotationParts(Feature):
     """The rotation of the CA."""
 
     rotator: CARotator
+    _etcd: EtcdParts
+
+    def ca_file(self) -> CAFile | None:
+        """The CA file as it was last read, with the state of the peer port."""
+        file, port = self.rotator.ca_file(), self._etcd.peer_port
+        if file is None or port is None:
+            return file
+        return evolve(
+            file,
+            report=evolve(file.report, all_named=bool(port.all_named)),
+            requires_name=self._etcd.peer_access() is PeerAccess.RESTRICTED,
+        )
 
     def report(self, report: Report) -> Report:
         """Add the last rotation."""
@@ -62,7 +76,7 @@ def rotation_parts(
         accept_keys=_nothing if keys is None else keys.accept,
         use_key=_nothing if keys is None else keys.use,
     )
-    return RotationParts([rotator], rotator)
+    return RotationParts([rotator], rotator, etcd)
 
 
 async def _nothing(*_ignored: object) -> None:

@@ -212,6 +212,8 @@ class RotationTests(ClusterTestCase):
         load.take_files()
         self.assertEqual(trusted(nodes), {new})
         verify(nodes[2])
+        for node in nodes:
+            self.assertEqual(node.etcd_arguments()["peer-cert-allowed-cn"], "etcd-peer")
 
 
 @long

@@ -21,6 +21,7 @@ from tests.harness.lines import line_at_hand
 from tests.harness.load import Gateway
 from tests.harness.watching import until
 from tests.options import long
+from tests.system.test_peer_port import assert_restricted
 from tests.system.test_rolling_restart import answers, write
 
 NO_KEYS = {"profile": "local"}
@@ -108,6 +109,7 @@ class MigrationTestCase(ClusterTestCase):
         self.assertEqual([each.identity() for each in nodes], before)
         self.assertNotIn("http:", nodes[0].etcd_arguments()["listen-client-urls"])
         self.assertTrue(until("a status", nodes[0].view)["gossip"]["encrypted"])
+        assert_restricted(*nodes)
 
 
 class MigrationTests(MigrationTestCase):

@@ -30,7 +30,8 @@ from e2d.cluster.restarts.steps import (
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
-from e2d.cluster.trust.reloading import wants_reload
+from e2d.cluster.trust.peer_names import refused_nodes
+from e2d.cluster.trust.reloading import wants_open_port, wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Job, Serving
 from e2d.model.maintenance import DefragRequest
@@ -54,6 +55,7 @@ def restart_reasons(situation: Situation) -> tuple[RestartReason, ...]:
     holds = {
         RestartReason.ORDERED: ordered is Task.RESTART,
         RestartReason.CA_CHANGED: wants_reload(situation),
+        RestartReason.REFUSES_NODE: wants_open_port(situation),
         RestartReason.REFUSES_PLAINTEXT: observation.refuses_plaintext,
         RestartReason.DEFRAG_ORDERED: ordered is Task.DEFRAG,
         RestartReason.FRAGMENTED: writable and defrag.is_due(situation),
@@ -271,16 +273,20 @@ def _unconfirmed(record: RestartRecord, membership: Membership) -> str | None:
 def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     others = [each for each in membership.voters if each.member_id != view.member_id]
     behind = [
-        title(each.member)
-        for each in others
+        other
+        for other in others
         if not (
-            member_serves(each, membership) and is_close_to_leader(each, membership)
+            member_serves(other, membership) and is_close_to_leader(other, membership)
         )
     ]
     # One or two voters can never do without one, so waiting would gain nothing.
     if not behind or len(others) - len(behind) > len(membership.voters) // 2:
         return None
+    # Nor would it for members that cannot come back before this restart.
+    refused = refused_nodes(membership.situation)
+    if all(other.peer and other.peer.name in refused for other in behind):
+        return None
     return (
         f"the cluster would lose quorum without {title(view.member)}; down or behind:"
-        f" {list_names(behind)}"
+        f" {list_names(title(other.member) for other in behind)}"
     )

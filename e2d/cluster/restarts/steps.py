@@ -20,6 +20,7 @@ class RestartReason(Enum):
         "it refuses plaintext clients although the migration to TLS is not finished"
     )
     CA_CHANGED = "its CA file has changed"
+    REFUSES_NODE = "its peer port may refuse the certificate of another node"
     DEFRAG_ORDERED = "an operator requested a defragmentation"
     FRAGMENTED = "much of its database file is unused"
 

@@ -1,10 +1,11 @@
-"""When etcd is restarted because its CA file has changed: it reads that only once."""
+"""When etcd is restarted to change whom it trusts: it reads that only once."""
 
 from __future__ import annotations
 
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
+from e2d.cluster.trust.peer_names import refused_nodes
 from e2d.model import EtcdRole, Serving, Starting
 from e2d.model.trust import CAFile
 
@@ -18,6 +19,11 @@ def wants_reload(situation: Situation) -> bool:
     return (
         file is not None and not file.report.loaded and not _obstacle(file, situation)
     )
+
+
+def wants_open_port(situation: Situation) -> bool:
+    """Whether etcd refuses a node, and can be restarted with its CA file."""
+    return bool(refused_nodes(situation)) and not reload_warnings(situation)
 
 
 def reload_warnings(situation: Situation) -> tuple[str, ...]:
@@ -63,10 +69,12 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
 
     That is a learner, a member without quorum, and one whose CA has expired. The last
     may still have a quorum on old connections, but would refuse a restarted member.
+    A quarantined member gets no turn, and may wait for the node that it refuses.
     """
     observation = situation.observation
     file, child, status = observation.ca_file, observation.child, observation.status
-    if file is None or not wants_reload(situation):
+    opens = wants_open_port(situation)
+    if file is None or not (opens or wants_reload(situation)):
         return None
     if not isinstance(child, Starting | Serving) or not _may_stop(situation):
         return None
@@ -75,9 +83,10 @@ def reload_without_lock(situation: Situation) -> StopEtcd | None:
         (end is not None and end < observation.now_at.timestamp())
         or (status is not None and status.role is EtcdRole.LEARNER)
         or (observation.lasted(NoQuorum()) or 0.0) >= NO_QUORUM_SECONDS
+        or (opens and child.quarantined)
     ):
-        because = "e2d restarts it to load the changed CA file"
-        return StopEtcd(because=because, only_if_startable=True)
+        aim = "open its peer port" if opens else "load the changed CA file"
+        return StopEtcd(because=f"e2d restarts it to {aim}", only_if_startable=True)
     return None
 
 

@@ -29,11 +29,13 @@ from e2d.etcd.certs.pem_files import (
     read_certificates,
     read_content,
     read_key,
+    read_pem,
     read_trusted,
     replace_files,
 )
 from e2d.etcd.client.certificates import examine_certificates
-from e2d.model.trust import RotationOrder, Stage, TrustedCAs
+from e2d.model.trust import PEER_NAME, RotationOrder, Stage, TrustedCAs
+from e2d.pki.certificates import common_name_of
 from e2d.pki.chains import ca_id, issuer_of, trusted_in
 from e2d.pki.derived_keys import CAKeyError, derive_original_key
 from e2d.pki.issuing import LeafKind, certificate_pem
@@ -46,6 +48,14 @@ def first_defect(configuration: Configuration, now: datetime) -> str | None:
     """Why etcd would not work with the files of a configuration, if it would not."""
     findings = examine_certificates(configuration, now)
     return next((str(each) for each in findings if each.stops), None)
+
+
+def _has_other_name(path: str) -> bool:
+    """A file that is missing or half written is no reason to open the peer ports."""
+    try:
+        return common_name_of(read_certificates(path)[0]) != PEER_NAME
+    except (CertificateError, ValueError):
+        return b"END CERTIFICATE" in (read_pem(path).content or b"")  # Go may read it
 
 
 @frozen
@@ -74,6 +84,19 @@ class CADirectory:
             chain = read_certificates(self.configuration.certs.peer_cert or "")
             return issuer_of(chain, read_certificates(self.ca_cert))
         return None
+
+    def has_peer_name(self) -> bool:
+        """Whether the peer certificate has `PEER_NAME`, and a rotation keeps it."""
+        paths = [self.configuration.certs.peer_cert or ""]
+        with suppress(CertificateError):
+            order, finished = self.record()
+            if order and not finished and self.configuration.ca_key is None:
+                paths += [
+                    self.path(NEXT_DIRECTORY, "peer.crt"),
+                    self.path(ASIDE_DIRECTORY, order.old, "peer.crt"),
+                    self.path(ASIDE_DIRECTORY, order.new, "peer.crt"),
+                ]
+        return not any(map(_has_other_name, paths))
 
     def stage(self, order: RotationOrder) -> Stage | None:
         """See Note [The CA file is the stage]."""

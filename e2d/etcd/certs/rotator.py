@@ -265,6 +265,7 @@ class CARotator(PeriodicService):
         files, trusted = self._files, self._files.trusted()
         stage = None if report.order is None else files.stage(report.order)
         loaded = running == trusted if running else not (stage and stage.trusts_both)
+        report = evolve(report, named=files.has_peer_name())
         return CAFile(
             report=evolve(report, issuer=files.issuer(), stage=stage, loaded=loaded),
             trusted=trusted,

@@ -31,6 +31,7 @@ from __future__ import annotations
 import os
 import zlib
 from collections.abc import Iterable, Mapping, Sequence
+from enum import Enum, auto
 
 from attrs import frozen
 
@@ -51,6 +52,7 @@ from e2d.etcd.process.versions import (
 )
 from e2d.model import Address, EtcdStart, EtcdVersion
 from e2d.model.tls_stage import TLSStage
+from e2d.model.trust import PEER_NAME
 
 _ELECTION_TIMEOUT_MS = 1000
 """etcd's default of ``--election-timeout``."""
@@ -74,6 +76,11 @@ GATEWAY_FLAG = "enable-grpc-gateway"
 
 _MAX_LEARNERS_FLAG = "max-learners"
 
+_PEER_NAME_FLAG = "peer-cert-allowed-cn"
+
+_PEER_ACCESS_FLAGS = frozenset({_PEER_NAME_FLAG, "peer-cert-allowed-hostname"})
+"""etcd does not start with both."""
+
 # The variables that etcd inherits. The others are not for it: credentials of the
 # snapshot store, systemd's sockets, and ETCD_... variables, which etcd reads as flags.
 _INHERITED = frozenset(
@@ -94,6 +101,15 @@ _INHERITED = frozenset(
         "TZ",
     }
 )
+
+
+class PeerAccess(Enum):
+    """Whether the peer port takes any certificate of the CA, and who has chosen so."""
+
+    OPEN = auto()
+    RESTRICTED = auto()
+    OPEN_BY_OPERATOR = auto()
+    RESTRICTED_BY_OPERATOR = auto()
 
 
 @frozen(kw_only=True)
@@ -129,6 +145,7 @@ class EtcdSettings:
     :param migration: the stage of a switch to TLS; None if none is under way.
     :param wants_gateway: whether the configuration asks for the JSON gateway.
     :param gateway: False switches that off; see `e2d.etcd.process.gateway`.
+    :param restricts_peers: see `e2d.cluster.trust.peer_names`.
     """
 
     binary: str
@@ -144,6 +161,7 @@ class EtcdSettings:
     migration: TLSStage | None = None
     wants_gateway: bool = False
     gateway: bool = True
+    restricts_peers: bool = False
 
     @classmethod
     def from_configuration(
@@ -341,6 +359,18 @@ def flags_in(command: Sequence[str]) -> dict[str, str]:
     return dict(each[2:].split("=", 1) for each in command if "=" in each[2:])
 
 
+def peer_access_in(command: Sequence[str], settings: EtcdSettings) -> PeerAccess:
+    """Who may use the peer port of an etcd with this command line."""
+    flags = flags_in(command)
+    names = [flags[flag] for flag in _PEER_ACCESS_FLAGS & flags.keys()]
+    if not any(names):
+        return PeerAccess.OPEN_BY_OPERATOR if names else PeerAccess.OPEN
+    is_own = _PEER_ACCESS_FLAGS.isdisjoint(dict(settings.options.extra_args))
+    if is_own and names == [PEER_NAME]:
+        return PeerAccess.RESTRICTED
+    return PeerAccess.RESTRICTED_BY_OPERATOR
+
+
 def max_learners_in(command: Sequence[str]) -> int:
     """How many learners an etcd with this command line accepts."""
     given = (each.partition(f"--{_MAX_LEARNERS_FLAG}=") for each in command)
@@ -402,6 +432,8 @@ def etcd_arguments(
         **(NO_QUOTA if start.quarantined else {}),
         **dict(corruption_check_flags(version)),
     }
+    if settings.restricts_peers and _PEER_ACCESS_FLAGS.isdisjoint(extra):
+        flags[_PEER_NAME_FLAG] = PEER_NAME
     is_alone = start.quarantined and settings.cluster_size == 1
     if is_alone and QUICK_ELECTION.keys().isdisjoint(extra):
         flags.update(QUICK_ELECTION)

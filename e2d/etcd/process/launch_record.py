@@ -24,9 +24,11 @@ from e2d.etcd.bundled import is_bundled
 from e2d.etcd.process.command_line import (
     LAUNCH_VARIABLE,
     EtcdSettings,
+    PeerAccess,
     address_flags,
     etcd_arguments,
     flags_in,
+    peer_access_in,
     quarantine_host,
 )
 from e2d.etcd.process.gateway import gateway_in
@@ -266,7 +268,10 @@ def settings_warning(
         binary = running  # a new package has the same release in another directory
     # No setting decides on the gateway, and `gateway_warnings` says if it is missed.
     settings = evolve(settings, gateway=gateway_in(launch.command))
-    # Nor does one decide whether a start is checked for corruption.
+    # The peer port has a warning of its own, too.
+    access = peer_access_in(launch.command, settings)
+    settings = evolve(settings, restricts_peers=access is PeerAccess.RESTRICTED)
+    # No setting decides whether a start is checked for corruption.
     wanted, unchecked = (
         {binary, *etcd_arguments(settings, evolve(launch.start, checked=each), version)}
         for each in (True, False)

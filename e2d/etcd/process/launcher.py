@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 from attrs import define, evolve, field, frozen
 
@@ -26,12 +26,14 @@ from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
 from e2d.etcd.process.choice import BinaryChooser
 from e2d.etcd.process.command_line import (
     EtcdSettings,
+    PeerAccess,
     election_seconds,
     etcd_arguments,
     etcd_environment,
     flags_in,
     max_learners,
     max_learners_in,
+    peer_access_in,
     quota_bytes_in,
 )
 from e2d.etcd.process.gateway import gateway_can_work, gateway_warnings
@@ -120,6 +122,7 @@ class Launcher:
     :param environment: e2d's own; etcd inherits few variables of it.
     :param make_id: returns 16 or more random hexadecimal digits, new each time.
     :param peers: returns the other nodes of the cluster, as far as they are known.
+    :param may_restrict: says whether a start restricts the peer port; None: never.
     :ivar version: of the etcd that runs, or else of the one that would be started. None
         until the binary was asked.
     :ivar trusted_cas: of the etcd that was last started or adopted, if known.
@@ -133,6 +136,7 @@ class Launcher:
     _make_id: Callable[[], str]
     _peers: Callable[[], Iterable[PeerEtcd]] = tuple
     _processes: Processes = field(factory=Processes)
+    _may_restrict: Callable[[EtcdStart], Awaitable[bool]] | None = None
     trusted_cas: TrustedCAs | None = field(default=None, init=False)
     version: EtcdVersion | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
@@ -182,6 +186,11 @@ class Launcher:
         if self._command is None:
             return max_learners(self.settings, self.version)
         return max_learners_in(self._command)
+
+    @property
+    def peer_access(self) -> PeerAccess | None:
+        """Who may use the peer port; None unless etcd runs with known flags."""
+        return peer_access_in(self._command, self.settings) if self._command else None
 
     @property
     def quota_bytes(self) -> int:
@@ -309,7 +318,8 @@ class Launcher:
         )
         if obstacle is not None:
             raise LaunchFailed(obstacle)
-        command = await self._checked_command(binary, start)
+        restricts = self._may_restrict is not None and await self._may_restrict(start)
+        command = await self._checked_command(binary, start, restricts_peers=restricts)
         tls = settings.peer_tls or settings.client_tls
         self.trusted_cas = (
             None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
@@ -333,7 +343,7 @@ class Launcher:
         )
 
     async def _checked_command(
-        self, binary: Binary, start: EtcdStart
+        self, binary: Binary, start: EtcdStart, *, restricts_peers: bool = False
     ) -> tuple[str, ...]:
         """
         The command, if this version can read the data and work with the other members.
@@ -353,7 +363,7 @@ class Launcher:
                 settings, spares=max(settings.spares, written.learner_count)
             )
         gateway = await self._run_in_pool(lambda: gateway_can_work(settings, version))
-        settings = evolve(settings, gateway=gateway)
+        settings = evolve(settings, gateway=gateway, restricts_peers=restricts_peers)
         command = (binary.path, *etcd_arguments(settings, start, version))
         founders = {name for name, _ in start.peers}
         problem = upgrade_problem(

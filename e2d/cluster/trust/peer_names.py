@@ -1,0 +1,74 @@
+"""
+Decides whether etcd's peer port may require the common name of e2d's peer certificates.
+
+Note [One name or none]
+    Clients and peers have one CA, so only the name tells them apart. etcd checks it in
+    both directions (``baseConfig`` in its ``client/pkg/transport/listener.go``), and
+    3.4 takes only one. So the name is required only once every member is known to have
+    it. That stays known while members are down, until a live node reports otherwise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from e2d.cluster.peers import Peer
+from e2d.cluster.situation import Situation
+from e2d.cluster.wording import list_names
+from e2d.model import DataKind, NodeName
+from e2d.model.trust import PEER_NAME, TrustReport
+
+
+def _reports(situation: Situation) -> Iterator[tuple[Peer, TrustReport]]:
+    for peer in situation.peers:
+        if peer.alive and peer.state is not None and peer.state.trust is not None:
+            yield peer, peer.state.trust
+
+
+def known_elsewhere(situation: Situation) -> bool:
+    """Whether another node knows that all members have the name."""
+    return any(report.all_named for _, report in _reports(situation))
+
+
+def member_urls(situation: Situation) -> Sequence[str] | None:
+    """The peer URLs of the other members; None if they are not known."""
+    if situation.membership is None:
+        return None
+    others = [view.member for view in situation.membership.members if not view.local]
+    return [url for member in others for url in member.peer_urls]
+
+
+def why_open(situation: Situation, unchecked: Sequence[str] | None) -> str | None:
+    """
+    Why the other nodes keep the port open; None if they do not.
+
+    :param unchecked: the peer URLs of the members that are not yet known to have the
+        name; None if the members are not known.
+    """
+    reports = list(_reports(situation))
+    if foreign := [peer.name for peer, report in reports if report.named is False]:
+        return f"the peer certificate of {list_names(foreign)} is not named {PEER_NAME}"
+    if older := [peer.name for peer, report in reports if report.named is None]:
+        return f"e2d on {list_names(older)} is too old to report its peer certificate"
+    if unchecked is None:
+        return "the members are not known yet"
+    if silent := sorted(set(unchecked) - {peer.meta.peer_url for peer, _ in reports}):
+        return f"no e2d has reported the peer certificate of {list_names(silent)}"
+    return None
+
+
+def refused_nodes(situation: Situation) -> set[NodeName]:
+    """
+    The nodes that this node's etcd may refuse until it is restarted.
+
+    An older e2d with data is not among them: it was downgraded, and kept its files.
+    """
+    file = situation.observation.ca_file
+    if file is None or not file.requires_name:
+        return set()
+    return {
+        peer.name
+        for peer, report in _reports(situation)
+        if report.named is False
+        or (report.named is None and peer.data is not DataKind.HOLDS)
+    }

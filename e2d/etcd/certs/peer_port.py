@@ -1,0 +1,120 @@
+"""Remembers whether the peer port may be restricted: see Note [One name or none]."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from attrs import define, field
+
+from e2d.cluster.situation import Situation
+from e2d.cluster.trust.peer_names import known_elsewhere, member_urls, why_open
+from e2d.etcd.certs.ca_directory import CADirectory
+from e2d.etcd.data.record_store import RecordStore
+from e2d.etcd.process.command_line import PeerAccess
+from e2d.interfaces import DataDirectoryError, ILoop
+from e2d.model import EtcdStart, InitialState, Serving
+from e2d.model.trust import PEER_NAME
+from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.support.files import RunInPool
+from e2d.support.services import PeriodicService
+
+_RECORD = "peer-port"
+_INTERVAL_SECONDS = 3.0
+
+
+@define(eq=False, repr=False, kw_only=True)
+class PeerPort(PeriodicService):
+    """
+    Keeps the answer on disk, since a member starts before it has heard any other node.
+
+    :ivar all_named: whether all members are known to have the peers' common name.
+    """
+
+    _files: CADirectory
+    _records: RecordStore
+    _run_in_pool: RunInPool
+    _loop: ILoop
+    all_named: bool | None = field(default=None, init=False)
+    _stored: bool | None = field(default=None, init=False)
+
+    async def may_restrict(self, start: EtcdStart) -> bool:
+        """Whether this start of etcd may require the name."""
+        await self._load()
+        named = await self._run_in_pool(self._files.has_peer_name)
+        situation = self._loop.last_situation()
+        self.all_named = allowed = situation is not None and not self._why_open(
+            situation, self._unchecked(start, situation), named=named
+        )
+        if allowed:
+            self._stored = None  # the directory may have been emptied meanwhile
+        await self._store()
+        return allowed and not self._files.configuration.tls_stage.is_mixed
+
+    def _unchecked(self, start: EtcdStart, seen: Situation) -> Sequence[str] | None:
+        others = [url for name, url in start.peers if name != start.name]
+        if others or start.state is InitialState.NEW:  # the member's first start
+            return () if known_elsewhere(seen) else others
+        # A restored cluster begins with this member alone.
+        return () if self.all_named or start.quarantined else None
+
+    def _why_open(
+        self, situation: Situation, unchecked: Sequence[str] | None, *, named: bool
+    ) -> str | None:
+        if not named:
+            return f"this node's peer certificate is not named {PEER_NAME}"
+        return why_open(situation, unchecked)
+
+    def _why_open_now(self, situation: Situation) -> str | None:
+        file = situation.observation.ca_file
+        unchecked = () if self.all_named else member_urls(situation)
+        named = file is None or file.report.named is True
+        return self._why_open(situation, unchecked, named=named)
+
+    def observe(self, situation: Situation, _plan: object = None) -> None:
+        """Learn from a turn of the loop, before that can stop etcd."""
+        if self.all_named is not None and situation.observation.ca_file is not None:
+            self.all_named = self._why_open_now(situation) is None
+
+    def warnings(self, access: PeerAccess | None) -> Iterator[StatusWarning]:
+        """Why the port of the running etcd is open. A switch to TLS warns by itself."""
+        situation = self._loop.last_situation()
+        if situation is None or self._files.configuration.tls_stage.is_mixed:
+            return
+        if access is PeerAccess.OPEN_BY_OPERATOR:
+            why: str | None = "etcd.extraArgs gave it no name to require"
+        elif access is PeerAccess.OPEN and situation.observation.ca_file is not None:
+            why = self._why_open_now(situation)
+        else:
+            return
+        yield StatusWarning(
+            WarningCode.OPEN_PEER_PORT,
+            "any client certificate can use etcd's peer port, because"
+            f" {why or 'etcd was started before that could be restricted'}",
+            remedy=None if why else "run `e2d restart --rolling`",
+            is_choice=True,
+        )
+
+    async def _turn(self) -> float:
+        await self._load()
+        situation = self._loop.last_situation()
+        seen = None if situation is None else situation.observation
+        if seen and seen.data_in_place and isinstance(seen.child, Serving):
+            await self._store()
+        return _INTERVAL_SECONDS
+
+    async def _load(self) -> None:
+        """A damaged record counts as none: the port is then open, with a warning."""
+        record = None
+        if self.all_named is None:
+            with suppress(DataDirectoryError):
+                record = await self._records.read(_RECORD)
+        if self.all_named is None:  # another call may have been faster
+            self.all_named = self._stored = (record or {}).get("all_named") is True
+
+    async def _store(self) -> None:
+        """A full disk must not keep etcd from starting. The next turn tries again."""
+        if (known := bool(self.all_named)) != self._stored:
+            with suppress(DataDirectoryError):
+                await self._records.write(_RECORD, {"all_named": known})
+                self._stored = known
