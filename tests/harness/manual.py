@@ -119,7 +119,7 @@ def shell_of(node: Node) -> Shell:
     own = {
         r"/etc/e2d/e2d\.yaml": str(node.config),
         r"/var/lib/e2d": str(node.data),
-        r"etcdctl(?! --endpoints)": f"etcdctl --endpoints {node.endpoint}",
+        r"(?<!e2d )etcdctl(?! --endpoints)": f"etcdctl --endpoints {node.endpoint}",
         r"--data-dir ": f"--data-dir {node.data}-",  # so that it ends with the node
     }
 

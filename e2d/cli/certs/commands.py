@@ -32,10 +32,12 @@ from e2d.etcd.certs.pem_files import (
     read_key,
     replace_files,
 )
-from e2d.pki.certificates import EXTENSION_ERRORS, names_of
+from e2d.model.trust import PEER_NAME
+from e2d.pki.certificates import EXTENSION_ERRORS, common_name_of, names_of
 from e2d.pki.chains import ca_id
 from e2d.pki.issuing import (
     Authority,
+    LeafKind,
     alt_name,
     certificate_pem,
     common_name,
@@ -48,6 +50,9 @@ from e2d.pki.renewal import USAGE_WORDS, usages_of
 from e2d.status.text import format_days_left, format_time, printable
 
 _DAYS = click.IntRange(1, 36500)
+
+_OWN_USERS = ("etcd-client", "e2d")
+"""e2d's user in etcd: by default, and in a configuration from ``e2d init``."""
 
 _directory_option = path_option(
     "--cert-dir",
@@ -240,7 +245,7 @@ def _renew_ca(cert_path: str, key_path: str, lifetime: timedelta) -> None:
     "--client-cn",
     metavar="USER",
     help="The client certificate's common name, which is its etcd user; empty for"
-    " none.",
+    " none. Give each client its own: the default is e2d's.",
 )
 @click.option(
     "--json-gateway",
@@ -284,6 +289,10 @@ def generate(
         raise WrongUsage("--out-dir cannot be used with -c; use it with --cert-dir")
     with _issuing(cert_path):
         authority = load_authority(cert_path, key_path, _now())
+        # With the other two certificates, the client's is meant for e2d.
+        own_users = (
+            () if kind == "all" else _own_users(configuration, options["client_cn"])
+        )
         if out_dir is not None:
             configuration = _with_options(_configuration(None, out_dir), **options)
             if kind != "client":
@@ -297,6 +306,34 @@ def generate(
         }
         for leaf in chosen.values():
             _generate(leaf, authority, key_type)
+            if leaf.needs.kind is LeafKind.CLIENT:
+                _warn_of_user(leaf, own_users)
+
+
+def _own_users(configuration: Configuration, asked: str | None) -> Sequence[str]:
+    """The names that e2d may have in etcd. A node's directory shows which it has."""
+    files = configuration.certs
+    if asked is None and files.client_common_name:
+        return (files.client_common_name,)
+    if os.path.exists(files.peer_cert or ""):
+        with suppress(CertificateError):
+            return (common_name_of(read_certificates(files.client_cert or "")[0]),)
+    return _OWN_USERS
+
+
+def _warn_of_user(leaf: Leaf, own_users: Sequence[str]) -> None:
+    user = common_name_of(leaf.chain()[0])
+    if user == PEER_NAME:
+        risk = "the members' name, so it can use the peer port, which checks no roles"
+    elif user and user in own_users:
+        risk = "a name that e2d uses for itself, so it may have the role root"
+    else:
+        return
+    warning = (
+        f"warning: {leaf.files.cert} is for {user}, {risk}; give each client its own"
+        " name with --client-cn"
+    )
+    click.echo(printable(warning), err=True)
 
 
 def _generate(leaf: Leaf, authority: Authority, key_type: str | None) -> None:

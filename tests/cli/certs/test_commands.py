@@ -92,6 +92,21 @@ class GenerateTests(CertsTestCase):
         self.addCleanup(os.umask, os.umask(0))
         self.certs("init")
 
+    def test_privileged_names(self) -> None:
+        """A client gets e2d's name or the members' only with a warning."""
+        self.assertIn("role root", self.certs("generate", "client"))
+        self.assertIn("role root", self.certs("generate", "client", "--client-cn=e2d"))
+        self.assertIn("peer port", self.certs("gen", "client", "--client-cn=etcd-peer"))
+        self.assertNotIn("warning", self.certs("gen", "client", "--client-cn=shop"))
+        self.assertNotIn("warning", self.certs("generate", "client"))
+
+    def test_name_of_this_node(self) -> None:
+        """A node's directory shows which name is e2d's."""
+        self.assertNotIn("warning", self.certs("generate", "all", "--client-cn=admin"))
+        words = ("generate", "client", f"--out-dir={self.pki}/shop", "--client-cn")
+        self.assertIn("role root", self.certs(*words, "admin"))
+        self.assertNotIn("warning", self.certs(*words, "e2d"))
+
     def test_as_the_original(self) -> None:
         """Subjects and usages are those of its files, and its CA signs here."""
         theirs = self.pki.parent / "original/pki"
