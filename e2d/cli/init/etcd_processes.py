@@ -1,0 +1,172 @@
+"""
+Finds the etcd members that run on this machine, and reads their settings. Blocks.
+
+Note [Whose etcd]
+-----------------
+Any user can run a program named etcd, with flags that name root's files. So its
+settings only count if it runs as root, as the user ``etcd``, or as the caller. Its name
+is that of its executable, because a link to a setuid program would set any other name.
+And it must really listen on the port that its settings name.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from itertools import pairwise
+
+from attrs import evolve, field, frozen
+
+from e2d.config.document import MapNode, Scalar, parse
+from e2d.config.problems import Findings
+from e2d.etcd.certs.pem_files import read_pem
+from e2d.etcd.process.command_line import LAUNCH_VARIABLE
+from e2d.etcd.process.procfs import Processes, stat_in_root
+from e2d.model.text_files import text_of
+
+_ETCD = re.compile(r"etcd([-_.]?v?\d.*)?")
+_PROXIES = {"gateway", "grpc-proxy"}
+_DATABASE = "/member/snap/db"
+_MAX_BYTES = 256 * 1024
+
+_DEFAULTS = {"listen-client-urls": "http://localhost:2379"}
+_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
+"""Those of etcd's file, with the prefix of their flags: see its ``embed/config.go``."""
+
+
+@frozen(kw_only=True)
+class LocalEtcd:
+    """
+    A member, as far as it is known.
+
+    :param title: tells the operator which one it is, and whose.
+    :param flags: its settings by the names of etcd's flags, wherever they were given.
+    :param obstacle: why its settings are not used; empty if they are.
+    """
+
+    title: str
+    pid: int | None = None
+    flags: Mapping[str, str] = field(factory=dict)
+    obstacle: str = ""
+    is_run_by_e2d: bool = False
+
+    def __str__(self) -> str:
+        """The title, with the obstacle or else the URLs."""
+        if self.obstacle:
+            return f"{self.title} {self.obstacle}"
+        return f"{self.title} at {self.flags.get('listen-client-urls')}"
+
+
+class EtcdProcesses(Processes):
+    """The processes of this machine, some of which are etcd."""
+
+    def members(self) -> list[LocalEtcd]:
+        """All of them, without proxies and e2d's temporary etcds."""
+        return list(filter(None, map(self._member, sorted(self._pids()))))
+
+    def listens(self, pid: int, port: int) -> bool:
+        """Whether a process listens on a TCP port in our network namespace."""
+        return not self._files_of(pid).isdisjoint(self._listening_sockets(port))
+
+    def path_here(self, pid: int, path: str) -> str | None:
+        """The absolute path of a process's file; None if it is another file for us."""
+        with suppress(OSError):
+            directory = os.path.normpath(os.path.join("/", self._cwd_of(pid)))
+            theirs = stat_in_root(self._root_of(pid), directory, path)
+            # Links stay as they are: tools that renew certificates change them.
+            ours = os.path.join(directory, path)
+            if os.path.samestat(theirs, os.stat(ours)):
+                return ours
+        return None
+
+    def _member(self, pid: int) -> LocalEtcd | None:
+        program = self._link(f"{pid}/exe") or self.describe(pid).name
+        name = os.path.basename(program).removesuffix(" (deleted)")
+        flags = self._flags_of(pid, name)
+        if flags is None or flags.get("listen-peer-urls", "").endswith("://peer:0"):
+            return None
+        owner = re.search(rb"\nUid:\s(\d+)", self._read(f"{pid}/status", 4096) or b"")
+        if owner is None or self.start_time(pid) is None:
+            return None
+        user = owner[1].decode()
+        with suppress(KeyError):
+            user = pwd.getpwuid(int(user)).pw_name
+        member = LocalEtcd(title=f"{name} (pid {pid}, user {user})", pid=pid)
+        if self._environment_variable(pid, LAUNCH_VARIABLE):
+            return evolve(member, obstacle="is run by e2d", is_run_by_e2d=True)
+        if int(owner[1]) not in {0, os.geteuid()} and user != "etcd":
+            return evolve(member, obstacle="is another user's, so it is not trusted")
+        try:
+            return evolve(member, flags=_DEFAULTS | self._settings(pid, flags))
+        except OSError as error:
+            return evolve(member, obstacle=f"cannot be examined: {error}")
+
+    def _flags_of(self, pid: int, name: str) -> dict[str, str] | None:
+        """The flags of a member; None for any other process."""
+        if _ETCD.fullmatch(name):
+            arguments = self.command_line(pid)[1:]
+            return flags_in(arguments) if _PROXIES.isdisjoint(arguments[:1]) else None
+        # K3s embeds etcd, and writes its settings into the data directory:
+        # ``ETCDConfig.ToConfigFile`` in its source.
+        for path in self._files_of(pid) if name.startswith("k3s") else ():
+            if path.endswith(_DATABASE):
+                return {"config-file": f"{path.removesuffix(_DATABASE)}/config"}
+        return None
+
+    def _settings(self, pid: int, flags: dict[str, str]) -> dict[str, str]:
+        """A file replaces flags and variables: see etcd's ``etcdmain/config.go``."""
+        environment = self._read(f"{pid}/environ", _MAX_BYTES)
+        if environment is None or not self._link(f"{pid}/exe"):
+            raise OSError("no permission; run this command as root")
+        pairs = re.findall(
+            r"\0ETCD_([A-Z_]+)=([^\0]+)", f"\0{os.fsdecode(environment)}"
+        )
+        flags = {name.lower().replace("_", "-"): text for name, text in pairs} | flags
+        if not (path := flags.get("config-file")):
+            return flags
+        root, directory = self._root_of(pid), self._cwd_of(pid)
+        inside = f"{root}/{os.path.join(directory, path)}"
+        file = read_pem(inside)
+        if file.content is None:
+            raise OSError(f"its file {path} {file.problem}")
+        if not os.path.samestat(os.stat(inside), stat_in_root(root, directory, path)):
+            raise OSError(f"its file {path} is a link in a container")
+        if (document := parse(text_of(file.content), Findings(path))) is None:
+            raise OSError(f"its file {path} is not valid YAML")
+        return _flags_in_file(document, "")
+
+    def _files_of(self, pid: int) -> set[str]:
+        with suppress(OSError):
+            numbers = os.listdir(f"{self._proc}/{pid}/fd")
+            return {self._link(f"{pid}/fd/{number}") for number in numbers}
+        return set()
+
+    def _link(self, path: str) -> str:
+        with suppress(OSError):
+            return os.readlink(f"{self._proc}/{path}")
+        return ""
+
+
+def flags_in(arguments: Sequence[str]) -> dict[str, str]:
+    """Read Go's flags. Etcd has no other arguments, so any other word is a value."""
+    flags = {}
+    for word, following in pairwise([*arguments, "-"]):
+        if word.startswith("-"):
+            name, equals, value = word.lstrip("-").partition("=")
+            if not equals:
+                value = "true" if following.startswith("-") else following
+            flags[name] = value
+    return {name: value for name, value in flags.items() if value}
+
+
+def _flags_in_file(section: MapNode, prefix: str) -> dict[str, str]:
+    flags = {}
+    for entry in section.entries:
+        if isinstance(entry.node, MapNode) and entry.key in _SECTIONS:
+            flags |= _flags_in_file(entry.node, _SECTIONS[entry.key])
+        elif isinstance(entry.node, Scalar) and entry.node.value:
+            flags[prefix + entry.key] = str(entry.node.whole_number or entry.node.text)
+    return flags

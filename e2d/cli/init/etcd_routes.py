@@ -1,0 +1,239 @@
+"""Chooses this machine's etcd, and lists the ways that may lead to it. Blocks."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+
+from attrs import frozen
+
+from e2d.cli.init.etcd_processes import EtcdProcesses, LocalEtcd
+from e2d.cli.terminal import Failed
+from e2d.config.endpoints import CLIENT_PORT, is_loopback, is_unspecified, read_peer
+from e2d.etcd.certs.pem_files import CertificateError, read_certificates
+from e2d.etcd.client.tls import ClientTLS
+from e2d.model import Address
+from e2d.pki.certificates import names_host, names_of
+from e2d.status.text import printable
+
+_USUAL_CAS = {
+    "kubeadm": "/etc/kubernetes/pki/etcd/ca.crt",
+    "k3s": "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",
+    "RKE2": "/var/lib/rancher/rke2/server/tls/etcd/server-ca.crt",
+}
+_USUAL_CLIENTS = ("healthcheck-client", "client")
+"""Beside the CA: kubeadm's, and that of k3s and RKE2 (``ClientETCDCert`` in k3s)."""
+
+_MAX_LISTED = 20
+
+SET_ADDRESS = "set ETCDCTL_ENDPOINTS to the URL of one member"
+SET_FILES = "for TLS, set ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY"
+
+
+class Refusal(Failed):
+    """A problem and its remedy, and below them a line for each finding."""
+
+    def __init__(self, message: str, *findings: object) -> None:
+        super().__init__(message)
+        for finding in list(dict.fromkeys(map(printable, findings)))[:_MAX_LISTED]:
+            self.message += f"\n  {finding[:1000]}"
+
+
+@frozen
+class Route:
+    """An address, and the files for it; None for plain text."""
+
+    address: Address
+    tls: ClientTLS | None
+
+
+@frozen
+class _URL:
+    scheme: str
+    address: Address
+
+
+def find_routes() -> tuple[LocalEtcd, list[Route]]:
+    """
+    The member, and at least one route to try, the best first.
+
+    :raises Failed: there is no member, or there are several, or no route is known.
+    """
+    members = EtcdProcesses().members() or list(_usual_members())
+    if endpoints := os.environ.get("ETCDCTL_ENDPOINTS"):
+        member, url = _named_member(members, _urls(endpoints))
+        urls = [url]
+    else:
+        member = _only_member(members)
+        urls = [_verifiable(member, url) for url in _listeners(member)]
+    if member.is_run_by_e2d:
+        raise Failed(f"{member}, which needs no agent; set snapshot.file for that e2d")
+    if not urls:
+        problem = member.obstacle or (
+            "does not listen on this machine at the TCP address in its settings: it may"
+            " use a container's network or a Unix socket"
+        )
+        raise Failed(f"{member.title} {problem}. To use it, {SET_ADDRESS}; {SET_FILES}")
+    routes = [
+        Route(url.address, tls)
+        for url in sorted(urls, key=lambda url: url.scheme != "https")
+        for tls in (_credentials(member) if url.scheme == "https" else [None])
+    ]
+    if not routes:
+        if "auto-tls" in member.flags and "cert-file" not in member.flags:
+            # Its key is also on the curve P-521, which gRPC's BoringSSL refuses.
+            raise Failed(
+                f"{member.title} uses auto-tls, so an agent cannot verify it; give etcd"
+                " a certificate from a CA, with --cert-file and --key-file"
+            )
+        raise Failed(f"{member.title} uses TLS, but {_no_ca(member)}; {SET_FILES}")
+    return member, list(dict.fromkeys(routes))
+
+
+def _usual_members() -> Iterator[LocalEtcd]:
+    """The process may be hidden from here. The CA then proves who answers."""
+    for name, ca in _USUAL_CAS.items():
+        if os.path.exists(ca):
+            url = f"https://127.0.0.1:{CLIENT_PORT}"
+            flags = {"listen-client-urls": url, "trusted-ca-file": ca}
+            yield LocalEtcd(title=f"{name}'s etcd (no process is visible)", flags=flags)
+
+
+def _only_member(members: list[LocalEtcd]) -> LocalEtcd:
+    if not members:
+        raise Failed(
+            "found no running etcd member, and no certificates of kubeadm, k3s or RKE2."
+            f" Run this as root beside etcd, or {SET_ADDRESS}; {SET_FILES}"
+        )
+    if len(members) > 1:
+        raise Refusal(f"found {len(members)} etcds; {SET_ADDRESS}", *members)
+    return members[0]
+
+
+def _named_member(members: list[LocalEtcd], urls: list[_URL]) -> tuple[LocalEtcd, _URL]:
+    """The operator's list may have the whole cluster, of which one member is here."""
+    if len(urls) > 1:
+        urls = [url for url in urls if _local_ips(url.address.host)]
+    if len(urls) != 1:
+        problem = "ETCDCTL_ENDPOINTS does not name exactly one TCP address here"
+        raise Refusal(f"{problem}; {SET_ADDRESS}", *members)
+    scheme, address = urls[0].scheme, urls[0].address
+    for member in members:
+        for listener in _listeners(member):
+            if _leads_to(address, listener.address):
+                return member, _URL(scheme or listener.scheme, address)
+    has_files = _given("CACERT") or _given("CERT")
+    url = _URL(scheme or ("https" if has_files else "http"), address)
+    for member in members:
+        if member.obstacle and _local_ips(address.host) and _listens(member, address):
+            return member, url
+    return LocalEtcd(title="the etcd in ETCDCTL_ENDPOINTS (owner not known)"), url
+
+
+def _urls(text: str) -> list[_URL]:
+    """Those of TCP in a list with commas."""
+    urls = []
+    for url in map(str.strip, text.split(",")[:_MAX_LISTED]):
+        with suppress(ValueError):
+            urls.append(_URL(url.rpartition("://")[0], read_peer(url, CLIENT_PORT)))
+    return urls
+
+
+def _listeners(member: LocalEtcd) -> list[_URL]:
+    """Loopback comes first. Those of ``listen-client-http-urls`` serve no gRPC."""
+    urls = _urls(member.flags.get("listen-client-urls", ""))
+    urls.sort(key=lambda url: not is_loopback(url.address.host))
+    return [url for url in urls if _listens(member, url.address)]
+
+
+def _listens(member: LocalEtcd, address: Address) -> bool:
+    return member.pid is None or EtcdProcesses().listens(member.pid, address.port)
+
+
+def _verifiable(member: LocalEtcd, listener: _URL) -> _URL:
+    """A URL of the listener, if possible with a host that the certificate names."""
+    names: tuple[str, ...] = ()
+    if listener.scheme == "https":
+        with suppress(CertificateError):
+            names = names_of(read_certificates(_file(member, "cert-file") or "")[0])
+    advertised = _urls(member.flags.get("advertise-client-urls", ""))
+    hosts = ["127.0.0.1", "::1", listener.address.host, "localhost"]
+    hosts += [url.address.host for url in advertised]
+    for host in sorted(hosts, key=lambda host: not names_host(names, host)):
+        address = Address(host, listener.address.port)
+        if _leads_to(address, listener.address):
+            return _URL(listener.scheme, address)
+    return listener
+
+
+def _leads_to(address: Address, listener: Address) -> bool:
+    if address.port != listener.port:
+        return False
+    ips = _local_ips(address.host)
+    if not is_unspecified(listener.host):
+        ips &= _local_ips(listener.host)
+    return bool(ips)
+
+
+def _local_ips(host: str) -> set[str]:
+    """The addresses of a host; none if one of them is another machine's."""
+    ips = set()
+    try:
+        found = socket.getaddrinfo(host, CLIENT_PORT, type=socket.SOCK_DGRAM)
+        for family, kind, _, _, target in found:
+            ips.add(ip := str(target[0]))
+            if not is_loopback(ip):
+                with socket.socket(family, kind) as probe:
+                    probe.connect(target)  # chooses a route, and sends nothing
+                    if probe.getsockname()[0] != ip:
+                        return set()
+    except (OSError, UnicodeError):
+        return set()
+    return ips
+
+
+def _credentials(member: LocalEtcd) -> Iterator[ClientTLS]:
+    """The operator's files, or else a client's before etcd's own. None without a CA."""
+    own_ca = _file(member, "trusted-ca-file")
+    if (ca := _given("CACERT") or own_ca) is None:
+        return
+    cert, key = _given("CERT"), _given("KEY")
+    if bool(cert) != bool(key):
+        raise Failed("set both ETCDCTL_CERT and ETCDCTL_KEY, or neither")
+    # Etcd requires a client certificate whenever it has a CA: ``TLSInfo.ServerConfig``.
+    found = list(_client_pairs(member, own_ca)) if own_ca and not cert else []
+    for found_cert, found_key in found:
+        yield ClientTLS(ca=ca, cert=found_cert, key=found_key)
+    if not found:
+        yield ClientTLS(ca=ca, cert=cert, key=key)
+
+
+def _client_pairs(member: LocalEtcd, ca: str) -> Iterator[tuple[str, str]]:
+    for name in _USUAL_CLIENTS:
+        stem = os.path.join(os.path.dirname(ca), name)
+        if os.path.exists(f"{stem}.crt"):
+            yield f"{stem}.crt", f"{stem}.key"
+    for prefix in ("client-", "", "peer-"):
+        cert = _file(member, f"{prefix}cert-file")
+        if cert and (key := _file(member, f"{prefix}key-file")):
+            yield cert, key
+
+
+def _no_ca(member: LocalEtcd) -> str:
+    if path := member.flags.get("trusted-ca-file"):
+        return f"its CA {path} is not at that path here (is etcd in a container?)"
+    return "its CA is not known"
+
+
+def _file(member: LocalEtcd, flag: str) -> str | None:
+    path = member.flags.get(flag)
+    if path is None or member.pid is None:
+        return path
+    return EtcdProcesses().path_here(member.pid, path)
+
+
+def _given(name: str) -> str | None:
+    path = os.environ.get(f"ETCDCTL_{name}")
+    return os.path.abspath(path) if path else None

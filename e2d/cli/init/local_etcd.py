@@ -1,0 +1,177 @@
+"""Finds the settings with which an agent can back up this machine's etcd."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TypeVar
+
+import yaml
+
+from twisted.internet import defer
+
+from e2d.agent.client import AgentClient
+from e2d.cli.init.etcd_processes import LocalEtcd
+from e2d.cli.init.etcd_routes import SET_ADDRESS, SET_FILES, Refusal, Route, find_routes
+from e2d.cli.terminal import Failed
+from e2d.config.building import HostFacts
+from e2d.config.endpoints import is_loopback
+from e2d.config.keys import AGENT_KIND
+from e2d.config.loading import load
+from e2d.config.problems import ConfigurationError
+from e2d.config.secret import Secret
+from e2d.etcd.client.certificates import examine_certificates
+from e2d.etcd.client.session import Login
+from e2d.interfaces import EtcdDenied, EtcdError, EtcdRefused, IDaemonReactor
+from e2d.rpc import methods
+from e2d.status.text import printable
+from e2d.tap.clock import wall_clock
+from e2d.tap.threads import SnapshotThreads
+
+_T = TypeVar("_T")
+
+_READ_SECONDS = 60
+
+_HIDDEN = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
+"""By ``ProtectHome`` and ``PrivateTmp`` in the agent's unit."""
+
+_SET_USER = (
+    "an agent needs the role root: set ETCDCTL_USER and ETCDCTL_PASSWORD, or"
+    " ETCDCTL_CERT and ETCDCTL_KEY, to those of such a user"
+)
+
+
+async def agent_settings(
+    reactor: IDaemonReactor,
+) -> tuple[dict[str, object], list[str]]:
+    """
+    Find etcd, and try it without changing its data.
+
+    :return: the keys of the configuration that worked, and lines for the operator.
+    :raises Failed: with what was found, and what to do.
+    """
+    login = _given_login()
+    pool = SnapshotThreads(reactor)
+    pool.threads.start()
+    try:
+        member, routes = await _read(pool, find_routes)
+        return await _first_working(pool, member, routes, login)
+    finally:
+        pool.stop()
+
+
+async def _read(pool: SnapshotThreads, blocking: Callable[[], _T]) -> _T:
+    reading = defer.Deferred.fromCoroutine(pool.run(blocking))
+    try:
+        return await reading.addTimeout(_READ_SECONDS, pool.reactor)
+    except defer.TimeoutError:
+        raise Failed(
+            f"could not read etcd's settings within {_READ_SECONDS} s; check for a disk"
+            " or a name server that hangs"
+        ) from None
+
+
+def _given_login() -> Login | None:
+    """As for etcdctl, the user may have the password after a colon."""
+    if not (user := os.environ.get("ETCDCTL_USER")):
+        return None
+    if not (password := os.environ.get("ETCDCTL_PASSWORD")):
+        user, _, password = user.partition(":")
+    if not (user and password and (user + password).isprintable()):
+        raise Failed("set both ETCDCTL_USER and ETCDCTL_PASSWORD, to printable UTF-8")
+    return Login(user, password=Secret(password))
+
+
+async def _first_working(
+    pool: SnapshotThreads, member: LocalEtcd, routes: list[Route], login: Login | None
+) -> tuple[dict[str, object], list[str]]:
+    failures = []
+    remedy = f"check that it runs and has quorum, or {SET_ADDRESS}; {SET_FILES}"
+    for route in routes:
+        notes = await _read(pool, partial(_file_problems, route))
+        client = AgentClient(
+            pool.reactor, pool.threads, route.address, route.tls, login
+        )
+        using = f" with {route.tls.cert}" if route.tls and route.tls.cert else ""
+        try:
+            state = await _check(client)
+            etcd = await _etcd_section(client, member, login, notes)
+        except EtcdError as error:
+            failures += [f"tried {route.address}{using}: {error}", *notes]
+            if isinstance(error, EtcdDenied):
+                remedy = _SET_USER
+        else:
+            lines = [f"Found {member.title}: {state}."]
+            lines.append(f"Connected to {route.address}{using}.")
+            lines += [f"Note: {note}." for note in (*notes, *_limits(route))]
+            return _keys_of(route) | etcd, list(map(printable, lines))
+        finally:
+            await client.close()
+    raise Refusal(f"cannot use {member.title}; {remedy}", *failures)
+
+
+async def _check(client: AgentClient) -> str:
+    """Check the quorum and the rights, and describe the member."""
+    status = await client.status()
+    names = {member.member_id: member.name for member in await client.members()}
+    if status.member_id not in names:
+        raise Failed(f"{client.endpoint} is a proxy; {SET_ADDRESS}")
+    try:
+        # Like a snapshot, this needs the role root (etcd's ``authMaintenanceServer``).
+        # For a future revision it reads nothing.
+        await client.call(methods.HASH_KV, {"revision": 1 << 62})
+    except EtcdRefused as refusal:
+        if "future revision" not in refusal.message:
+            raise
+    name = f"member {names[status.member_id]} in a cluster of {len(names)}"
+    return ", ".join(
+        [f"version {status.version}", name, *map(str.strip, status.errors)]
+    )
+
+
+async def _etcd_section(
+    client: AgentClient, member: LocalEtcd, login: Login | None, notes: list[str]
+) -> dict[str, object]:
+    """The section ``etcd``, if it is needed. Adds to the notes what is not known."""
+    keys: dict[str, object] = {}
+    if login is not None:
+        keys["auth"] = {"user": login.user, "password": login.read_password()}
+        if not await client.auth_enabled():
+            notes.append("the password was not checked: etcd's authentication is off")
+    if await client.gauge(b"etcd_server_quota_backend_bytes") is None:
+        quota = member.flags.get("quota-backend-bytes", "0")
+        if quota.isdecimal() and not quota.startswith("0"):
+            keys["quotaBackendBytes"] = int(quota)
+        elif quota != "0" or member.pid is None or member.obstacle:
+            notes.append("etcd's quota is not known: set etcd.quotaBackendBytes")
+    return {"etcd": keys} if keys else {}
+
+
+def _keys_of(route: Route) -> dict[str, object]:
+    keys: dict[str, object] = {"clientAddr": str(route.address)}
+    if (tls := route.tls) is not None:
+        keys["caCert"] = tls.ca
+        if tls.cert is not None:
+            keys["certs"] = {"client": {"cert": tls.cert, "key": tls.key}}
+    return keys
+
+
+def _file_problems(route: Route) -> list[str]:
+    """The warnings that an agent would have about the certificates. Blocks."""
+    keys = {"kind": AGENT_KIND, "snapshot": {"file": "file:///-/"}, **_keys_of(route)}
+    try:
+        loaded = load(yaml.safe_dump(keys), source="", host=HostFacts(host_ip=None))
+    except ConfigurationError as error:
+        raise Failed(f"{error.problems[0].message}; {SET_ADDRESS}") from None
+    findings = examine_certificates(loaded.configuration, wall_clock())
+    return [f"{finding.path} {finding.problem}" for finding in findings]
+
+
+def _limits(route: Route) -> Iterator[str]:
+    """Where these settings will not work as they did here."""
+    if not is_loopback(route.address.host):
+        yield "on each other machine, set clientAddr to the address of its own member"
+    for path in (route.tls.ca, route.tls.cert, route.tls.key) if route.tls else ():
+        if path and path.startswith(_HIDDEN):
+            yield f"e2d-agent.service cannot see {path}: use a file below /etc instead"
