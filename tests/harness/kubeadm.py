@@ -33,13 +33,11 @@ LEAVES = (
     "apiserver-etcd-client",
 )
 
-_KUBEADM = shutil.which(ROOT / "build/kubernetes/bin/kubeadm") or shutil.which(
-    "kubeadm"
-)
+KUBEADM = shutil.which(ROOT / "build/kubernetes/bin/kubeadm") or shutil.which("kubeadm")
 
 
 class ControlNode(Agent):
-    """A member, and an agent with the file of ``docs/agent.rst``. Neither runs yet."""
+    """A member, and an agent with the manual's file. Neither runs yet."""
 
     def __init__(self, etcds, machine, name, bucket) -> None:
         client, peer = Address("127.0.0.1", 2379), f"https://{machine.host}:2380"
@@ -51,7 +49,8 @@ class ControlNode(Agent):
             self.path(each).mkdir(parents=True)
         self.config = self.path("/etc/e2d/e2d.yaml")
         self.data = self.path("/var/lib/e2d")
-        (text,) = blocks("agent", "yaml")
+        (text,) = blocks("agent-reference", "yaml")
+        self.bucket = bucket
         self.write_config(text.replace("//bucket/", f"//{bucket}/"))
 
     def path(self, absolute):
@@ -75,12 +74,12 @@ class ControlNode(Agent):
             "nodeRegistration": {"name": self.member.name, "criSocket": "unix:///none"},
         }
         # Without a version, it would ask the internet for the newest.
-        version = self.run(_KUBEADM, "version", "-o", "short").out.strip()
+        version = self.run(KUBEADM, "version", "-o", "short").out.strip()
         cluster.update(kind="ClusterConfiguration", kubernetesVersion=version)
         both = [{"apiVersion": "kubeadm.k8s.io/v1beta4", **e} for e in (init, cluster)]
         self.path("/kubeadm.yaml").write_text(yaml.safe_dump_all(both))
         flags = (f"--rootfs={self.root}", "--config=/kubeadm.yaml")
-        done = self.run(_KUBEADM, *words.split(), *flags)
+        done = self.run(KUBEADM, *words.split(), *flags)
         assert done.code == 0, done
 
     def flags_of(self, pod):
@@ -106,6 +105,8 @@ class ControlNode(Agent):
             self.wait_status("e2d answers", bool, SECONDS)
         elif line.startswith("systemctl disable --now "):
             done.returncode = self.stop()
+        elif line.startswith("e2d init "):
+            done = self._init(line.replace("//bucket/", f"//{self.bucket}/"))
         elif not line.startswith(("apt ", "chown ", "sh install.sh ", "systemctl ")):
             line = self.localized(line.removeprefix("runuser -u e2d -- "))
             if line.startswith("e2d ") and " -c " not in line:
@@ -120,6 +121,12 @@ class ControlNode(Agent):
             done = shell_at(self.machine, self.root, variables)(line)
             self.follow_manifest()
         return done
+
+    def _init(self, line):
+        """It sees this node's ``/etc``, and no process of another node or test."""
+        hidden = "unshare --pid --fork --mount-proc"
+        shell = shell_at(self.machine, self.root, self.environment())
+        return shell(f"{hidden} sh -ec 'mount --bind etc /etc; {line}'")
 
     def sh(self, line):
         """The same, but it has to succeed; what it printed."""
@@ -145,7 +152,7 @@ class KubeadmTestCase(AgentTestCase):
     """Has `nodes`, an S3 server, and on `first` the API server `kube`."""
 
     skip = kubernetes_missing() or namespaces_missing() or s3_missing()
-    if _KUBEADM is None:
+    if KUBEADM is None:
         skip = "no kubeadm: run scripts/fetch-kubernetes"
 
     def control_plane(self, size, **flags) -> None:

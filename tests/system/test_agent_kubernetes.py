@@ -83,7 +83,10 @@ class PageTests(Case):
         reader, shells = Reader(self, "agent"), [e.shell for e in self.nodes]
         reader.type_next(*shells)
         reader.type_next(self.first.shell)
-        self.distribute("/etc/e2d/passphrase")
+        self.distribute("/node/pki/backup.key")
+        written = self.first.path("/node/e2d.yaml").read_text()
+        for node in self.nodes:
+            node.path("/node/e2d.yaml").write_text(node.localized(written))
         reader.type_next(*shells)
         self.stored(1, *self.nodes)
 
