@@ -163,7 +163,7 @@ def flags_in(arguments: Sequence[str]) -> dict[str, str]:
 
 
 def _flags_in_file(section: MapNode, prefix: str) -> dict[str, str]:
-    flags = {}
+    flags: dict[str, str] = {}
     for entry in section.entries:
         if isinstance(entry.node, MapNode) and entry.key in _SECTIONS:
             flags |= _flags_in_file(entry.node, _SECTIONS[entry.key])

@@ -37,8 +37,11 @@ class Refusal(Failed):
 
     def __init__(self, message: str, *findings: object) -> None:
         super().__init__(message)
-        for finding in list(dict.fromkeys(map(printable, findings)))[:_MAX_LISTED]:
-            self.message += f"\n  {finding[:1000]}"
+        self._lines = dict.fromkeys(printable(finding)[:1000] for finding in findings)
+
+    def format_message(self) -> str:
+        """The text that Click prints."""
+        return "\n  ".join([self.message, *self._lines][:_MAX_LISTED])
 
 
 @frozen
