@@ -23,12 +23,17 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from hmac import compare_digest
 
-from attrs import asdict, frozen
+from attrs import asdict, evolve, field, frozen
 
 from e2d import fields as check
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.passphrase_signatures import (
+    PASSPHRASE_SIGNATURE,
+    with_passphrase_signature,
+)
+from e2d.archive.recipients import Passphrase
 from e2d.archive.sealing import WrappedKey
 from e2d.fields import Fields, InvalidDocument, Mismatch
 from e2d.model import EtcdMember, EtcdRole, MemberID, Revision, format_id
@@ -69,9 +74,10 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
     """
     signature = document.get(_SIGNATURE)
     if not isinstance(signature, str):
-        raise KeyMissing(
-            "it is not signed, so e2d cannot check it for changes", to_check=True
-        )
+        reason = "it is not signed, so e2d cannot check it for changes"
+        if PASSPHRASE_SIGNATURE in document:
+            reason = "it is not signed with this node's key, only with a passphrase"
+        raise KeyMissing(reason, to_check=True)
     content = {key: value for key, value in document.items() if key != _SIGNATURE}
     given = signature.encode("utf-8", "replace")
     known = [_signature(content, key).encode() for key in keys]
@@ -133,6 +139,15 @@ class KeyHash:
 
 
 @frozen(kw_only=True)
+class Replacement:
+    """The fields of a `Manifest` that change when its snapshot is encrypted again."""
+
+    stored_bytes: int
+    stored_sha256: str
+    keys: tuple[WrappedKey, ...]
+
+
+@frozen(kw_only=True)
 class Manifest:
     """
     The description of one backup.
@@ -157,6 +172,8 @@ class Manifest:
     :param key_hash: of the member that sent the snapshot; None unless the snapshot was
         taken for a drill.
     :param verified_at: when the backup last passed a drill; None if it never did.
+    :param replacement: describes the stored object instead, if that has its keys.
+    :param document: the JSON that it was decoded from.
     """
 
     name: str
@@ -176,19 +193,25 @@ class Manifest:
     ended_at: datetime | None = None
     auth: AuthState | None = None
     auth_was_on: int = 0
+    replacement: Replacement | None = None
+    document: Mapping[str, object] = field(factory=dict, eq=False, repr=False)
 
     @property
     def verified(self) -> str:
         """How far the backup is proved: ``uploaded`` or ``drilled``."""
         return "uploaded" if self.verified_at is None else _DRILLED
 
+    def settled(self, stored_keys: tuple[WrappedKey, ...]) -> Manifest:
+        """The manifest of the stored object that has these keys in its header."""
+        if self.replacement is None or self.replacement.keys != stored_keys:
+            return evolve(self, replacement=None)
+        return evolve(self, replacement=None, **asdict(self.replacement, recurse=False))
 
-def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
-    """
-    Encode a manifest.
 
-    :param signing_key: None leaves edits unnoticed.
-    """
+def encode_manifest(
+    manifest: Manifest, signing_key: bytes | None, passphrase: Passphrase | None = None
+) -> bytes:
+    """Encode a manifest, signed by each of the two that is given. May block."""
     document: dict[str, object] = {
         "format": FORMAT,
         "name": manifest.name,
@@ -212,6 +235,9 @@ def encode_manifest(manifest: Manifest, signing_key: bytes | None) -> bytes:
         document["key_hash"] = asdict(manifest.key_hash)
     if manifest.verified_at is not None:
         document |= _drilled(manifest.verified_at)
+    if manifest.replacement is not None:
+        document["replacement"] = asdict(manifest.replacement)
+    document = with_passphrase_signature(document, manifest.keys, passphrase)
     return encode_with_signer(document, signing_key)
 
 
@@ -265,10 +291,21 @@ def decode_manifest(content: bytes, signing_keys: Sequence[bytes]) -> Manifest:
             ended_at=fields.optional("ended_at", check.utc_time),
             auth=fields.optional("auth", _auth),
             auth_was_on=fields.get("auth_was_on", _number, 0),
+            replacement=fields.optional("replacement", _replacement),
+            document=fields.document,
             verified_at=fields.required("verified_at", check.utc_time)
             if drilled
             else None,
         )
+
+
+def _replacement(value: object) -> Replacement:
+    fields = Fields(value)
+    return Replacement(
+        stored_bytes=fields.required("stored_bytes", _number),
+        stored_sha256=fields.required("stored_sha256", _sha256),
+        keys=fields.required("keys", check.list_of(_object)),
+    )
 
 
 def _auth(value: object) -> AuthState:

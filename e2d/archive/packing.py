@@ -258,9 +258,13 @@ class OpenedSnapshot:
 
     def _unpack(self) -> Iterator[bytes]:
         source = self._source
-        for _ in range(_MAX_LAYERS):
+        for depth in range(_MAX_LAYERS):
             pieces = ByteReader(source)
             head = pieces.peek(HEAD_BYTES)
+            if depth == 0 and self._wrapped and not head.startswith(MAGIC):
+                raise bad_snapshot(
+                    "is damaged: it is not encrypted as its manifest says"
+                )
             if is_database(head):
                 return iter(partial(pieces.read_some, _PIECE_BYTES), b"")
             layer = self._layer(head)

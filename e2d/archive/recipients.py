@@ -27,6 +27,7 @@ import re
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import Protocol
 
@@ -51,7 +52,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from e2d.archive.errors import KeyMissing, bad_snapshot
 from e2d.archive.sealing import KEY_BYTES, WrappedKey
-from e2d.model.text_files import text_of
+from e2d.model.text_files import bytes_of, text_of
 
 _OAEP = OAEP(mgf=MGF1(SHA256()), algorithm=SHA256(), label=None)
 _PSS = PSS(mgf=MGF1(SHA256()), salt_length=SHA256.digest_size)
@@ -62,7 +63,7 @@ _SCRYPT_N, _SCRYPT_R, _SCRYPT_P = 1 << 15, 8, 3
 _MAX_SCRYPT_N, _MAX_SCRYPT_R, _MAX_SCRYPT_P = 1 << 17, 8, 8
 """The most that a backup may demand: 128 MiB for some seconds."""
 _MAX_PASSPHRASES = 4
-"""How often a backup may demand that; e2d seals for one passphrase."""
+"""How often a backup may demand that; e2d seals for two at most."""
 
 _PASSPHRASE = "a passphrase"  # noqa: S105 - the name of each
 _ID_BYTES = 8
@@ -248,10 +249,14 @@ class Passphrase:
     A passphrase.
 
     :param salt: 16 random bytes for what is wrapped with it.
+    :param misread: whether these are the words that e2d 1.1 took from a file in error.
+    :param weakened: whether other files gave those words too.
     """
 
     _words: str = field(repr=False)
     _salt: bytes = field(eq=False)
+    misread: bool = field(default=False, kw_only=True)
+    weakened: bool = field(default=False, kw_only=True)
 
     @property
     def name(self) -> str:
@@ -273,6 +278,30 @@ class Passphrase:
 
     def unwrap(self, wrapped: WrappedKey) -> bytes | None:
         """See `Key.unwrap`. None as well if the cost is more than the limits allow."""
+        stretched = self._stretched(wrapped)
+        if stretched is None:
+            return None
+        return aes_key_unwrap(stretched, _from_base64(wrapped, "key"))
+
+    def opens(self, wrapped: Sequence[WrappedKey]) -> bool:
+        """Whether a data key is wrapped for this passphrase."""
+        return self.signing_key(wrapped) is not None
+
+    def signing_key(self, wrapped: Sequence[WrappedKey]) -> bytes | None:
+        """
+        The key that signs a backup; None unless this passphrase opens that backup.
+
+        It is derived from the key that wraps the data key. So a guess costs the same
+        scrypt with the same salt, and a reader needs no second one.
+        """
+        entries = [entry for entry in wrapped if entry.get("kind") == "scrypt"]
+        for entry in entries[:_MAX_PASSPHRASES]:
+            with suppress(InvalidUnwrap, ValueError):
+                if self.unwrap(entry) and (stretched := self._stretched(entry)):
+                    return _derive(stretched, b"e2d snapshot passphrase signature")
+        return None
+
+    def _stretched(self, wrapped: WrappedKey) -> bytes | None:
         if wrapped.get("kind") != "scrypt":
             return None
         n, r, p = (wrapped.get(each) for each in "nrp")
@@ -280,8 +309,7 @@ class Passphrase:
             return None
         if n > _MAX_SCRYPT_N or r > _MAX_SCRYPT_R or p > _MAX_SCRYPT_P:
             return None
-        stretched = _scrypt(self._words, _from_base64(wrapped, "salt"), n, r, p)
-        return aes_key_unwrap(stretched, _from_base64(wrapped, "key"))
+        return _scrypt(self._words, _from_base64(wrapped, "salt"), n, r, p)
 
     def sign(self, message: bytes) -> bytes:
         """Stretch the passphrase, with the message as the salt."""
@@ -411,7 +439,7 @@ def _derive(secret: bytes, use: bytes) -> bytes:
 
 @lru_cache(maxsize=64)  # hundreds of segments share a salt, and signatures recur
 def _scrypt(words: str, salt: bytes, n: int, r: int, p: int) -> bytes:
-    return Scrypt(salt=salt, length=KEY_BYTES, n=n, r=r, p=p).derive(words.encode())
+    return Scrypt(salt=salt, length=KEY_BYTES, n=n, r=r, p=p).derive(bytes_of(words))
 
 
 def _to_base64(content: bytes) -> str:

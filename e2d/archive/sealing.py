@@ -164,12 +164,8 @@ def unseal(
         if we have no key that opens it.
     :raises ArchiveError: it is damaged, or can't be opened.
     """
-    magic, length = source.read(len(MAGIC)), source.read(_LENGTH_BYTES)
-    if int.from_bytes(length, "big") > _MAX_HEADER_BYTES:
-        raise bad_snapshot("is damaged: its encryption header is too long")
-    header = source.read(int.from_bytes(length, "big"))
-    header_digest = hashlib.sha256(magic + length + header).digest()
-    cipher = AESGCM(unwrap(_wrapped_keys(header)))
+    wrapped, header_digest = read_header(source)
+    cipher = AESGCM(unwrap(wrapped))
     sealed = source.read(CHUNK_BYTES + TAG_BYTES)
     for number in count():
         # The last chunk is the one that nothing follows. Its nonce has to agree.
@@ -187,6 +183,19 @@ def unseal(
         if not following:
             return
         sealed = following
+
+
+def read_header(source: ByteReader) -> tuple[Sequence[WrappedKey], bytes]:
+    """
+    Read all that precedes the chunks, and return its wrapped keys and its SHA-256.
+
+    :raises ArchiveError: it is damaged.
+    """
+    magic, length = source.read(len(MAGIC)), source.read(_LENGTH_BYTES)
+    if int.from_bytes(length, "big") > _MAX_HEADER_BYTES:
+        raise bad_snapshot("is damaged: its encryption header is too long")
+    header = source.read(int.from_bytes(length, "big"))
+    return _wrapped_keys(header), hashlib.sha256(magic + length + header).digest()
 
 
 def _nonce(number: int, *, last: bool) -> bytes:

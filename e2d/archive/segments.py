@@ -49,8 +49,10 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from e2d import fields as check
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer
+from e2d.archive.manifest import MAX_MANIFEST_BYTES, encode_with_signer, parse_document
 from e2d.archive.names import ClusterFolder
+from e2d.archive.passphrase_signatures import with_passphrase_signature
+from e2d.archive.recipients import Passphrase
 from e2d.archive.rows import numbers_in
 from e2d.archive.sealing import TAG_BYTES, ByteReader, WrappedKey
 from e2d.fields import Fields, InvalidDocument, Mismatch
@@ -168,7 +170,14 @@ class Segment:
     payload: Payload
     head: bytes = field(default=b"", repr=False, eq=False)
 
-    def encode(self, signing_key: bytes | None) -> Iterator[bytes]:
+    @property
+    def document(self) -> Mapping[str, object]:
+        """The header's JSON, of a segment that was read."""
+        return parse_document(self.head[len(MAGIC) + _LENGTH.size :])
+
+    def encode(
+        self, signing_key: bytes | None, passphrase: Passphrase | None = None
+    ) -> Iterator[bytes]:
         """See Note [The format of a segment]."""
         header = self.header
         document = {
@@ -180,7 +189,8 @@ class Segment:
             "payload_sha256": self.payload.sha256,
             "keys": [dict(each) for each in header.keys],
         }
-        written = encode_with_signer(document, signing_key, indent=None)
+        signed = with_passphrase_signature(document, header.keys, passphrase)
+        written = encode_with_signer(signed, signing_key, indent=None)
         yield MAGIC + _LENGTH.pack(len(written)) + written
         yield from self.payload.pieces
 

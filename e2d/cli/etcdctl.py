@@ -92,4 +92,6 @@ def _credentials(configuration: Configuration) -> dict[str, str]:
         except OSError as error:
             why = explain_error(error, "etcd.auth", "read the password")
             raise Failed(why) from None
+        except ValueError as error:
+            raise Failed(str(error)) from None
     return flags

@@ -17,7 +17,7 @@ from e2d.config.secret import Secret
 from e2d.config.sections.hooks import MAX_URL_LENGTH, Hook, url_problem
 from e2d.hooks.delivery import HookFailed
 from e2d.interfaces import IDaemonReactor
-from e2d.model.text_files import text_of
+from e2d.model.text_files import first_line
 from e2d.status.events import Event, event_document, one_line
 from e2d.support.files import RunInPool
 from e2d.support.web import RequestFailed, Servers
@@ -72,7 +72,7 @@ def read_url(hook: Hook) -> str:
     assert hook.url_file is not None
     try:
         with open(hook.url_file, "rb") as file:
-            url = text_of(file.read(8 * MAX_URL_LENGTH)).partition("\n")[0].strip()
+            url = first_line(file.read(8 * MAX_URL_LENGTH)).strip()
     except OSError as error:
         raise HookFailed(f"could not read its urlFile: {error.strerror}") from None
     if problem := url_problem(url):

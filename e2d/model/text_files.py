@@ -1,6 +1,14 @@
 """Decodes the files that operators write, whichever editor saved them."""
 
+from __future__ import annotations
+
 import re
+from codecs import BOM_UTF8
+
+from attrs import frozen
+
+MAX_SECRET_BYTES = 64 * 1024
+"""How much is read of a file with a secret."""
 
 _FIRST_BYTES = {
     rb"\xff\xfe\0\0|\0\0\xfe\xff": "utf-32",
@@ -29,3 +37,50 @@ def encoding_of(content: bytes) -> str:
 def text_of(content: bytes) -> str:
     """The text of a file, with LF for each line end. Invalid bytes are replaced."""
     return re.sub(r"\r\n?", "\n", content.decode(encoding_of(content), "replace"))
+
+
+def first_line(content: bytes) -> str:
+    """
+    The secret in a file: its first line, without a byte-order mark or the line's end.
+
+    No byte is replaced. A line that is not valid text keeps its bytes, for `bytes_of`.
+    """
+    line = content.decode(encoding_of(content), "replace").partition("\n")[0]
+    if "\ufffd" not in line:
+        return line.partition("\r")[0]
+    raw = content.removeprefix(BOM_UTF8).partition(b"\n")[0].rstrip(b"\r")
+    return raw.decode("utf-8", "surrogateescape")
+
+
+def bytes_of(secret: str) -> bytes:
+    """A result of `first_line` in UTF-8, or the file's bytes if they are not text."""
+    return secret.encode("utf-8", "surrogateescape")
+
+
+@frozen(repr=False)
+class SecretLine:
+    """
+    A passphrase or signing key, on which stored backups depend.
+
+    :param text: empty if the file has none.
+    :param misread: the secret that e2d 1.1 and older read instead; None if it is the
+        same. They took every file for UTF-8, and replaced invalid bytes.
+    """
+
+    text: str
+    misread: str | None
+
+    @classmethod
+    def of(cls, content: bytes) -> SecretLine:
+        """Read a file. A lone mark stays its secret, so that backups go on."""
+        old = content.decode("utf-8", "replace").partition("\n")[0].rstrip("\r")
+        text = first_line(content)
+        return cls(text or old, None if old in ("", text) else old)
+
+    @property
+    def is_weakened(self) -> bool:
+        """Whether `misread` may lack a part of the secret."""
+        if self.misread is None:
+            return False
+        kept = self.misread.replace("\0", "").lstrip("\ufeff\ufffd").rstrip("\r")
+        return kept != self.text

@@ -23,6 +23,7 @@ from e2d.archive.sealing import WrappedKey
 from e2d.config.configuration import Configuration
 from e2d.config.sections.certificates import ASIDE_DIRECTORY, NEXT_DIRECTORY
 from e2d.interfaces import StoreError
+from e2d.model.text_files import MAX_SECRET_BYTES, SecretLine, bytes_of, text_of
 from e2d.pki.derived_keys import (
     CAKeyError,
     KeyUse,
@@ -30,7 +31,6 @@ from e2d.pki.derived_keys import (
     derive_original_key,
 )
 
-_MAX_FILE_BYTES = 64 * 1024
 _SALT_BYTES = 16
 
 
@@ -46,6 +46,9 @@ class SnapshotKeys:
         are read must be signed as well.
     :param trusted_keys: the keys whose signatures are accepted, including older ones.
     :param missing: one line for each configured file that could not be read.
+    :param encrypts: whether ``snapshot.encryption`` is on, even if its keys are lost.
+    :param passphrases: all that check signatures; the misread ones come last.
+    :param misread_keys: those trusted keys that only e2d 1.1 and older signed with.
     """
 
     recipients: tuple[Key, ...] = ()
@@ -53,6 +56,15 @@ class SnapshotKeys:
     signing_keys: tuple[bytes, ...] = ()
     trusted_keys: tuple[bytes, ...] = ()
     missing: tuple[str, ...] = ()
+    encrypts: bool = False
+    passphrases: tuple[Passphrase, ...] = ()
+    misread_keys: tuple[bytes, ...] = field(default=(), repr=False)
+
+    @property
+    def passphrase(self) -> Passphrase | None:
+        """The passphrase that signs what it seals, if there is one."""
+        found = (key for key in self.recipients if isinstance(key, Passphrase))
+        return next(found, None)
 
     @property
     def signing_key(self) -> bytes | None:
@@ -105,14 +117,18 @@ def load_keys(
     configured = dict.fromkeys([*named, ca] if ca else named)
     contents = {path: files.read(path) for path in configured}
     contents |= {path: _read(path) for path in extra_files}
-    found = {path: content for path, content in contents.items() if content is not None}
+    found = {
+        path: _plain_pem(content)
+        for path, content in contents.items()
+        if content is not None
+    }
     snapshot = configuration.snapshot
     enough = snapshot.key_files or snapshot.passphrase_file or not snapshot.encryption
     keys: dict[str, Key] = {}
-    given: list[Passphrase] = []
+    given: list[SecretLine] = []
     for path, content in found.items():
         if path not in configured and _may_be_passphrase(content):
-            given.append(_salted(_first_line(path, content)))
+            given.append(_first_line(path, content))
         elif path != ca or not enough:
             keys[path] = _parse(path, content)
             continue
@@ -124,20 +140,24 @@ def load_keys(
         with suppress(BadKey):
             keys[path] = parse_key(content)
     words = files.first_line(snapshot.passphrase_file)
-    phrases = [] if words is None else [_salted(words)]
+    written = files.first_line(snapshot.signing_key_file)
     signing = {
         path: _derived_signing_key(each, keys.get(path)) for path, each in found.items()
     }
     own = [signing[path] for path in configured if path in found]
-    signers = [*_configured_signing_keys(files, configuration), *filter(None, own)]
+    signers = [*_configured_signing_keys(configuration, written), *filter(None, own)]
+    # An old passphrase must not count as a signing key where none is in use.
+    trusted = [*written, *given] if snapshot.signing_key_file else []
+    misread = [line.misread.encode() for line in trusted if line.misread]
+    # Where that is as safe, nodes of e2d 1.1 with the same file can open new backups.
+    phrases = [phrase for phrase in _passphrases(words) if not phrase.weakened]
     recipients = (*(keys[path] for path in named if path in keys), *phrases)
-    if not alone:
-        given += phrases
+    opening_phrases = _passphrases(given if alone else [*given, *words])
     opening = [path for path in keys if path in extra_files or not alone]
     return SnapshotKeys(
         recipients=recipients if configuration.snapshot.encryption else (),
         opening_keys=OpeningKeys(
-            keys=(*(keys[path] for path in opening), *given),
+            keys=(*(keys[path] for path in opening), *opening_phrases),
             original=tuple(_original_keys(found[path] for path in opening)),
             public_files=tuple(
                 (key.name, path)
@@ -146,7 +166,15 @@ def load_keys(
             ),
         ),
         signing_keys=tuple(signers),
-        trusted_keys=(*signers, *filter(None, signing.values())),
+        trusted_keys=(
+            *signers,
+            *filter(None, signing.values()),
+            *(bytes_of(line.text) for line in trusted),
+            *misread,
+        ),
+        misread_keys=tuple(misread),
+        encrypts=snapshot.encryption,
+        passphrases=_passphrases([*given, *words]),
         missing=tuple(files.missing),
     )
 
@@ -178,19 +206,25 @@ class _KeyFiles:
             self.missing.append(str(error))
             return None
 
-    def first_line(self, path: str | None) -> str | None:
-        """Read a secret from the first line; None if no file is configured or found."""
+    def first_line(self, path: str | None) -> list[SecretLine]:
+        """Read a secret from the first line; none if no file is configured or found."""
         content = None if path is None else self.read(path)
-        return None if content is None else _first_line(path, content)
+        return [] if content is None else [_first_line(path, content)]
+
+
+def _plain_pem(content: bytes) -> bytes:
+    """Undo what an editor did to a file of PEM, and leave other files as they are."""
+    text = text_of(content)
+    return text.encode() if "-----BEGIN" in text else content
 
 
 def _may_be_passphrase(content: bytes) -> bool:
     return b"-----BEGIN" not in content and not content.startswith((b"\r", b"\n"))
 
 
-def _first_line(path: str | None, content: bytes) -> str:
-    line = content.decode("utf-8", "replace").partition("\n")[0].rstrip("\r")
-    if not line:
+def _first_line(path: str | None, content: bytes) -> SecretLine:
+    line = SecretLine.of(content)
+    if not line.text:
         raise StoreError(
             f"{path}: the first line is empty: put the secret for snapshots there"
         )
@@ -217,14 +251,21 @@ def _sealing_files(configuration: Configuration) -> tuple[str, ...]:
     return (*own, *snapshot.key_files)
 
 
-def _salted(words: str) -> Passphrase:
-    return Passphrase(words, secrets.token_bytes(_SALT_BYTES))
+def _passphrases(lines: Sequence[SecretLine]) -> tuple[Passphrase, ...]:
+    """The passphrases of files, and then those that e2d 1.1 read instead."""
+    salt = secrets.token_bytes(_SALT_BYTES)
+    misread = [
+        Passphrase(line.misread, salt, misread=True, weakened=line.is_weakened)
+        for line in lines
+        if line.misread
+    ]
+    return (*(Passphrase(line.text, salt) for line in lines), *misread)
 
 
 def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            return file.read(_MAX_FILE_BYTES)
+            return file.read(MAX_SECRET_BYTES)
     except OSError as error:
         raise StoreError(
             f"{path}: could not read this key file for snapshots: {error.strerror};"
@@ -240,15 +281,14 @@ def _parse(path: str, content: bytes) -> Key:
 
 
 def _configured_signing_keys(
-    files: _KeyFiles, configuration: Configuration
+    configuration: Configuration, written: Sequence[SecretLine]
 ) -> Iterator[bytes]:
-    """Read ``snapshot.signingKey`` and its file, which replace the CA's key."""
+    """``snapshot.signingKey`` and its file's line, which replace the CA's key."""
     snapshot = configuration.snapshot
     if snapshot.signing_key is not None:
         yield snapshot.signing_key.reveal().encode()
-    written = files.first_line(snapshot.signing_key_file)
-    if written is not None:
-        yield written.encode()
+    for line in written:
+        yield bytes_of(line.text)
 
 
 def _derived_signing_key(content: bytes, key: Key | None) -> bytes | None:

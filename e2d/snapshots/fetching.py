@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
+from functools import cache, partial
 from typing import BinaryIO, TypeVar
 
 from attrs import evolve, field, frozen
@@ -42,14 +41,16 @@ from e2d.model.store import SHARED_LOG
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, append_checksum
+from e2d.snapshots.protection import Warn, Weakness, examine, log_weakness
 from e2d.snapshots.stores.listing import (
     all_catalogues,
     catalogue_in,
     heartbeat_in,
     outline_of,
 )
-from e2d.snapshots.stores.objects import pieces_of, read_document
-from e2d.support.files import RunInPool, explain_error, remove_file, sync_directory
+from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document
+from e2d.support.files import RunInPool, explain_error
+from e2d.support.temporary import new_file
 
 _T = TypeVar("_T")
 
@@ -152,12 +153,14 @@ class SnapshotFetcher:
     :param allow_unsigned: whether manifests need no signature by one of our keys. One
         that is known to have been changed is refused all the same.
     :param run_in_pool: for work on a file beside the store's own threads.
+    :param warn: is told of the weaknesses of a backup that is chosen, and of its log.
     """
 
     store: ISnapshotStore
     keys: SnapshotKeys
     _allow_unsigned: bool = False
     _run_in_pool: RunInPool = field(default=_run_here, kw_only=True)
+    _warn: Warn = field(factory=lambda: cache(log_weakness), kw_only=True)
 
     def contents(
         self, catalogue: Catalogue, log: Sequence[LogObject] | None = None
@@ -173,7 +176,7 @@ class SnapshotFetcher:
         )
 
     async def _auth_in(self, name: SnapshotName) -> AuthState | None:
-        backup = await self.named(str(name))
+        backup = await self._named(str(name))
         with suppress(ArchiveError):  # it is reported if that one is restored
             return (await self._unpack(backup)).auth
         return None
@@ -207,7 +210,7 @@ class SnapshotFetcher:
     @property
     def log(self) -> LogReader:
         """A reader of change logs, with the same keys."""
-        return LogReader(self.store, self.keys, self._allow_unsigned)
+        return LogReader(self.store, self.keys, self._allow_unsigned, self._warn)
 
     async def choose(self, version: str | None) -> Backup:
         """
@@ -225,7 +228,7 @@ class SnapshotFetcher:
             version is None and not catalogue.snapshots
         )
         if may_be_original and await self.store.original() is not None:
-            return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
+            return await self.named(ORIGINAL)
         if version:
             raise ArchiveError(_NOT_FOUND.format(version))
         histories = Histories(self.contents(catalogue))
@@ -252,6 +255,9 @@ class SnapshotFetcher:
         :raises ArchiveError: that names no backup, or its manifest is not valid.
         :raises StoreError: its manifest could not be read.
         """
+        return await self._examined(await self._named(full_name))
+
+    async def _named(self, full_name: str) -> Backup:
         if full_name == ORIGINAL and await self.store.original() is not None:
             return Backup(title=ORIGINAL, object_name=ORIGINAL, manifest=None)
         source = SnapshotSource(full_name)
@@ -261,7 +267,7 @@ class SnapshotFetcher:
                 f"{self.store.url} has no snapshot {full_name[:200]!a}: see `e2d"
                 " snapshot list`"
             )
-        manifest, signed = await self._manifest(name.manifest, str(name))
+        manifest = await self.manifest(name)
         up_to = source.revision
         if up_to is not None and up_to < manifest.revision:
             raise ArchiveError(f"{name.version} is newer than revision {up_to}")
@@ -269,7 +275,6 @@ class SnapshotFetcher:
             title=name.version,
             object_name=name.snapshot,
             manifest=manifest,
-            signed=signed,
             up_to=None if up_to == manifest.revision else up_to,
         )
 
@@ -285,9 +290,32 @@ class SnapshotFetcher:
         if is_snapshot_file(name):
             base = name.removesuffix(SNAPSHOT_SUFFIX)
             with suppress(ObjectMissing):
-                found, signed = await self._manifest(f"{base}{MANIFEST_SUFFIX}", base)
-                return evolve(backup, manifest=found, signed=signed)
-        return backup
+                found = await self._manifest(f"{base}{MANIFEST_SUFFIX}", base)
+                backup = evolve(backup, manifest=found)
+        return await self._examined(backup)
+
+    async def _examined(self, backup: Backup) -> Backup:
+        """Make the checks that are too slow for all manifests, and warn."""
+        manifest = backup.manifest
+        subject = f"snapshot {backup.title}"
+        if manifest is None:
+            if self.keys.encrypts:
+                self._warn(subject, Weakness.UNSIGNED)
+            return backup
+        try:
+            signed, weakness = await self._run_in_pool(
+                partial(examine, manifest.document, manifest.keys, self.keys)
+            )
+            if manifest.replacement is not None:
+                stored_keys = await keys_in(self.store, backup.object_name)
+                manifest = manifest.settled(stored_keys)
+            if weakness is not None:
+                with suppress(KeyMissing):  # reading it will report that instead
+                    await self._run_in_pool(partial(self._require_key, manifest))
+                    self._warn(subject, weakness)
+        except ArchiveError as error:
+            raise error.about(backup.title) from None
+        return evolve(backup, manifest=manifest, signed=signed)
 
     async def manifest(self, name: SnapshotName) -> Manifest:
         """
@@ -296,12 +324,11 @@ class SnapshotFetcher:
         :raises ArchiveError: the manifest is not valid.
         :raises StoreError: it could not be read.
         """
-        manifest, _signed = await self._manifest(name.manifest, str(name))
-        return manifest
+        return await self._manifest(name.manifest, str(name))
 
-    async def _manifest(self, object_name: str, name: str) -> tuple[Manifest, bool]:
+    async def _manifest(self, object_name: str, name: str) -> Manifest:
         """
-        Read a manifest, and tell whether one of our keys signed it.
+        Read a manifest, and check the signature of a signing key.
 
         :param object_name: the manifest.
         :param name: the name that the manifest must state, or the end of that name.
@@ -309,7 +336,7 @@ class SnapshotFetcher:
         content = await read_document(self.store, object_name)
         version = name.rpartition("-")[2]
         try:
-            manifest, signed = self._decode(content)
+            manifest = self._decode(content)
         except ArchiveError as error:
             raise error.about(version) from None
         if not f"/{manifest.name}".endswith(f"/{name}"):
@@ -317,16 +344,16 @@ class SnapshotFetcher:
                 f"{version}: the manifest belongs to another snapshot; use another"
                 " snapshot"
             )
-        return manifest, signed
+        return manifest
 
-    def _decode(self, content: bytes) -> tuple[Manifest, bool]:
+    def _decode(self, content: bytes) -> Manifest:
         if self.keys.trusted_keys:
             try:
-                return decode_manifest(content, self.keys.trusted_keys), True
+                return decode_manifest(content, self.keys.trusted_keys)
             except KeyMissing as error:
                 if self.keys.signing_keys and not self._allow_unsigned:
                     raise self._all_missing(error, content) from None
-        return decode_manifest(content, ()), False
+        return decode_manifest(content, ())
 
     def _all_missing(self, to_check: KeyMissing, content: bytes) -> KeyMissing:
         """Also name the key that would open the backup, so that one attempt will do."""
@@ -393,10 +420,8 @@ class SnapshotFetcher:
             raise StoreError(
                 f"{directory}: there is no such directory: create it first"
             )
-        directory = os.path.abspath(directory)
-        temporary = os.path.join(directory, f".{base}.{secrets.token_hex(4)}.tmp")
         try:
-            with create_private_file(temporary) as file:
+            with new_file(output) as file:
                 revision = await self.write(backup, file, progress)
                 if backup.up_to is not None:
                     await self._run_in_pool(partial(append_checksum, file))
@@ -404,16 +429,11 @@ class SnapshotFetcher:
                 if backup.manifest is not None and backup.up_to is None:
                     with suppress(OSError):  # not every file system allows it
                         taken = backup.manifest.taken_at.timestamp()
-                        os.utime(temporary, (taken, taken))
-                os.fsync(file.fileno())
-            os.rename(temporary, output)
-            sync_directory(directory)
+                        os.utime(file.fileno(), (taken, taken))
         except OSError as error:
             # Do not mention the temporary file in the message.
             without_path = OSError(error.errno, error.strerror)
             raise StoreError(explain_error(without_path, output, "write")) from None
-        finally:
-            remove_file(temporary)
         return revision
 
     async def fetch_unsynced(

@@ -27,6 +27,7 @@ from e2d.archive.replay import OtherHistory, Replay
 from e2d.archive.segments import Header, Records, Segment, read_segments
 from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
+from e2d.snapshots.protection import Warn, Weakness, examine
 from e2d.snapshots.stores.listing import PAGE
 from e2d.snapshots.stores.objects import pieces_of
 
@@ -114,11 +115,14 @@ class LogReader:
     Reads objects, and checks all that can be checked.
 
     :param allow_unsigned: as of `e2d.snapshots.fetching.SnapshotFetcher`.
+    :param warn: is told of the weaknesses of the segments that were opened.
     """
 
     _store: ISnapshotStore
     _keys: SnapshotKeys
     _allow_unsigned: bool = False
+    _warn: Warn = lambda _subject, _weakness: None
+    _weaknesses: set[Weakness] = field(factory=set, init=False)
     _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
 
     async def read(
@@ -142,7 +146,11 @@ class LogReader:
                         pass
                     raise
 
-        await self._store.read(str(name), consume)
+        try:
+            await self._store.read(str(name), consume)
+        finally:
+            while self._weaknesses:
+                self._warn("a part of the change log", self._weaknesses.pop())
 
     def segments(
         self, name: LogName, pieces: Iterator[bytes], wanted: Wanted = bool
@@ -162,12 +170,20 @@ class LogReader:
                 f"{_title(name)}: its last segment does not match its name"
             )
 
-    def data_key(self, header: Header) -> bytes | None:
+    def data_key(self, segment: Segment) -> bytes | None:
         """
         The key of a segment; None if it is not encrypted. Many have the same.
 
-        :raises ArchiveError: none of our keys opens it.
+        :raises ArchiveError: none of our keys opens it, or its header was changed.
         """
+        key = self._unwrap(segment.header)
+        if key is not None or self._keys.encrypts or self._keys.misread_keys:
+            _, weakness = examine(segment.document, segment.header.keys, self._keys)
+            if weakness is not None:
+                self._weaknesses.add(weakness)
+        return key
+
+    def _unwrap(self, header: Header) -> bytes | None:
         if not header.keys:
             return None
         wrapped = json.dumps(header.keys)
@@ -179,7 +195,7 @@ class LogReader:
 
     def open(self, segment: Segment) -> Iterator[Records]:
         """The content of a segment. Blocks, and raises as `data_key` does."""
-        return segment.open(self.data_key(segment.header))
+        return segment.open(self.data_key(segment))
 
     async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
         """
@@ -214,7 +230,7 @@ class LogReader:
 
     async def _apply(self, replay: Replay, name: LogName) -> None:
         def apply(segment: Segment) -> None:
-            replay.apply(segment, self.data_key(segment.header))
+            replay.apply(segment, self.data_key(segment))
 
         try:
             await self.read(name, apply, replay.needs)

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
+import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime
 from functools import cache
 from math import inf
 from tempfile import TemporaryFile, gettempdir
+from typing import IO
 
 from attrs import evolve, frozen
 
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
+    Manifest,
+    Replacement,
     check_signature,
     decode_heartbeat,
     encode_manifest,
@@ -22,15 +27,17 @@ from e2d.archive.manifest import (
     parse_document,
 )
 from e2d.archive.names import RESTORE_CLAIM, ClusterFolder, SnapshotName
+from e2d.archive.packing import check_stored
+from e2d.archive.sealing import KEY_BYTES, ByteReader, Sealer, unseal
 from e2d.archive.segments import Segment
 from e2d.cluster.recovery.fencing import LONG_INTERVAL
-from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import BlockingReader, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.heartbeats import STALL_SECONDS
 from e2d.snapshots.log_reading import LogReader, list_log
 from e2d.snapshots.stores.listing import all_catalogues, outline_of
-from e2d.snapshots.stores.objects import completing, pieces_of, read_document
+from e2d.snapshots.stores.objects import completing, keys_in, pieces_of, read_document
 from e2d.support.files import NoRoom, require_room_beside
 
 _Progress = Callable[[str, int, str], AbstractContextManager[Callable[[int], None]]]
@@ -43,6 +50,7 @@ class Rekeyer:
 
     The snapshots themselves stay encrypted with the same data key. So the old keys
     still open them, together with an old manifest or the beginning of the snapshot.
+    Only a snapshot whose beginning opens with a weakened passphrase is encrypted again.
     """
 
     _store: ISnapshotStore
@@ -86,7 +94,7 @@ class Rekeyer:
         return changed[::-1], problems[::-1]
 
     def _require_room(self, size_bytes: int) -> None:
-        """For the temporary copy of an object of the log."""
+        """For the temporary copy of an object."""
         try:
             if size_bytes:
                 require_room_beside(self._data_directory, gettempdir(), size_bytes)
@@ -143,20 +151,66 @@ class Rekeyer:
         """
         Wrap the data key of a snapshot for the configured keys, and sign the manifest.
 
-        :return: False if the snapshot is not sealed.
+        :return: False if the snapshot is not sealed, although new ones are.
         :raises ArchiveError: none of our keys opens the snapshot.
         :raises StoreError: the store refused, or did not answer.
         """
-        manifest = await self._fetcher.manifest(name)
-        if manifest.keys:
+        manifest = (await self._fetcher.named(str(name))).manifest
+        assert manifest is not None
+        wraps = bool(manifest.keys and self._keys.recipients)
+        if wraps:
             try:
                 key = self._keys.opening_keys.unwrap(manifest.keys)
+                manifest = evolve(manifest, keys=self._keys.wrap(key))
+                if await self._is_weakened(name):
+                    manifest = await self._encrypt_again(name, manifest, key)
             except ArchiveError as error:
                 raise error.about(name.version) from None
-            manifest = evolve(manifest, keys=self._keys.wrap(key))
-        written = encode_manifest(manifest, self._keys.signing_key)
+        await self._write_manifest(name, manifest)
+        return wraps or not self._keys.recipients
+
+    async def _write_manifest(self, name: SnapshotName, manifest: Manifest) -> None:
+        keys = self._keys
+        written = encode_manifest(manifest, keys.signing_key, keys.passphrase)
         await self._store.write(name.manifest, written)
-        return bool(manifest.keys)
+
+    async def _is_weakened(self, name: SnapshotName) -> bool:
+        weakened = [phrase for phrase in self._keys.passphrases if phrase.weakened]
+        wrapped = await keys_in(self._store, name.snapshot) if weakened else ()
+        return any(phrase.opens(wrapped) for phrase in weakened)
+
+    async def _encrypt_again(
+        self, name: SnapshotName, manifest: Manifest, old_key: bytes
+    ) -> Manifest:
+        """
+        Replace a snapshot by one with a new data key, and return its manifest.
+
+        Meanwhile the stored manifest describes both, so an interruption does no harm.
+        """
+        self._require_room(manifest.stored_bytes)
+        key = secrets.token_bytes(KEY_BYTES)
+        wrapped = self._keys.wrap(key)
+        with TemporaryFile() as file:
+
+            def encrypt(reader: BlockingReader) -> Replacement:
+                sealer = Sealer(key, wrapped)
+                stored = check_stored(
+                    pieces_of(reader), manifest.stored_bytes, manifest.stored_sha256
+                )
+                for chunk in unseal(ByteReader(stored), lambda _wrapped: old_key):
+                    file.write(sealer.update(chunk))
+                file.write(sealer.finish())
+                file.seek(0)
+                sha256 = hashlib.file_digest(file, "sha256").hexdigest()
+                return Replacement(
+                    stored_bytes=file.tell(), stored_sha256=sha256, keys=wrapped
+                )
+
+            replacement = await self._store.read(name.snapshot, encrypt)
+            manifest = evolve(manifest, replacement=replacement)
+            await self._write_manifest(name, manifest)
+            await self._upload(name.snapshot, file)
+        return manifest.settled(wrapped)
 
     async def _rekey_log(self, reader: LogReader, name: LogName) -> None:
         """
@@ -167,17 +221,22 @@ class Rekeyer:
         :raises ArchiveError: it is damaged, or none of our keys opens it.
         :raises StoreError: the store refused, or did not answer.
         """
-        wrap = cache(self._keys.wrap)
+        keys = self._keys
+        wrap = cache(keys.wrap)
         with TemporaryFile() as file:
 
             def rewrite(segment: Segment) -> None:
-                key = reader.data_key(segment.header)
-                changed = segment if key is None else segment.with_keys(wrap(key))
-                file.writelines(changed.encode(self._keys.signing_key))
+                if keys.recipients and (key := reader.data_key(segment)):
+                    segment = segment.with_keys(wrap(key))
+                file.writelines(segment.encode(keys.signing_key, keys.passphrase))
 
             await reader.read(name, rewrite)
-            size = file.tell()
-            file.seek(0)
-            async with completing(await self._store.upload(str(name), size)) as upload:
-                for piece in pieces_of(file):
-                    await upload.write(piece)
+            await self._upload(str(name), file)
+
+    async def _upload(self, name: str, file: IO[bytes]) -> None:
+        """Store a file whose position is at its end."""
+        size = file.tell()
+        file.seek(0)
+        async with completing(await self._store.upload(name, size)) as upload:
+            for piece in pieces_of(file):
+                await upload.write(piece)

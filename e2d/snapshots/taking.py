@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
+from functools import partial
 
 from attrs import define, evolve, field, frozen
 
@@ -415,7 +416,8 @@ class SnapshotTaker:
                 self._client, self.hashing, state.key_hash, packing.revision
             ),
         )
-        await self._finish(name, encode_manifest(manifest, keys.signing_key))
+        encode = partial(encode_manifest, manifest, keys.signing_key, keys.passphrase)
+        await self._finish(name, await self._run_in_pool(encode))
         self.unlogged.sealed = str(name), keys.identity
         record = LastSnapshot(
             name=str(name),

@@ -174,7 +174,7 @@ class UnloggedChanges:
 
         def try_keys(segment: Segment) -> None:
             if not keys.only_seals:
-                reader.data_key(segment.header)
+                reader.data_key(segment)
 
         for stored in await list_log(self._store, name.folder, last.revision):
             try:

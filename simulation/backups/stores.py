@@ -138,9 +138,17 @@ class MemorySpool:
         """See `Spool.must_give_way`."""
         return False
 
-    def add(self, segment: Segment, signing_key: bytes | None) -> Spooled:
+    def add(
+        self,
+        segment: Segment,
+        signing_key: bytes | None,
+        passphrase: Passphrase | None = None,
+    ) -> Spooled:
         """See `Spool.add`."""
-        header, content = segment.header, b"".join(segment.encode(signing_key))
+        header, content = (
+            segment.header,
+            b"".join(segment.encode(signing_key, passphrase)),
+        )
         self._files[_file(header)] = header, content
         return Spooled(header, len(content))
 

@@ -3,6 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+from hypothesis import given
+from hypothesis.strategies import binary
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.recipients import parse_key
@@ -13,7 +16,9 @@ from e2d.config.needs import DAEMON
 from e2d.config.sections.hooks import Hook
 from e2d.discovery.file import _read_peers
 from e2d.discovery.program import _parse
+from e2d.etcd.client.session import Login
 from e2d.hooks.url import read_url
+from e2d.model.text_files import SecretLine, bytes_of
 
 KEY = "ab" * 32
 PEERS = "# the nodes\n10.0.0.1 # not\x0c10.0.0.9\n10.0.0.2\n"
@@ -63,3 +68,27 @@ class EditorTests(SynchronousTestCase):
         """``snapshot.keyFiles``."""
         for path in self.saved(f"{KEY}\n"):
             self.assertEqual(parse_key(path.read_bytes()), parse_key(KEY.encode()))
+
+    def test_first_line(self) -> None:
+        """Passwords, passphrases and signing keys keep their spaces."""
+        for path in self.saved(" grün \nof 2026\n"):
+            self.assertEqual(Login("root", str(path)).read_password(), " grün ")
+            self.assertEqual(SecretLine.of(path.read_bytes()).text, " grün ")
+
+    def test_not_text(self) -> None:
+        """A passphrase keeps its bytes. A password is refused, and not shown."""
+        self.assertEqual(bytes_of(SecretLine.of(b"gr\xfcn\r\n").text), b"gr\xfcn")
+        path = Path(self.mktemp())
+        path.write_bytes(b"gr\xfcn\n")
+        error = self.assertRaises(ValueError, Login("root", str(path)).read_password)
+        self.assertEqual(str(error), f"{path} is not valid text: save it as UTF-8")
+
+    @given(binary())
+    def test_earlier_reading(self, content: bytes) -> None:
+        """Each file that gave e2d 1.1 a secret still gives one, and that one too."""
+        for mark in (b"", b"\xef\xbb\xbf", b"\xff\xfe"):
+            old = (mark + content).decode(errors="replace").split("\n")[0].rstrip("\r")
+            line = SecretLine.of(mark + content)
+            if old:
+                self.assertTrue(bytes_of(line.text))
+                self.assertIn(old, (line.text, line.misread))

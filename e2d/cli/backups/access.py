@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, TypeVar
 
 import click
@@ -26,6 +26,7 @@ from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.snapshots.contents import answer
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.protection import Weakness
 from e2d.status.text import printable
 
 if TYPE_CHECKING:
@@ -133,7 +134,13 @@ async def make_fetcher(
     keys = await pool.run(
         lambda: load_keys(configuration, others, only_to_open=only_to_open)
     )
-    return SnapshotFetcher(store, keys, unsigned, run_in_pool=pool.run)
+    return SnapshotFetcher(
+        store, keys, unsigned, run_in_pool=pool.run, warn=cache(_print_weakness)
+    )
+
+
+def _print_weakness(subject: str, weakness: Weakness) -> None:
+    click.echo(f"warning: {printable(subject)} {weakness.value}", err=True)
 
 
 def with_store(

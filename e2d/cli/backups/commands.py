@@ -17,8 +17,9 @@ import click
 from attrs import evolve
 
 from e2d.archive.catalogue import Catalogue
-from e2d.archive.errors import KeyMissing
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories
+from e2d.archive.replay import Replay
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
     configuration_or_packaged,
@@ -58,6 +59,7 @@ from e2d.interfaces import EtcdUnavailable, ISnapshotStore, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
+from e2d.snapshots.protection import Weakness
 from e2d.snapshots.stores.listing import all_catalogues, catalogue_in
 from e2d.snapshots.stores.objects import revision_of
 from e2d.status.text import format_count, printable
@@ -320,6 +322,7 @@ def restore(
                 config or loaded.source,
             ]
             raise WrongUsage(await restore_steps(fetcher.store, backup, given))
+        await _warn_of_log(fetcher, backup, unsigned=opening[1])
         path = version if backup.copied else None
         origin = await find_origin(loaded.configuration, pool, fetcher, backup, path)
         return await RestoreByHand(
@@ -400,11 +403,15 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     """
     Let the keys that are configured now decrypt all snapshots.
 
-    Give the old keys or passphrases with --key. The snapshots are not uploaded again:
-    only their manifests change. The objects of the change log are.
+    Give the old keys or passphrases with --key. The manifests and the change log are
+    signed and uploaded again. A snapshot itself is only if e2d 1.1 or older encrypted
+    it with a passphrase that is not UTF-8.
     """
     configuration = load_or_refuse(config, needs.REKEY).configuration
-    if not configuration.snapshot.encryption:
+    found: set[Weakness] = set()
+    if not (
+        configuration.snapshot.encryption or configuration.snapshot.signing_key_file
+    ):
         raise WrongUsage(
             "snapshot.encryption is off, so there are no keys to change to; switch "
             "it on first"
@@ -423,6 +430,7 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
             await deferLater(pool.reactor, seconds)
 
         fetcher = await make_fetcher(configuration, opening, pool, store)
+        fetcher = evolve(fetcher, warn=lambda _subject, weakness: found.add(weakness))
         rekeyer = Rekeyer(
             store, fetcher, fetcher.keys, opening[1], configuration.data_dir
         )
@@ -431,12 +439,27 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
         return changed, problems + await rekeyer.sign_records(wall_clock(), wait)
 
     changed, problems = with_store(configuration, change)
+    if found & {Weakness.UNSIGNED, Weakness.UNPROTECTED}:
+        click.echo("warning: some backups had no signature to check first", err=True)
+    if found & {Weakness.UNENCRYPTED, Weakness.UNPROTECTED}:
+        click.echo("warning: some backups are not encrypted, and stay so", err=True)
     text = f"changed {format_count(len(changed), 'snapshot')}"
     print_result({"changed": changed, "problems": problems}, text, as_json=as_json)
     if problems:
         stay = "was not changed" if len(problems) == 1 else "were not changed"
         message = f"{format_count(len(problems), 'object')} {stay}: {problems[0]}"
         raise click.ClickException(printable(message))
+
+
+async def _warn_of_log(
+    fetcher: SnapshotFetcher, backup: Backup, *, unsigned: bool
+) -> None:
+    """Read a log that may lack signatures, to warn before the confirmation."""
+    may_lack = fetcher.keys.encrypts and (unsigned or not fetcher.keys.signing_keys)
+    if may_lack and backup.manifest and backup.folder and backup.up_to:
+        replay = Replay(None, backup.manifest.revision, backup.up_to)
+        with suppress(ArchiveError):  # the restore reports it, with what to do
+            await fetcher.log.replay(replay, backup.folder)
 
 
 async def _forked_lineages(store: ISnapshotStore, catalogue: Catalogue) -> list[str]:

@@ -357,7 +357,8 @@ class Snapshots:
         "snapshot.passphraseFile",
         PATH,
         default=None,
-        about="A file whose first line is a passphrase that decrypts snapshots.",
+        about="A file whose first line is a passphrase that decrypts and signs "
+        "snapshots.",
     )
     limit_rate: int | None = key(
         "snapshot.limitRate",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -32,6 +31,7 @@ from e2d.pki.certificate_checks import (
 )
 from e2d.pki.chains import Chain, is_signed_by
 from e2d.pki.keys import key_type_of
+from e2d.support.secret_files import is_readable_by_all
 
 
 def examine_certificates(
@@ -93,14 +93,13 @@ def _exposed_keys(configuration: Configuration) -> Iterator[CertificateFinding]:
     certs = configuration.certs
     keys = (configuration.ca_key, certs.server_key, certs.peer_key, certs.client_key)
     for path in dict.fromkeys(filter(None, keys)):
-        with suppress(OSError):
-            if os.stat(path).st_mode & stat.S_IROTH:
-                yield CertificateFinding(
-                    path=path,
-                    problem="is a private key that all users can read",
-                    remedy="chown it to e2d's user, and make it unreadable for others",
-                    stops=False,
-                )
+        if is_readable_by_all(path):
+            yield CertificateFinding(
+                path=path,
+                problem="is a private key that all users can read",
+                remedy="chown it to e2d's user, and make it unreadable for others",
+                stops=False,
+            )
 
 
 def certificate_paths(configuration: Configuration) -> dict[str, str]:

@@ -26,7 +26,7 @@ member would look dead.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakSet
@@ -40,7 +40,7 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from e2d.etcd.client.errors import error_of
-from e2d.etcd.client.session import ClusterSessions, Login, Session
+from e2d.etcd.client.session import ClusterSessions, Login, Session, first_accepted
 from e2d.etcd.client.streams import SnapshotStream
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdDenied, EtcdRefused, EtcdUnavailable, IDaemonReactor
@@ -113,6 +113,7 @@ class Connection:
     :param redirect: lets the client follow this node's etcd into quarantine and back.
         It is asked before each call.
     :param grpc: channel arguments, which replace the usual ones.
+    :param sockets: see `e2d.rpc.channel.open_channel`. Not for `open_http2`.
     :ivar tls_error: why TLS failed at the last call; empty if it did not.
     """
 
@@ -125,6 +126,7 @@ class Connection:
     _sessions: ClusterSessions = field(factory=ClusterSessions)
     _redirect: Redirect = no_redirect
     _grpc: tuple[tuple[str, int], ...] = ()
+    _sockets: str | None = None
     endpoint: str = field(init=False)
     tls_error: str = field(default="", init=False)
     _channel: GrpcChannel | None = field(default=None, init=False)
@@ -293,10 +295,14 @@ class Connection:
 
     async def _log_in(self, login: Login) -> str:
         self._check_not_closed()
-        password = await self._in_pool(login.read_password)
-        fields: Fields = {"name": login.user, "password": password}
-        seconds = self._timeouts.request
-        reply = await self._call_once(methods.AUTHENTICATE, fields, seconds, ())
+
+        def authenticate(password: str) -> Awaitable[Reply]:
+            fields: Fields = {"name": login.user, "password": password}
+            seconds = self._timeouts.request
+            return self._call_once(methods.AUTHENTICATE, fields, seconds, ())
+
+        passwords = await self._in_pool(login.read_passwords)
+        reply = await first_accepted(passwords, authenticate)
         before, self._cluster_id = self._cluster_id, reply.header.cluster_id
         if before not in (None, self._cluster_id):
             self._sessions.forget_tokens()
@@ -349,13 +355,11 @@ class Connection:
 
         host, port = address.host, address.port
         options = [*single_threaded_streams(), *self._grpc]  # the first: for snapshots
+        make = partial(open_channel, host, port, sockets=self._sockets, options=options)
         if tls is None:
-            return open_channel(host, port, options=options)
+            return make()
         cert, key = tls.client_certificate()
-        name = tls.expected_name(host)
-        return open_channel(
-            host, port, ca=tls.ca, cert=cert, key=key, name=name, options=options
-        )
+        return make(ca=tls.ca, cert=cert, key=key, name=tls.expected_name(host))
 
     async def _in_pool(self, blocking: Callable[[], _T]) -> _T:
         done = deferToThreadPool(self._reactor, self._pool, blocking)

@@ -32,9 +32,9 @@ used: without quorum nobody can log in, and the member must still tell its statu
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakSet
 
 from attrs import define, field, frozen
@@ -47,7 +47,7 @@ from twisted.python.failure import Failure
 
 from e2d.config.secret import Secret
 from e2d.interfaces import EtcdError, EtcdRefused
-from e2d.model.text_files import encoding_of
+from e2d.model.text_files import encoding_of, first_line
 from e2d.rpc.errors import is_auth_disabled, is_learner_refusal
 from e2d.rpc.methods import Metadata
 
@@ -64,13 +64,15 @@ A call may wait for this twice, and the status of another member may take 2 s in
 
 _MAX_PASSWORD = 4096
 
+_T = TypeVar("_T")
+
 
 @frozen
 class Login:
     """
     A user of etcd and its password.
 
-    :param password_file: read at each login, without one trailing newline.
+    :param password_file: its first line is read at each login.
     :param password: used instead of the file.
     """
 
@@ -80,13 +82,37 @@ class Login:
 
     def read_password(self) -> str:
         """The password. Blocks."""
+        return self.read_passwords()[0]
+
+    def read_passwords(self) -> list[str]:
+        """
+        The password, and then all lines of a longer file, as e2d 1.1 sent them. Blocks.
+
+        :raises ValueError: the password is not text, which etcd's API needs.
+        """
         if self.password is not None:
-            return self.password.reveal()
+            return [self.password.reveal()]
         assert self.password_file is not None
         with open(self.password_file, "rb") as file:
             content = file.read(_MAX_PASSWORD)
-        text = content.decode(encoding_of(content))
-        return text.removesuffix("\n").removesuffix("\r")
+        line = first_line(content)
+        text = content.decode(encoding_of(content), "replace")
+        if not text.startswith(line):
+            raise ValueError(
+                f"{self.password_file} is not valid text: save it as UTF-8"
+            )
+        whole = text.removesuffix("\n").removesuffix("\r")
+        return [line] if whole == line else [line, whole]
+
+
+async def first_accepted(
+    passwords: Sequence[str], authenticate: Callable[[str], Awaitable[_T]]
+) -> _T:
+    """Try passwords in turn, and return the first answer that is no refusal."""
+    for password in passwords[:-1]:
+        with suppress(EtcdRefused):
+            return await authenticate(password)
+    return await authenticate(passwords[-1])
 
 
 class ClusterSessions(WeakSet["Session"]):

@@ -221,7 +221,7 @@ class Recorder:
 
         def write() -> Spooled:
             segment = writer.finish(run.folder, run.start, end)
-            return self._spool.add(segment, run.keys.signing_key)
+            return self._spool.add(segment, run.keys.signing_key, run.keys.passphrase)
 
         with run.files:
             spooled = await self._run_in_pool(write)

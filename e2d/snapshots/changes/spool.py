@@ -27,6 +27,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from e2d.archive.errors import ArchiveError
+from e2d.archive.recipients import Passphrase
 from e2d.archive.segments import HELD_BYTES, PIECE_BYTES, Header, Segment, read_segments
 from e2d.interfaces import ISnapshotStore, StoreError
 from e2d.snapshots.log_reading import name_of
@@ -88,10 +89,15 @@ class Spool:
         """A file for a payload while it is made. A write may raise `NoRoom`."""
         return _Draft(self._volume())
 
-    def add(self, segment: Segment, signing_key: bytes | None) -> Spooled:
+    def add(
+        self,
+        segment: Segment,
+        signing_key: bytes | None,
+        passphrase: Passphrase | None = None,
+    ) -> Spooled:
         """:raises NoRoom: it fits neither on the disk nor into memory."""
         header, size = segment.header, segment.payload.size_bytes
-        path, pieces = self._path(header), segment.encode(signing_key)
+        path, pieces = self._path(header), segment.encode(signing_key, passphrase)
         if self._held or spare_bytes(self._volume()) < size + MARGIN_BYTES:
             if size > HELD_BYTES:
                 raise NoRoom(errno.ENOSPC, "the disk is nearly full")

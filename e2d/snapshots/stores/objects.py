@@ -11,6 +11,7 @@ from attrs import define, field
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import MAX_MANIFEST_BYTES, decode_manifest
 from e2d.archive.names import SnapshotName
+from e2d.archive.sealing import ByteReader, WrappedKey, read_header
 from e2d.interfaces import (
     BlockingReader,
     ISnapshotStore,
@@ -50,6 +51,14 @@ async def read_document(store: ISnapshotStore, name: str) -> bytes:
     return await store.read(
         name, lambda reader: _read_up_to(reader, MAX_MANIFEST_BYTES + 1)
     )
+
+
+async def keys_in(store: ISnapshotStore, name: str) -> tuple[WrappedKey, ...]:
+    """The wrapped keys at the start of a sealed snapshot. Raises as `read_header`."""
+    wrapped, _digest = await store.read(
+        name, lambda reader: read_header(ByteReader(pieces_of(reader)))
+    )
+    return tuple(wrapped)
 
 
 async def revision_of(

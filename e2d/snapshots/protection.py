@@ -1,0 +1,80 @@
+"""Finds out whether a backup is less protected than the configuration suggests."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum
+
+from twisted.logger import Logger
+
+from e2d.archive.errors import KeyMissing
+from e2d.archive.manifest import check_signature
+from e2d.archive.passphrase_signatures import is_signed_by_passphrase
+from e2d.archive.sealing import WrappedKey
+from e2d.snapshots.encryption_keys import SnapshotKeys
+
+
+class Weakness(Enum):
+    """A reason for a warning. Such a backup is used all the same."""
+
+    UNPROTECTED = (
+        "is neither encrypted nor signed by a key of this node, although"
+        " snapshot.encryption is on: use it only if you trust everybody who can write"
+        " to the snapshot store"
+    )
+    UNENCRYPTED = "is not encrypted, although snapshot.encryption is on"
+    UNSIGNED = (
+        "has no signature that this node can check, so tampering may not be noticed"
+    )
+    MISREAD = (
+        "depends on a passphrase or signing key file that e2d 1.1 or older misread:"
+        " keep that file, and run `e2d snapshot rekey`"
+    )
+
+
+Warn = Callable[[str, Weakness], object]
+"""Takes the name of a part of a backup, and its weakness."""
+
+
+def log_weakness(subject: str, weakness: Weakness) -> None:
+    """The daemon's `Warn`."""
+    Logger().warn("{subject} {weakness}", subject=subject, weakness=weakness.value)
+
+
+def examine(
+    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
+) -> tuple[bool, Weakness | None]:
+    """
+    Examine a manifest or the header of a segment. Blocks.
+
+    :param wrapped: its data key; empty if it is not encrypted.
+    :return: whether one of our keys or passphrases signed it, and its weakness.
+    :raises ArchiveError: it was changed after it was signed.
+    """
+    signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
+        document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
+    )
+    if _is_misread(document, wrapped, keys):
+        return signed, Weakness.MISREAD
+    if keys.encrypts and not wrapped:
+        return signed, Weakness.UNENCRYPTED if signed else Weakness.UNPROTECTED
+    return signed, Weakness.UNSIGNED if keys.encrypts and not signed else None
+
+
+def _is_signed(document: Mapping[str, object], keys: Sequence[bytes]) -> bool:
+    try:
+        check_signature(document, keys)
+    except KeyMissing:
+        return False
+    return True
+
+
+def _is_misread(
+    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
+) -> bool:
+    if _is_signed(document, keys.misread_keys):
+        return True
+    if not any(phrase.misread for phrase in keys.passphrases):
+        return False
+    fitting = (phrase for phrase in keys.passphrases if phrase.opens(wrapped))
+    return next((phrase.misread for phrase in fitting), False)
