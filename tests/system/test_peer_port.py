@@ -108,7 +108,7 @@ class ClusterTests(RestoreTestCase):
 
     def test_restored_and_replaced(self) -> None:
         """Members that join are restricted from their first start."""
-        cluster = self.backed_up(evictAfter="10s")
+        cluster = self.cluster(snapshot=self.directory(), evictAfter="10s")
         nodes = first, second, third = self.prepare(cluster)
         start(cluster)
         save(cluster, first)

@@ -363,9 +363,11 @@ def peer_access_in(command: Sequence[str], settings: EtcdSettings) -> PeerAccess
     """Who may use the peer port of an etcd with this command line."""
     flags = flags_in(command)
     names = [flags[flag] for flag in _PEER_ACCESS_FLAGS & flags.keys()]
-    if not any(names):
-        return PeerAccess.OPEN_BY_OPERATOR if names else PeerAccess.OPEN
     is_own = _PEER_ACCESS_FLAGS.isdisjoint(dict(settings.options.extra_args))
+    if not any(names):
+        given = dict(settings.options.extra_args)
+        is_wanted = is_own or any(map(given.get, _PEER_ACCESS_FLAGS))
+        return PeerAccess.OPEN if is_wanted else PeerAccess.OPEN_BY_OPERATOR
     if is_own and names == [PEER_NAME]:
         return PeerAccess.RESTRICTED
     return PeerAccess.RESTRICTED_BY_OPERATOR
@@ -450,6 +452,9 @@ def etcd_arguments(
     return tuple(
         f"--{flag}" if value is None else f"--{flag}={value}"
         for flag, value in flags.items()
+        # To etcd 3.5.16 an empty name is one that peers must have: see ``Set`` in its
+        # ``pkg/flags/strings.go``.
+        if value or flag not in _PEER_ACCESS_FLAGS
     )
 
 

@@ -128,7 +128,7 @@ class PeerPortTests(SynchronousTestCase):
         self.assertTrue(self.files.has_peer_name())
 
     def test_operators_flags(self) -> None:
-        """They replace e2d's flag."""
+        """They replace e2d's flag. An empty one would make etcd refuse all peers."""
         settings = EtcdSettings.from_configuration(self.files.configuration, "/data")
         for (flag, value), access in {
             ("cn", ""): PeerAccess.OPEN_BY_OPERATOR,
@@ -139,7 +139,7 @@ class PeerPortTests(SynchronousTestCase):
             options = evolve(settings.options, extra_args=extra)
             given = evolve(settings, options=options, restricts_peers=True)
             command = etcd_arguments(given, RESTART, EtcdVersion(3, 5, 16))
-            self.assertEqual(str(command).count("peer-cert-allowed"), 1)
+            self.assertEqual(str(command).count("peer-cert-allowed"), bool(value))
             self.assertIs(peer_access_in(command, given), access)
 
 

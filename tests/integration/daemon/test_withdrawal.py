@@ -71,4 +71,4 @@ class WithdrawalTests(RestoreTestCase):
             reader.type_only([2], shell_of(node))
             self.assertEqual([reads(node, "shop"), reads(node, "other")], [False] * 2)
             command(node, "snapshot", "save")
-            command(node, "snapshot", "verify")
+            command(node, "snapshot", "verify", "--drill")
