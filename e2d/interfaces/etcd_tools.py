@@ -76,8 +76,8 @@ class IEtcdTools(Interface):
         """
         Run etcd on what `restore` made, for an ``async with`` block.
 
-        The block begins when etcd serves. It listens on loopback, with the configured
-        TLS and flags, has no quota, never compacts, and connects to nobody. Leases
+        The block begins when etcd serves. Only this user reaches it. It has the node's
+        TLS and flags and no quota, never compacts, and connects to nobody. Leases
         expire as usual. At the end etcd is killed, so the directory is of no further
         use. An `EtcdError` of the block becomes `JobFailed`. So does a version of etcd
         that e2d would not start on this data.

@@ -226,6 +226,7 @@ def open_channel(
     cert: str | None = None,
     key: str | None = None,
     name: str | None = None,
+    sockets: str | None = None,
     options: Sequence[tuple[str, int]] = (),
 ) -> GrpcChannel:
     """
@@ -235,13 +236,19 @@ def open_channel(
     :param cert: the path of the client's certificate.
     :param key: the path of its key.
     :param name: what etcd's certificate must name, if that is not the host.
+    :param sockets: a directory in which ``host:port`` is the name of a Unix socket, as
+        etcd makes it for ``unix://host:port``; None for TCP.
     :param options: more of gRPC's channel arguments.
     :raises OSError: a file can't be read.
     :raises ValueError: a file does not have valid credentials.
     """
+    target = f"[{host}]" if ":" in host else host
     override = [] if name in (None, host) else [("grpc.ssl_target_name_override", name)]
+    if sockets is not None:
+        target = f"unix:{sockets}/{target}"
+        override = [("grpc.ssl_target_name_override", name or host)]
     client = etcd3.client(
-        host=f"[{host}]" if ":" in host else host,
+        host=target,
         port=port,
         ca_cert=ca,
         cert_cert=cert,

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from functools import partial
-from tempfile import TemporaryDirectory
+from tempfile import gettempdir
 
 import click
 
@@ -19,6 +19,8 @@ from e2d.snapshots.drill.trial import DrillResult
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.status.text import printable
+from e2d.support.files import explain_error
+from e2d.support.temporary import deleted_after_kill, temporary_directory
 from e2d.tap.backups.building import drill_directory, make_drill
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads
@@ -38,7 +40,8 @@ async def drill_by_hand(
     :raises click.ClickException: the drill failed, or can't run here.
     """
     keys = partial(load_keys, configuration, key_files, only_to_open=True)
-    with _directory(configuration) as directory:
+    with ExitStack() as stack:
+        directory = _directory(configuration, stack)
         drill = make_drill(configuration, fetcher.store, pool, keys, directory)
         try:
             result = await drill.run(fetcher, backup, _stage_printer())
@@ -56,16 +59,19 @@ async def drill_by_hand(
     return result
 
 
-@contextmanager
-def _directory(configuration: Configuration) -> Iterator[str]:
-    """The daemon's, if that runs as this user and so can delete what a kill leaves."""
+def _directory(configuration: Configuration, stack: ExitStack) -> str:
+    """The daemon's, if that runs as this user."""
     directory = drill_directory(configuration)
     parent = os.path.dirname(directory)
-    if os.path.isdir(parent) and os.stat(parent).st_uid == os.geteuid():
-        yield directory
-        return
-    with TemporaryDirectory(prefix="e2d-") as temporary:
-        yield os.path.join(temporary, "drill")
+    try:
+        if os.path.isdir(parent) and os.stat(parent).st_uid == os.geteuid():
+            stack.enter_context(deleted_after_kill(directory))
+            return directory
+        parent = stack.enter_context(temporary_directory(gettempdir()))
+    except OSError as error:
+        problem = explain_error(error, "TMPDIR", "prepare the drill")
+        raise click.ClickException(printable(problem)) from None
+    return os.path.join(parent, "drill")
 
 
 def _stage_printer() -> ReportProgress:

@@ -9,6 +9,7 @@ records make the directory `Lost` if the data disappears, never `Empty`.
 
 from __future__ import annotations
 
+import glob
 import os
 from datetime import datetime
 
@@ -32,7 +33,8 @@ from e2d.support.files import remove_file, sync_directory
 
 _RECOVERY = "recovery"
 _RESTORING = "restoring"
-_GIVEN_SNAPSHOT = "given-snapshot.db"
+_GIVEN_FILES = "*given-snapshot.db*"
+"""With the part of one that a killed command of e2d 1.1 has left."""
 
 
 def read_recovery_record(e2d_directory: str) -> RecoveryRecord:
@@ -61,8 +63,8 @@ def write_recovery_record(e2d_directory: str, record: RecoveryRecord) -> None:
 def has_restore_files(e2d_directory: str) -> bool:
     """`IEtcdDataDirectory.has_restore_files`."""
     return any(
-        os.path.lexists(os.path.join(e2d_directory, name))
-        for name in (_RESTORING, _GIVEN_SNAPSHOT)
+        glob.glob(pattern, root_dir=e2d_directory, include_hidden=True)
+        for pattern in (_RESTORING, _GIVEN_FILES)
     )
 
 

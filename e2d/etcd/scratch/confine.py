@@ -98,6 +98,7 @@ def main(arguments: list[str]) -> int:
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
     _signal_at_death_of(int(parent), signal.SIGTERM)
     _forbid_connections()
+    os.umask(0o077)  # etcd sets no mode for its sockets
     # Without memory, the kernel is to kill this program and not an etcd that serves.
     with suppress(OSError), open("/proc/self/oom_score_adj", "wb") as file:
         file.write(b"1000")

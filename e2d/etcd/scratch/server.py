@@ -1,12 +1,19 @@
-"""Runs a scratch etcd until it serves, and hands out its client."""
+"""
+Runs a scratch etcd until it serves, and hands out its client.
+
+Note [No port]: it has a decrypted backup, with the users and passwords of that time. So
+it listens only on Unix sockets in its own directory, which no other user can enter. It
+still has the node's TLS, since a trial must show that e2d gets into the restored data.
+The sockets' names are relative: etcd 3.4 takes no path in a URL, and the path of a
+socket has at most 107 bytes (unix(7)). So e2d connects through ``/proc/self/fd``.
+"""
 
 from __future__ import annotations
 
 import os
 import re
-import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -41,12 +48,18 @@ from e2d.interfaces import (
 from e2d.model import Address, EtcdVersion
 from e2d.pki import issuing, keys
 from e2d.pki.issuing import certificate_pem
-from e2d.support.files import write_file
+from e2d.support.files import explain_error, write_file
 
 BOOT_SECONDS = 1800.0
 """Etcd reads all keys before it serves, which takes minutes for 8 GiB."""
 
 _POLL_SECONDS = 0.05
+
+_SOCKET = Address("127.0.0.1", 0)
+"""The name of the socket for clients. Certificates are checked as on loopback."""
+
+_LISTEN_SECONDS = 120.0
+"""Etcd makes its sockets before it reads any data."""
 
 _MAX_TLS_FAILURES = 20
 """In a row. A handshake may also fail because etcd listens before it serves."""
@@ -74,18 +87,16 @@ _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 
 
 def _arguments(
-    settings: EtcdSettings, version: EtcdVersion, directory: str, address: Address
+    settings: EtcdSettings, version: EtcdVersion, directory: str
 ) -> list[str]:
     tls, peer_tls = settings.client_tls, settings.peer_tls
-    url = f"{'https' if tls else 'http'}://{address}"
+    url = f"{'unixs' if tls else 'unix'}://{_SOCKET}"
     extra, gates = known_as(settings.options.extra_args, version.line)
     flags: dict[str, str | None] = {
         **{flag: on for flag, on in extra.items() if not _DROPPED_FLAGS.search(flag)},
         "data-dir": directory,
         "listen-client-urls": url,
         "advertise-client-urls": url,
-        # A socket in the private working directory: up to 3.5, the listener for peers
-        # serves the API for clients, too.
         "listen-peer-urls": f"{'unixs' if peer_tls else 'unix'}://peer:0",
         **_FIXED_FLAGS,
         **NO_QUOTA,
@@ -107,18 +118,16 @@ def _argument(flag: str, value: str | None) -> str:
 
 
 @contextmanager
-def _reserved_address() -> Iterator[Address]:
-    """A port on loopback on which etcd can listen, and that the kernel gives nobody."""
-    with ExitStack() as stack:
-        try:
-            holder = stack.enter_context(socket.socket())
-            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            holder.bind(("127.0.0.1", 0))
-        except OSError as error:
-            raise JobFailed(
-                f"cannot get a port on 127.0.0.1 for a temporary etcd: {error.strerror}"
-            ) from None
-        yield Address(*holder.getsockname())
+def _short_path(directory: str) -> Iterator[str]:
+    """See Note [No port]."""
+    try:
+        descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
+    except OSError as error:
+        raise JobFailed(explain_error(error, directory, "start etcd")) from None
+    try:
+        yield f"/proc/self/fd/{descriptor}"
+    finally:
+        os.close(descriptor)
 
 
 @frozen(kw_only=True)
@@ -135,14 +144,14 @@ class ScratchServer:
     _settings: EtcdSettings
     _connect: Callable[..., EtcdClient]
 
-    def made_private(self, directory: str) -> ScratchServer:
-        """Use a new CA, whose only certificate is etcd's and user root's. Blocks."""
+    def as_root(self, directory: str) -> ScratchServer:
+        """For an agent, which has no server certificate: make one for root. Blocks."""
         now = datetime.now(UTC)  # noqa: TID251 - etcd checks it by the real clock
         make_key, day = keys.KEY_TYPES["p256"], timedelta(days=1)
         leaf = issuing.LeafRequest(
             subject=issuing.common_name("root"),
             usages=issuing.LeafKind.PEER.usages,
-            names=(issuing.alt_name("127.0.0.1"),),
+            names=(issuing.alt_name(_SOCKET.host),),
             lifetime=day,
         )
         key, ca = make_key(), issuing.make_authority(make_key(), day, now)
@@ -164,12 +173,13 @@ class ScratchServer:
         self, etcd: Binary, directory: str, flags: Sequence[str] = ()
     ) -> AsyncIterator[IEtcdClient]:
         """See `IEtcdTools.boot`."""
-        with _reserved_address() as address:
-            arguments = _arguments(self._settings, etcd.version, directory, address)
+        with _short_path(directory) as sockets:
+            arguments = _arguments(self._settings, etcd.version, directory)
             command = [etcd.path, *arguments, *flags]
             async with self._runner.running(command, directory) as program:
-                client = self._connect(address)
+                client = self._connect(_SOCKET, sockets=sockets)
                 try:
+                    await self._wait_for_socket(program, directory)
                     await self._wait_until_serving(program, client)
                     yield client
                 except EtcdError as error:
@@ -180,6 +190,17 @@ class ScratchServer:
                     ) from None
                 finally:
                     await client.close()
+
+    async def _wait_for_socket(self, program: Program, directory: str) -> None:
+        path = os.path.join(directory, str(_SOCKET))
+        deadline = self._clock.seconds() + _LISTEN_SECONDS
+        while program.exit_code is None and not os.path.exists(path):
+            if self._clock.seconds() > deadline:
+                raise JobFailed(
+                    f"{directory}: the temporary etcd made no socket there: if"
+                    " etcd.binary is a script, it must not change the working directory"
+                )
+            await deferLater(self._clock, _POLL_SECONDS)
 
     async def _wait_until_serving(self, program: Program, client: EtcdClient) -> None:
         deadline, tls_failures = self._clock.seconds() + BOOT_SECONDS, 0
@@ -210,4 +231,6 @@ def _explain(error: EtcdError, program: Program) -> str:
             f"denied access: {error.message}; set etcd.auth to a user that has the role"
             " root in this data"
         )
+    if isinstance(error, EtcdUnavailable):
+        return f"failed: {error.reason}"
     return f"failed: {error}"

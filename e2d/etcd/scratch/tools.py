@@ -136,7 +136,7 @@ class EtcdTools:
         self._require_fit(etcd.version, written)
         server = self._server
         if self._is_agent:
-            server = await self._run_in_pool(lambda: server.made_private(directory))
+            server = await self._run_in_pool(lambda: server.as_root(directory))
         async with server.serving(etcd, directory) as client:
             yield client
 

@@ -7,7 +7,6 @@ unlocked directory was left by a process that was killed.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 from contextlib import ExitStack, suppress
@@ -17,6 +16,7 @@ from attrs import define, field
 
 from e2d.snapshots.drill.room import DrillSkipped
 from e2d.support.files import make_directory
+from e2d.support.temporary import locked_directory
 
 
 @define(eq=False, repr=False)
@@ -44,7 +44,8 @@ class Workspace:
         try:
             with self._mutex:
                 if not self._closed:
-                    self._lock()
+                    make_directory(self._path)
+                    self._held.enter_context(locked_directory(self._path))
                     self._held.callback(shutil.rmtree, self._path, ignore_errors=True)
                     with suppress(FileNotFoundError):
                         shutil.rmtree(work)
@@ -55,14 +56,6 @@ class Workspace:
                 " it to finish"
             ) from None
         return work
-
-    def _lock(self) -> None:
-        make_directory(self._path)
-        descriptor = os.open(self._path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-        self._held.callback(os.close, descriptor)
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        if not os.path.samestat(os.fstat(descriptor), os.stat(self._path)):
-            raise BlockingIOError  # one drill has deleted it, and another made it again
 
     def close(self) -> None:
         """Delete the directory, if this use has locked it."""

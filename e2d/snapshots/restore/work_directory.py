@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import fcntl
 import glob
 import json
 import os
 import shutil
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 from attrs import define, field
 
@@ -20,6 +19,7 @@ from e2d.support.files import (
     reserve_bytes,
     sync_directory,
 )
+from e2d.support.temporary import locked_directory
 
 _MEBIBYTE = 1024 * 1024
 _MAX_SIGNATURES_BYTES = 32 * 1024
@@ -96,7 +96,7 @@ class WorkDirectory:
             if self._is_locked:
                 yield
                 return
-            descriptor = self._lock()
+            lock = self._lock()
             self._is_locked = True
             try:
                 yield
@@ -104,25 +104,20 @@ class WorkDirectory:
                 with suppress(OSError):
                     os.rmdir(self.path)
                 self._is_locked = False
-                os.close(descriptor)
+                lock.close()
         except OSError as error:
             raise JobFailed(explain_error(error, self.path, "restore")) from None
 
-    def _lock(self) -> int:
+    def _lock(self) -> ExitStack:
         for path in (self.data_directory, os.path.dirname(self.path), self.path):
             if not os.path.isdir(path):
                 make_directory(path)
                 _give(path, os.stat(os.path.dirname(path)))
-        flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC | os.O_NOFOLLOW
-        descriptor = os.open(self.path, flags)
-        try:
-            with suppress(BlockingIOError, FileNotFoundError):
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                # Who held the lock before may have removed the directory.
-                if os.path.samestat(os.fstat(descriptor), os.stat(self.path)):
-                    return os.dup(descriptor)
-        finally:
-            os.close(descriptor)
+        lock = ExitStack()
+        # The last holder of the lock may have removed the directory.
+        with suppress(BlockingIOError, FileNotFoundError):
+            lock.enter_context(locked_directory(self.path))
+            return lock
         raise JobFailed(
             f"{self.path}: another restore is running in this directory: wait for it"
             " to finish"

@@ -99,6 +99,12 @@ class RecordTests(OnDisk):
         (self.path / "given-snapshot.db").touch()
         self.assertTrue(has_restore_files(str(self.path)))
 
+    def test_part_of_a_snapshot(self) -> None:
+        """So does the part of one."""
+        self.assertFalse(has_restore_files(str(self.path)))
+        (self.path / ".given-snapshot.db.0a1b2c3d.tmp").touch()
+        self.assertTrue(has_restore_files(str(self.path)))
+
 
 class InstallTests(OnDisk):
     """An installation that was interrupted is finished by the next one."""

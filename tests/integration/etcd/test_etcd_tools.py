@@ -14,13 +14,14 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
+from e2d.etcd.scratch import server
 from e2d.interfaces import EtcdUnavailable, JobFailed
 from e2d.model import Address
 from tests.harness.etcds import EtcdLine, Security
 from tests.harness.lines import line_at_hand, on_each_line, on_newest_line
 from tests.harness.scratch import REACTOR, ScratchTestCase, processes_in
 from tests.harness.watching import arguments_of, until
-from tests.options import long
+from tests.options import long, scaled
 
 
 @on_each_line
@@ -81,16 +82,49 @@ class BootTests(ScratchTestCase):
         await self.tools().restore(self.save(*options), place)
         return place
 
+    def other_client(self, place: str, tls: ClientTLS | None) -> EtcdClient:
+        """One more client of the etcd in a directory."""
+        address = Address("127.0.0.1", 0)
+        self.assertTrue(Path(place, str(address)).is_socket())
+        return EtcdClient(REACTOR, self.pool.threads, address, tls=tls, sockets=place)
+
+    async def test_long_path(self, etcd: EtcdLine) -> None:
+        """Neither its directory's name nor the flags for ports keep it from serving."""
+        self.configure(etcd)
+        await self.found()
+        if etcd.name != "3.4":
+            self.settings["etcd"]["extraArgs"] = {"socket-reuse-port": True}
+        tools, place = self.tools(), str(self.root / ("a %2F?#é" * 20))
+        await tools.restore(self.save(), place)
+        async with tools.boot(place) as client:
+            self.assertIsNotNone(await client.get(b"colour"))
+
+    @long
+    async def test_wrapper_leaves(self, etcd: EtcdLine) -> None:
+        """A wrapper that changes the directory is named, and opens nothing."""
+        self.configure(etcd)
+        await self.found()
+        place, wrapper = await self.restored(), self.root / "wrapper"
+        script = f'#!/bin/sh\ncd {self.root}\nexec {etcd.binary("etcd")} "$@"\n'
+        wrapper.write_text(script)
+        wrapper.chmod(0o755)
+        self.settings["etcd"]["binary"] = str(wrapper)
+        self.patch(server, "_LISTEN_SECONDS", scaled(3))
+        with self.assertRaisesRegex(JobFailed, "working directory"):
+            async with self.tools().boot(place):
+                pass
+        modes = [path.stat().st_mode & 0o777 for path in self.root.glob("*:0")]
+        self.assertEqual(modes, [0o700, 0o700])
+
     async def test_certificate(self, etcd: EtcdLine) -> None:
         """The configured certificate reads the same keys; nobody reads without one."""
         self.configure(etcd, secure=True)
         expected = await (await self.found()).hash_kv(None)
         self.enable_auth()
-        async with self.tools().boot(await self.restored()) as client:
+        async with self.tools().boot(place := await self.restored()) as client:
             self.assertEqual(await client.hash_kv(None), expected)
-            address = Address("127.0.0.1", int(client.endpoint.partition(":")[2]))
             tls = ClientTLS(ca=self.settings["caCert"])
-            other = EtcdClient(REACTOR, self.pool.threads, address, tls=tls)
+            other = self.other_client(place, tls)
             with self.assertRaises(EtcdUnavailable):
                 await other.get(b"colour")
             await other.close()
@@ -105,9 +139,8 @@ class BootTests(ScratchTestCase):
         async with self.tools().boot(place := await self.restored()) as client:
             self.assertIsNotNone(await client.get(b"colour"))
             self.assertEqual(Path(place, "key").stat().st_mode & 0o077, 0)
-            address = Address("127.0.0.1", int(client.endpoint.partition(":")[2]))
             for tls in (None, ClientTLS(ca=f"{place}/ca")):
-                other = EtcdClient(REACTOR, self.pool.threads, address, tls=tls)
+                other = self.other_client(place, tls)
                 with self.assertRaises(EtcdUnavailable):
                     await other.get(b"colour")
                 await other.close()

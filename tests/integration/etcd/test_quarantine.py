@@ -24,6 +24,7 @@ from e2d.etcd.process.launch_record import find_orphan, settings_warning
 from e2d.etcd.process.launcher import Launcher
 from e2d.etcd.process.procfs import Processes
 from e2d.etcd.process.supervisor import EtcdSupervisor
+from e2d.interfaces import EtcdDenied, EtcdUnavailable
 from e2d.model import Address, Serving
 from tests.harness.cases import TestCase
 from tests.harness.etcds import EtcdLine, Security
@@ -52,6 +53,7 @@ class QuarantineTests(TestCase):
         self.settings = evolve(self.node.settings(), client_tls=files)
         tls = ClientTLS(ca=ca, cert=files.cert, key=files.key, server_cert=files.cert)
         address, pool = self.settings.client.listen, reactor.getThreadPool()
+        self.tls = tls
         self.url = f"https://{address}"
         self.client = EtcdClient(
             reactor, pool, address, tls=tls, login=LOGIN, redirect=self.redirect
@@ -126,7 +128,21 @@ class QuarantineTests(TestCase):
         await self.restart(server, quarantined=False)
         self.enable_auth()
         await self.restart(server, quarantined=True)
+        await self.assert_guarded()
         await self.restart(server, quarantined=False)
+
+    async def assert_guarded(self) -> None:
+        """Check that the address of the quarantine needs a certificate and a user."""
+        for tls, refusal in (
+            (None, EtcdUnavailable),
+            (evolve(self.tls, cert=None, key=None), EtcdUnavailable),
+            (self.tls, EtcdDenied),
+        ):
+            pool = reactor.getThreadPool()
+            other = EtcdClient(reactor, pool, self.redirect(), tls=tls)
+            with self.assertRaises(refusal):
+                await other.get(b"key")
+            await other.close()
 
     async def assert_adopts(self) -> None:
         """Check that a new e2d finds a quarantined etcd where it belongs."""

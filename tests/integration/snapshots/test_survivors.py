@@ -10,6 +10,8 @@ from pathlib import Path
 
 from attrs import evolve
 
+from twisted.trial.unittest import SkipTest
+
 from e2d.etcd.data.wal import ENTRY_RECORD, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import _append, _message
 from e2d.etcd.data.wal_tail import read_tail, records_backwards
@@ -18,7 +20,8 @@ from e2d.model import ClusterID, LogPosition, SurvivorSource
 from e2d.rpc import methods
 from tests.harness.etcds import EtcdLine, Node
 from tests.harness.lines import on_newest_line
-from tests.harness.scratch import ScratchTestCase, eventually
+from tests.harness.other_user import listeners_of, open_to_nobody
+from tests.harness.scratch import ScratchTestCase, eventually, processes_in
 from tests.harness.watching import until
 from tests.options import long
 
@@ -73,6 +76,21 @@ class SurvivorTests(ScratchTestCase):
             self.assertIsNotNone(await client.get(key))
             members = await client.members()
         self.assertEqual([each.member_id for each in members], [data.member_id])
+
+    async def test_private(self, etcd: EtcdLine) -> None:
+        """Another user reaches neither the copy nor its etcd, even with the umask 0."""
+        if os.geteuid() != 0:
+            raise SkipTest("only root can act as another user")
+        self.configure(etcd)
+        await self.found()
+        self.survives(self.etcds.nodes[0])
+        self.root.chmod(0o755)
+        self.addCleanup(os.umask, os.umask(0))
+        copy, boot = self.root / "copy", self.tools().boot_survivor
+        async with boot(str(self.member), self.source(), str(copy), lambda _: None):
+            listeners = [url for pid in processes_in(copy) for url in listeners_of(pid)]
+            reached = open_to_nobody([self.root, copy, *copy.rglob("*"), *listeners])
+        self.assertEqual((len(listeners), reached), (2, {str(self.root)}))
 
     async def test_acknowledged_write(self, etcd: EtcdLine) -> None:
         """It is kept, though the bare database and ``--force-new-cluster`` lose it."""
