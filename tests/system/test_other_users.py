@@ -143,7 +143,7 @@ class Case(DaemonTestCase):
         e2d, etcd = self.held()
         node, credentials = self.node, self.credentials
         directory = Path(f"/proc/{etcd}/cwd").resolve()
-        if (directory / "ca").exists():  # an agent's
+        if (directory / "ca").exists():  # made for this drill
             credentials = [f"--{name}={directory / name}" for name in ("cert", "key")]
         (client,) = until(
             "it listens",
@@ -222,6 +222,17 @@ class ShortTests(Case):
         self.backed_up(newest(), secure=True)
         self.watch(*DRILL)
         self.watch("snapshot", "restore", "--yes", "--now")
+
+    def test_without_certificates(self) -> None:
+        """A machine with only the CA drills, and says what it could not test."""
+        self.backed_up(newest(), secure=True)
+        self.lose_disk()
+        node, flags = self.node, {"client-crl-file": "missing.crl"}
+        for role in ("server", "client"):
+            os.unlink(node.keys["certs"][role]["cert"])
+        node.configure(etcd={**node.keys["etcd"], "extraArgs": flags})
+        self.watch(*DRILL)
+        self.assertIn("does not test", (node.root / "commands.log").read_text())
 
 
 @long

@@ -40,9 +40,19 @@ async def drill_by_hand(
     :raises click.ClickException: the drill failed, or can't run here.
     """
     keys = partial(load_keys, configuration, key_files, only_to_open=True)
+    cert = None if configuration.is_agent else configuration.certs.server_cert
+    as_root = bool(configuration.ca_cert and cert and not os.path.lexists(cert))
+    if as_root:  # a machine that only tests backups
+        click.echo(
+            f"warning: {printable(cert)} was not found, so this drill does not test"
+            " a node's certificates or its login",
+            err=True,
+        )
     with ExitStack() as stack:
         directory = _directory(configuration, stack)
-        drill = make_drill(configuration, fetcher.store, pool, keys, directory)
+        drill = make_drill(
+            configuration, fetcher.store, pool, keys, directory, as_root=as_root
+        )
         try:
             result = await drill.run(fetcher, backup, _stage_printer())
         except (DrillSkipped, JobFailed) as error:

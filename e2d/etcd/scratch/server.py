@@ -82,6 +82,9 @@ _FIXED_FLAGS = {
 _DROPPED_FLAGS = re.compile(r"tracing|memory-mlock")
 """Those of ``etcd.extraArgs`` that need a connection, or pin the data in memory."""
 
+_CA_FLAGS = re.compile(r"crl-file|cert-allowed-")
+"""Those that choose among the certificates of the configured CA."""
+
 _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 """In ``--auth-token``, as in ``jwt,pub-key=FILE,priv-key=FILE``."""
 
@@ -145,7 +148,7 @@ class ScratchServer:
     _connect: Callable[..., EtcdClient]
 
     def as_root(self, directory: str) -> ScratchServer:
-        """For an agent, which has no server certificate: make one for root. Blocks."""
+        """Use a new CA, whose only certificate is etcd's and user root's. Blocks."""
         now = datetime.now(UTC)  # noqa: TID251 - etcd checks it by the real clock
         make_key, day = keys.KEY_TYPES["p256"], timedelta(days=1)
         leaf = issuing.LeafRequest(
@@ -161,7 +164,14 @@ class ScratchServer:
         write_file(paths["key"], keys.key_pem(key))
         tls = ClientTLS(ca=paths["ca"], cert=paths["cert"], key=paths["key"])
         connect = partial(self._connect, tls=tls, login=None)
-        settings = evolve(self._settings, client_tls=TLSFiles(**paths))
+        options = self._settings.options
+        kept = (pair for pair in options.extra_args if not _CA_FLAGS.search(pair[0]))
+        settings = evolve(
+            self._settings,
+            client_tls=TLSFiles(**paths),
+            peer_tls=None,
+            options=evolve(options, extra_args=tuple(kept)),
+        )
         return evolve(self, settings=settings, connect=connect)
 
     def without_peer_tls(self) -> ScratchServer:

@@ -60,7 +60,8 @@ class EtcdTools:
     Runs the etcd that fits the data, and its restore tool.
 
     :param settings: of this node's own etcd.
-    :param is_agent: if so, e2d has no server certificate, and does not know the quota.
+    :param is_agent: if so, e2d does not know the quota.
+    :param as_root: whether a new certificate replaces the node's own and its login.
     """
 
     _run_in_pool: RunInPool
@@ -69,6 +70,7 @@ class EtcdTools:
     _server: ScratchServer
     _settings: EtcdSettings
     _is_agent: bool = False
+    _as_root: bool = False
     _found: tuple[Binary, RestoreTool] | None = field(default=None, init=False)
 
     async def check(self, version: str = "") -> EtcdVersion:
@@ -135,7 +137,7 @@ class EtcdTools:
         )
         self._require_fit(etcd.version, written)
         server = self._server
-        if self._is_agent:
+        if self._as_root:
             server = await self._run_in_pool(lambda: server.as_root(directory))
         async with server.serving(etcd, directory) as client:
             yield client

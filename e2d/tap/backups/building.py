@@ -301,8 +301,10 @@ def make_drill(
     pool: SnapshotThreads,
     keys: Callable[[], SnapshotKeys],
     directory: str,
+    *,
+    as_root: bool = False,
 ) -> Drill:
-    """Make a drill whose programs have the lowest priority."""
+    """Make a drill whose programs have the lowest priority; see ``make_tools``."""
     # Imported late, to keep it off the daemon's start.
     from e2d.snapshots.drill.trial import Drill
     from e2d.tap.backups.tools import make_tools
@@ -311,7 +313,7 @@ def make_drill(
     return Drill(
         clock=pool.reactor,
         store=store,
-        tools=make_tools(configuration, pool, low_priority=True),
+        tools=make_tools(configuration, pool, low_priority=True, as_root=as_root),
         run_in_pool=pool.run,
         keys=keys,
         free_room=partial(free_room, disk),

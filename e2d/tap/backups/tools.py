@@ -21,12 +21,14 @@ def make_tools(
     pool: SnapshotThreads,
     *,
     low_priority: bool = False,
+    as_root: bool = False,
     run_in_pool: RunInPool | None = None,
 ) -> IEtcdTools:
     """
     Make the part that runs etcd's programs on scratch directories.
 
     :param low_priority: whether they come last for processor and disk.
+    :param as_root: see ``EtcdTools``. It is always so for an agent.
     :param run_in_pool: for work on files, instead of the pool's own method.
     """
     from e2d.etcd.scratch.programs import ProgramRunner
@@ -58,4 +60,5 @@ def make_tools(
         ),
         settings=settings,
         is_agent=configuration.is_agent,
+        as_root=as_root or configuration.is_agent,
     )
