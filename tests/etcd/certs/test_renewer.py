@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -91,8 +93,14 @@ class RenewerTests(SynchronousTestCase):
 
     def test_exposed_key(self) -> None:
         """A key that all can read is warned of; its group may read it."""
-        (self.pki / "ca.key").chmod(0o644)
-        (self.pki / "peer.key").chmod(0o640)
+        directory = TemporaryDirectory(dir="/tmp")
+        self.addCleanup(directory.cleanup)
+        for name, mode in (("ca.key", 0o644), ("peer.key", 0o640)):
+            key = self.pki / name
+            key.symlink_to(shutil.move(key, directory.name))
+            key.chmod(mode)
+        self.assertEqual(examine_certificates(self.configuration, NOW), ())
+        Path(directory.name).chmod(0o755)
         (found,) = examine_certificates(self.configuration, NOW)
         self.assertEqual((found.path, found.stops), (f"{self.pki}/ca.key", False))
 

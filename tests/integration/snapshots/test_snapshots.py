@@ -9,9 +9,11 @@ import os
 import shutil
 import signal
 from itertools import repeat
+from select import select
 
 from twisted.trial.unittest import SkipTest
 
+from e2d.snapshots.protection import Weakness
 from tests.harness.daemon import E2D, Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import newest, on_each_line
@@ -101,6 +103,11 @@ def _restorer(etcd: EtcdLine) -> tuple[str, ...]:
     return (etcd.binary(program), "snapshot", "restore")
 
 
+def unencrypted(version: str) -> str:
+    """The warning of a command that reads such a snapshot."""
+    return f"warning: snapshot {version} {Weakness.UNENCRYPTED.value}\n"
+
+
 class CommandTests(DaemonTestCase):
     """The commands that need nothing but the store."""
 
@@ -110,10 +117,10 @@ class CommandTests(DaemonTestCase):
         node.configure(**unpack(node.root))
         return node
 
-    def done(self, node: Daemon, *arguments: str) -> str:
+    def done(self, node: Daemon, *arguments: str, err: str = "") -> str:
         """What a command prints that succeeds."""
         done = node.e2d("snapshot", *arguments)
-        self.assertEqual((done.code, done.err), (0, ""))
+        self.assertEqual((done.code, done.err), (0, err))
         return done.out
 
     def failed(self, node: Daemon, code: int, *arguments: str) -> str:
@@ -130,7 +137,9 @@ class CommandTests(DaemonTestCase):
         for each in listed:
             self.assertIn(each["version"], self.done(node, "list"))
         version = listed[0]["version"]
-        shown = json.loads(self.done(node, "show", version, "--json"))
+        shown = json.loads(
+            self.done(node, "show", version, "--json", err=unencrypted(version))
+        )
         self.assertEqual((shown["version"], shown["revision"]), (version, REVISIONS[0]))
         self.assertIn("whole, revision 10", self.done(node, "verify"))
 
@@ -187,12 +196,14 @@ class CommandTests(DaemonTestCase):
         with oldest.open("r+b", buffering=0) as store:
             store.write(content[:8192])
             until(
-                "it is written", lambda: not node.alive or [*node.root.glob(".out.*")]
+                "it is read", lambda: not (node.alive and select([store], [], [], 0)[0])
             )
             self.assertTrue(node.alive, node.log())
             self.assertEqual(node.stop(signal.SIGINT), 1)
         self.assertEqual([*node.root.glob("*out*")], [])
-        self.assertEqual(node.log().split(), ["Aborted!"])
+        self.assertEqual(
+            node.log().split(), [*unencrypted(version).split(), "Aborted!"]
+        )
 
     def test_pruned(self) -> None:
         """What the configuration does not keep goes; a person is asked before."""
