@@ -473,9 +473,8 @@ advise_for_system() {
     fi
     start="systemctl enable --now --no-block $kind"
     has systemctl || start="runuser -u e2d -- $e2d run -c $CONFIGURATION"
-    say "$installed, and not started. For a secure configuration, see:"
-    show "$e2d init --help"
-    say "or write your own:"
+    say "$installed, and not started. A secure configuration comes from: $e2d init --help"
+    say "Or write your own. Next:"
     show "$sudo\${EDITOR:-vi} $CONFIGURATION" "$sudo$e2d config check -c $CONFIGURATION" \
         "$sudo$start"
 }

@@ -37,13 +37,14 @@ class StoreTests(SynchronousTestCase):
 
     def test_directory(self):
         """It must exist and be empty, and it stays empty."""
-        store = self.root / "my store"
-        self.assertIn("no such directory", self.init("my store", 1))
+        store = self.root / "store"
+        self.assertIn("no such directory", self.init("store", 1))
+        self.assertIn("is not a URL", self.init("my store", 2))
         store.mkdir()
         (store / "old").touch()
-        self.assertIn("is not empty", self.init("my store", 1))
+        self.assertIn("is not empty", self.init("store", 1))
         (store / "old").unlink()
-        self.init("my store", 0)
+        self.init("store", 0)
         self.assertEqual(os.listdir(store), [])
         self.assertIn(f"file://{store}/", (self.root / "node/e2d.yaml").read_text())
 
