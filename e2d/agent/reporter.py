@@ -13,6 +13,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.wording import duration_text
 from e2d.interfaces import IDaemonView
 from e2d.model import Alarm
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import (
     AgentReport,
     ChildReport,
@@ -20,7 +21,7 @@ from e2d.status.report import (
     RecoveryReport,
     Report,
 )
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from e2d.support.reporting import BaseReporter
 
 _LATE_SECONDS = 30.0

@@ -19,6 +19,7 @@ from e2d.interfaces import IDaemonView, IEtcdServer, IGossipRing
 from e2d.model import GossipState, RingView, Serving
 from e2d.model.etcd import line_text
 from e2d.model.summary import NodeSummary
+from e2d.model.warning_codes import WarningCode
 from e2d.status.node_status import (
     child_report,
     cluster_report,
@@ -29,7 +30,7 @@ from e2d.status.report import ChildReport, Report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.summary import SteadySummary, other_nodes
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.support.reporting import BaseReporter
 
 

@@ -14,8 +14,9 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from e2d.model.events import EventKind
+from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event, one_line
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from e2d.support.services import Backoff, RepeatingService
 
 ATTEMPT_SECONDS = 30.0

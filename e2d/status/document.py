@@ -20,6 +20,7 @@ from attrs import asdict, evolve, field, fields_dict, frozen
 
 from e2d.model import EtcdStatus, format_id
 from e2d.model.summary import NodeSummary, NodeWarning, Paused
+from e2d.model.warning_codes import WarningCode
 from e2d.status.json_form import Document
 from e2d.status.report import (
     AgentReport,
@@ -40,7 +41,7 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingReport
-from e2d.status.warnings import WarningCode, display_order
+from e2d.status.warnings import display_order
 
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import LastSnapshot

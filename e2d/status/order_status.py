@@ -16,8 +16,9 @@ from e2d.cluster.restarts.rules import next_to_restart, restart_obstacle, restar
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names
 from e2d.model import JobKind, MemberID, NodeStatus
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import RecoveryReport, RestartReport
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 
 
 def recovery_report(situation: Situation, restores: int) -> RecoveryReport:

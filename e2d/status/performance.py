@@ -22,8 +22,9 @@ from e2d.cluster.observation import Observation
 from e2d.cluster.peers import Peer
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID
+from e2d.model.warning_codes import WarningCode
 from e2d.status.histograms import Histogram, Metrics
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 
 _SYNCS = "etcd_disk_wal_fsync_duration_seconds"
 _COMMITS = "etcd_disk_backend_commit_duration_seconds"

@@ -19,8 +19,9 @@ from e2d.model import (
     UndecodableMeta,
     format_id,
 )
+from e2d.model.warning_codes import WarningCode
 from e2d.status.ring_report import RingClash, RingMemberReport, RingReport
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 
 MEMBERS_REPORTED = 512
 """More nodes than a cluster has. A flooded ring doesn't flood the status as well."""

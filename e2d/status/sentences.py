@@ -8,13 +8,13 @@ from math import ceil
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.summary import Paused
+from e2d.model.warning_codes import WarningCode
 from e2d.shell import with_config
 from e2d.status.document import Cluster, Snapshots, Status
 from e2d.status.headline import lacks_voters, voters_down
 from e2d.status.json_form import to_json
 from e2d.status.report import AgentReport, JobReport, RestartReport, SpaceReport
 from e2d.status.text import format_size
-from e2d.status.warnings import WarningCode
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""

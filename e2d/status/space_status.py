@@ -13,8 +13,9 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import mebibytes
 from e2d.model import Alarm, EtcdRole, EtcdStatus, format_id
 from e2d.model.maintenance import DefragMode
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import MemberSpace, SpaceReport
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 
 _LOW_DISK_BYTES = 256 * 1024 * 1024
 """Where e2d may begin to give way: see `e2d.support.files.ETCD_RESERVE_BYTES`."""

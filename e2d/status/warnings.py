@@ -13,8 +13,7 @@ from attrs import frozen
 
 from e2d.cluster.codes import Code
 from e2d.model.summary import NodeWarning
-from e2d.model.warning_codes import STANDING as STANDING  # noqa: PLC0414
-from e2d.model.warning_codes import WarningCode as WarningCode  # noqa: PLC0414
+from e2d.model.warning_codes import STANDING, WarningCode
 
 
 @frozen

@@ -12,10 +12,11 @@ from twisted.internet.interfaces import IReactorTime
 
 from e2d.interfaces import IFeature
 from e2d.model import Job, JobKind
+from e2d.model.warning_codes import STANDING
 from e2d.shell import with_config
 from e2d.status.node_status import job_reports
 from e2d.status.report import ChildReport, ClusterReport, Decision, NodeReport, Report
-from e2d.status.warnings import STANDING, StatusWarning
+from e2d.status.warnings import StatusWarning
 from e2d.support.decision_log import COUNTERS
 from e2d.support.loop_state import LoopState
 

@@ -24,9 +24,10 @@ from e2d.etcd.client.certificate_monitor import CertificateMonitor
 from e2d.etcd.data.lock import DataDirectoryLock
 from e2d.interfaces import IFeature
 from e2d.model import NodeName
+from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.status.report import Report
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.support.services import ResourceService
 from e2d.tap.api import api_parts
 from e2d.tap.backups.building import backup_parts

@@ -13,8 +13,9 @@ from twisted.application.service import IService
 from e2d.api.listen_addresses import SocketLocation, link_directories, socket_location
 from e2d.config.configuration import Configuration
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
 from e2d.tap.footprint import clean_up_after_start, import_without
 

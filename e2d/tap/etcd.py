@@ -40,8 +40,9 @@ from e2d.interfaces import (
     ILoop,
 )
 from e2d.model import Address, NodeMeta, NodeStatus, mark_cluster
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.support.files import RunInPool
 from e2d.support.services import ResourceService
 from e2d.tap.clock import wall_clock

@@ -18,9 +18,10 @@ from e2d.etcd.growth_watch import GrowthWatch
 from e2d.etcd.recount import Recounts
 from e2d.interfaces import IDaemonReactor, ILoop
 from e2d.model.maintenance import DefragMode
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
 from e2d.status.space_status import room_warnings, space_report, space_warning
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.etcd import EtcdParts
 from e2d.tap.feature import Feature
 

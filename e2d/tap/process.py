@@ -19,8 +19,9 @@ from e2d.config.loading import Loaded
 from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model import NodeKeys
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import NodeReport
-from e2d.status.warnings import StatusWarning, WarningCode, choices, coded
+from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.exposure import exposure_warnings
 from e2d.support.jobs import JobRunner
 from e2d.support.loop_state import LoopState

@@ -41,8 +41,9 @@ from e2d.gossip.service import GossipService, UnreachedPeers
 from e2d.interfaces import Command, IDaemonReactor
 from e2d.model import Address, Announcement, NodeID, NodeKeys, NodeName, NodeStatus
 from e2d.model.text_files import text_of
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import Report
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.services import ResourceService
 from e2d.swim.encryption import Keyring

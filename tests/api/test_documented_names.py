@@ -20,6 +20,7 @@ from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import CertificateExpiry, Pause
 from e2d.model.summary import JobSummary, NodeSummary
+from e2d.model.warning_codes import WarningCode
 from e2d.status.performance import Sample
 from e2d.status.report import (
     AgentReport,
@@ -36,7 +37,7 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingClash
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import FakeDaemon, gossiping_report
 
 MANUAL = (Path(__file__).parents[2] / "docs/api.rst").read_text()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import SpaceReport
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import coded
 from simulation.fake_daemon import starting_report
 from tests.api.reads import ReadsCase
 

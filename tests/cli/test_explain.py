@@ -13,7 +13,7 @@ from e2d.cli.explain import page_text
 from e2d.cli.program import program
 from e2d.cli.text import WIDTH
 from e2d.cluster.codes import Code
-from e2d.status.warnings import WarningCode
+from e2d.model.warning_codes import WarningCode
 
 PAGE = """\
 E2D-W99: nothing

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.program import program
 from e2d.cluster.codes import Code
-from e2d.status.warnings import WarningCode
+from e2d.model.warning_codes import WarningCode
 
 PLANNED = {
     *("certs", "discover", "gossip", "member", "recover", "replay", "scale"),

@@ -6,8 +6,9 @@ from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from e2d.interfaces import IFeature
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import DiscoveryReport
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
 from tests.convergence.one_node import NodeCase
 

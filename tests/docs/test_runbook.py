@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.api.runbook import blocks_of, read_pages
-from e2d.status.warnings import WarningCode
+from e2d.model.warning_codes import WarningCode
 
 ROOT = Path(__file__).parents[2]
 

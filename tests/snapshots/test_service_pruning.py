@@ -9,7 +9,7 @@ from attrs import evolve
 from twisted.logger import LogLevel
 
 from e2d.interfaces import ObjectMissing, RemovalDenied, StoreError
-from e2d.status.warnings import WarningCode
+from e2d.model.warning_codes import WarningCode
 from e2d.tap.backups.parts import BackupParts
 from tests.convergence.one_node import OneNode
 from tests.snapshots.saved import INTERVAL, Saving

@@ -16,11 +16,12 @@ from e2d.model import ClusterID, EtcdRole, Job, JobKind, JobProgress
 from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import NodeSummary, NodeWarning
+from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event, event_document
 from e2d.status.events.facts import summarize
 from e2d.status.events.log import EventLog
 from e2d.status.report import PlanReport
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import coded
 from tests.cluster.builders import (
     NOON,
     PAUSE,

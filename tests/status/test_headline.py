@@ -8,10 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.membership.members import MemberReport
 from e2d.model import EtcdRole, MemberID
+from e2d.model.warning_codes import WarningCode
 from e2d.status.document import status_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import coded
 from simulation.fake_daemon import MEMBER, serving_report
 
 

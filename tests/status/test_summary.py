@@ -10,9 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.cluster.policy import BORN_PAUSED
 from e2d.model import Address
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import JobReport
 from e2d.status.summary import SteadySummary, summary_of
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import failed_report, serving_report, starting_report
 
 

@@ -20,11 +20,11 @@ from e2d.api.page.elements import (
     state,
 )
 from e2d.model.events import EventKind
+from e2d.model.warning_codes import WarningCode
 from e2d.status import sentences
 from e2d.status.document import Status
 from e2d.status.events import Event
 from e2d.status.text import format_days_left
-from e2d.status.warnings import WarningCode
 
 EVENTS_SHOWN = 6
 

@@ -15,12 +15,12 @@ from e2d.api.page.verdict import Notice, Verdict, notices_of, verdict_of
 from e2d.api.runbook import Block, blocks_of, title_of
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
+from e2d.model.warning_codes import STANDING, WarningCode
 from e2d.status.document import Status, status_of
 from e2d.status.report import Report
 from e2d.status.sentences import pause_rows
 from e2d.status.text import format_count, format_time
 from e2d.status.timeline import Timeline
-from e2d.status.warnings import STANDING, WarningCode
 
 MAX_UNFOLDED = 3
 MAX_NOTICES = 8

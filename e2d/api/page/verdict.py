@@ -10,12 +10,13 @@ from e2d.api.page.elements import Tone
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm, JobKind
+from e2d.model.warning_codes import STANDING
 from e2d.status.document import Status
 from e2d.status.headline import CHILD_WORDS, health, lacks_voters, voters_down
 from e2d.status.node_status import plan_in_force
 from e2d.status.sentences import TRANSIENT_STATES, outlook, remedies_of, without_e2d
 from e2d.status.text import format_count
-from e2d.status.warnings import CONCERNS, FAILING, STANDING, urgency
+from e2d.status.warnings import CONCERNS, FAILING, urgency
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
 _RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}

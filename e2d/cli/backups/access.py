@@ -162,21 +162,29 @@ def with_store(
 
     async def run(reactor: IDaemonReactor) -> _T:
         from e2d.tap.backups.stores import make_store, store_of_file
-        from e2d.tap.threads import SnapshotThreads
 
-        pool = SnapshotThreads(reactor)
-        pool.threads.start()
-        try:
-            with store_errors():
-                if path is not None:
-                    return await work(pool, store_of_file(path, pool.run))
-                return await work(pool, make_store(configuration, pool.run))
-        except EtcdError as error:
-            raise Failed(str(error)) from None
-        finally:
-            pool.stop()
+        with store_threads(reactor) as pool:
+            if path is not None:
+                return await work(pool, store_of_file(path, pool.run))
+            return await work(pool, make_store(configuration, pool.run))
 
     return run_with_reactor(run)
+
+
+@contextmanager
+def store_threads(reactor: IDaemonReactor) -> Iterator[SnapshotThreads]:
+    """Run the threads that a store needs, and turn errors into lines."""
+    from e2d.tap.threads import SnapshotThreads
+
+    pool = SnapshotThreads(reactor)
+    pool.threads.start()
+    try:
+        with store_errors():
+            yield pool
+    except EtcdError as error:
+        raise Failed(str(error)) from None
+    finally:
+        pool.stop()
 
 
 @contextmanager

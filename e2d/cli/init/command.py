@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import click
@@ -13,6 +14,7 @@ from e2d.cli.options import path_option
 from e2d.cli.terminal import WrongUsage, run_with_reactor
 from e2d.config import Configuration
 from e2d.config.portable import SERVICE_DIRECTORY
+from e2d.interfaces import IDaemonReactor
 from e2d.model import Address
 from e2d.status.text import printable
 
@@ -76,24 +78,41 @@ def init(
     files.refuse_existing(directory)
     snapshot = {} if url is None else store.settings_for(url)
     if agent:
-        from e2d.cli.init.local_etcd import agent_settings
-
-        etcd, found = run_with_reactor(agent_settings)
-        _print(*found)
-        secrets = files.agent_secrets(etcd)
-        text = settings.agent_text(name, etcd, snapshot)
+        text, secrets = run_with_reactor(partial(_configure_agent, name, snapshot))
     else:
         members = settings.members(peers, discovery, size)
-        secrets = files.cluster_secrets()
         text = settings.cluster_text(name, members, snapshot)
+        secrets = files.cluster_secrets()
+        if url is not None:
+            run_with_reactor(partial(_try_store, settings.checked(text)))
     configuration = settings.checked(text)
-    if url is not None:
-        store.try_store(configuration)
-        _print(f"The store {snapshot['file']} is empty, and accepts uploads.")
     files.write(directory, text, secrets)
     notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
     _print(*_next_steps(directory, configuration), "")
     _print(*(f"Note: {note}." for note in notes))
+
+
+async def _configure_agent(
+    name: str | None, snapshot: settings.Keys, reactor: IDaemonReactor
+) -> tuple[str, dict[str, bytes]]:
+    """Try both etcd and the store, since a reactor runs only once."""
+    from e2d.cli.init.local_etcd import agent_settings
+
+    etcd, found = await agent_settings(reactor)
+    _print(*found)
+    secrets = files.agent_secrets(etcd)
+    text = settings.agent_text(name, etcd, snapshot)
+    await _try_store(settings.checked(text), reactor)
+    return text, secrets
+
+
+async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> None:
+    await store.try_store(reactor, configuration)
+    _print(f"The store {configuration.snapshot.file} is empty, and accepts uploads.")
+
+
+def _pasted(fixed: str, *values: str) -> str:
+    return " " * 5 + shell.command(fixed, *values)
 
 
 def _print(*lines: str) -> None:
@@ -113,14 +132,13 @@ def _next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
         node = Path("node")
     else:
         yield "2. Run as root:"
-    copy = shell.command("cp -r --backup=numbered", f"{node}/.", SERVICE_DIRECTORY)
-    unit = "e2d-agent" if configuration.is_agent else "--no-block e2d"
-    yield f"     {copy}"
-    yield f"     systemctl enable --now {unit}"
+    yield _pasted("cp -r --backup=numbered", f"{node}/.", SERVICE_DIRECTORY)
+    unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
+    yield _pasted("systemctl enable --now", *unit)
     yield "   Or, without the service:"
-    yield f"     {shell.command('e2d run -c', f'{node}/e2d.yaml')}"
+    yield _pasted("e2d run -c", f"{node}/e2d.yaml")
     yield "3. Check it:"
-    yield "     e2d status"
+    yield _pasted("e2d status")
     if configuration.is_agent:
         return
     peers = configuration.discovery.initial_peers
@@ -128,7 +146,7 @@ def _next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
         host = peers[0].host if peers else "127.0.0.1"
         address = Address(host, configuration.client.listen.port)
         yield "4. Connect as a client, in keep/client/:"
-        yield "     " + shell.command(
+        yield _pasted(
             "etcdctl --cacert ca.crt --cert client.crt --key client.key",
             *("--endpoints", f"https://{address}", "member", "list"),
         )

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from secrets import token_hex
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -25,6 +24,7 @@ from e2d.pki.issuing import (
 from e2d.pki.keys import DEFAULT_KEY_TYPE, KEY_TYPES, key_pem
 from e2d.pki.renewal import LeafNeeds, request_for
 from e2d.support.files import sync_directory, write_file
+from e2d.support.temporary import temporary_directory
 
 CA_CERT = "pki/ca.crt"
 CA_KEY = "pki/ca.key"
@@ -65,6 +65,8 @@ To test the backups:
 
 If all machines are lost, do not run `e2d init` again. This prints the steps:
   e2d snapshot restore -c node/e2d.yaml
+
+These commands do not need etcd's certificates, and only warn if those are gone.
 """
 
 
@@ -130,7 +132,7 @@ def write(directory: Path, text: str, secrets: Mapping[str, bytes]) -> None:
         directory.mkdir(0o755, parents=True, exist_ok=True)
         with (
             aborting_on_interrupt(),
-            TemporaryDirectory(prefix=".e2d-init-", dir=directory) as work,
+            temporary_directory(str(directory)) as work,
         ):
             _fill(Path(work), contents)
             refuse_existing(directory)

@@ -111,10 +111,10 @@ def _provider(option: str) -> Keys:
         return {"type": option}
     if not value or (kind == "aws/tags" and not tag_value):
         raise WrongUsage(
-            f"--discovery {kind} needs a value: write {kind}={DISCOVERY_VALUES[kind]}"
+            f"--discovery: {kind} needs a value: write {kind}={DISCOVERY_VALUES[kind]}"
         )
     if kind in {"exec", "file"} and not os.path.isabs(value):
-        raise WrongUsage(f"--discovery {kind}: give the absolute path on the nodes")
+        raise WrongUsage(f"--discovery: {kind} needs the absolute path on the nodes")
     key = NEEDED_BY_TYPE[kind]
     return {"type": kind, key: {tag: tag_value} if key == "matches" else value}
 

@@ -8,15 +8,11 @@ import re
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
-from e2d.cli.backups.access import with_store
+from e2d.cli.backups.access import store_threads
 from e2d.cli.terminal import Failed, WrongUsage
 from e2d.config import Configuration
-from e2d.interfaces import ISnapshotStore, StoreError
-
-if TYPE_CHECKING:
-    from e2d.tap.threads import SnapshotThreads
+from e2d.interfaces import IDaemonReactor, StoreError
 
 _S3_VARIABLES = {
     "endpoint": ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"),
@@ -50,16 +46,18 @@ def settings_for(url: str) -> dict[str, object]:
     return keys
 
 
-def try_store(configuration: Configuration) -> None:
+async def try_store(reactor: IDaemonReactor, configuration: Configuration) -> None:
     """:raises Failed: the store cannot be listed or written, or is not empty."""
+    from e2d.tap.backups.stores import make_store
+
     advice = "Nothing was written"
     if not configuration.is_agent:
         advice += (
             ". If only the nodes can reach the store, leave out --store, and then"
             " uncomment it in e2d.yaml"
         )
-
-    async def run(_pool: SnapshotThreads, store: ISnapshotStore) -> None:
+    with store_threads(reactor) as pool:
+        store = make_store(configuration, pool.run)
         try:
             if found := (await store.objects_after("", 4)).objects:
                 raise Failed(
@@ -76,8 +74,6 @@ def try_store(configuration: Configuration) -> None:
                 await upload.abort()
         except StoreError as error:
             raise Failed(f"{error}. {advice}") from None
-
-    with_store(configuration, run)
 
 
 def prepare(configuration: Configuration) -> Iterator[str]:

@@ -15,7 +15,8 @@ from e2d.etcd.process.command_line import PeerAccess
 from e2d.interfaces import DataDirectoryError, ILoop
 from e2d.model import EtcdStart, InitialState, Serving
 from e2d.model.trust import PEER_NAME
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.model.warning_codes import WarningCode
+from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.services import PeriodicService
 

@@ -28,8 +28,9 @@ from e2d.model import (
 )
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import PlanReport
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 
 _RESTORING = {Code.RESTORE_DUE.value, Code.RESTORING.value, Code.QUARANTINED.value}
 _NOT_YET_OPEN = {RestorePhase.INSTALL, RestorePhase.QUARANTINE}

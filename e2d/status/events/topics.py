@@ -19,11 +19,12 @@ from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.wording import list_names
 from e2d.model import MemberID, format_id
 from e2d.model.events import EventKind
+from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
 from e2d.status.text import format_count
-from e2d.status.warnings import CONCERNS, WarningCode
+from e2d.status.warnings import CONCERNS
 
 FORMING_SECONDS = 10.0
 """The first endpoints wait this long for the last voters of a new cluster to start."""

@@ -20,6 +20,7 @@ from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsa
 from e2d.cluster.situation import Situation
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState
+from e2d.model.warning_codes import WarningCode
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.service import DrillService
 from e2d.snapshots.heartbeats import HeartbeatService
@@ -29,7 +30,7 @@ from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.status.report import ChangeLogReport, Report, SnapshotReport
-from e2d.status.warnings import StatusWarning, WarningCode, coded
+from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:

@@ -5,6 +5,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.etcd_keys import DrillRecord, LastSnapshot
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import (
     ChangeLogReport,
     DrillReport,
@@ -12,7 +13,7 @@ from e2d.status.report import (
     SnapshotReport,
 )
 from e2d.status.timeline import RestorableSpan, StoredPoint, Timeline
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import coded
 from tests.api.page.shown import NOW, Shown, before
 from tests.api.page.test_verdict import HEALTHY
 

@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.model import Voter
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
+from e2d.model.warning_codes import WarningCode
 from e2d.status.report import (
     ClusterReport,
     OtherNode,
@@ -13,7 +14,7 @@ from e2d.status.report import (
     RestartReport,
     SnapshotReport,
 )
-from e2d.status.warnings import StatusWarning, WarningCode
+from e2d.status.warnings import StatusWarning
 from simulation.fake_daemon import failed_report, serving_report, starting_report
 from tests.api.page.shown import Shown, beside
 from tests.status.test_headline import three

@@ -13,11 +13,12 @@ from e2d.cli.status.rendering import status_lines
 from e2d.cli.text import Tone
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, GossipState, Pause
+from e2d.model.warning_codes import WarningCode
 from e2d.status.document import Status
 from e2d.status.json_form import from_json, to_json
 from e2d.status.node_status import cluster_report
 from e2d.status.report import Report, RestartReport
-from e2d.status.warnings import WarningCode, coded
+from e2d.status.warnings import coded
 from simulation.fake_daemon import (
     failed_report,
     gossiping_report,
