@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
 import click
 
-from e2d import shell
-from e2d.cli.init import files, settings, store
+from e2d.cli.init import files, instructions, settings, store
 from e2d.cli.options import path_option
 from e2d.cli.terminal import WrongUsage, run_with_reactor
 from e2d.config import Configuration
-from e2d.config.portable import SERVICE_DIRECTORY
 from e2d.interfaces import IDaemonReactor
-from e2d.model import Address
 from e2d.status.text import printable
 
 
@@ -88,7 +84,7 @@ def init(
     configuration = settings.checked(text)
     files.write(directory, text, secrets)
     notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
-    _print(*_next_steps(directory, configuration), "")
+    _print(*instructions.next_steps(directory, configuration), "")
     _print(*(f"Note: {note}." for note in notes))
 
 
@@ -111,44 +107,6 @@ async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> N
     _print(f"The store {configuration.snapshot.file} is empty, and accepts uploads.")
 
 
-def _pasted(fixed: str, *values: str) -> str:
-    return " " * 5 + shell.command(fixed, *values)
-
-
 def _print(*lines: str) -> None:
     for line in lines:
         click.echo(printable(line))
-
-
-def _next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
-    node = directory / "node"
-    keep = directory / "keep"
-    yield f"Wrote {node}/ and {keep}/. Both contain secret keys."
-    yield ""
-    yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
-    yield "   If they are lost, nothing else can decrypt the backups."
-    if configuration.gossip_ring.enabled:
-        yield f"2. Copy {node}/ to each machine. Beside that copy, run as root:"
-        node = Path("node")
-    else:
-        yield "2. Run as root:"
-    yield _pasted("cp -r --backup=numbered", f"{node}/.", SERVICE_DIRECTORY)
-    unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
-    yield _pasted("systemctl enable --now", *unit)
-    yield "   Or, without the service:"
-    yield _pasted("e2d run -c", f"{node}/e2d.yaml")
-    yield "3. Check it:"
-    yield _pasted("e2d status")
-    if configuration.is_agent:
-        return
-    peers = configuration.discovery.initial_peers
-    if peers or not configuration.gossip_ring.enabled:
-        host = peers[0].host if peers else "127.0.0.1"
-        address = Address(host, configuration.client.listen.port)
-        yield "4. Connect as a client, in keep/client/:"
-        yield _pasted(
-            "etcdctl --cacert ca.crt --cert client.crt --key client.key",
-            *("--endpoints", f"https://{address}", "member", "list"),
-        )
-    else:
-        yield "4. keep/client/ has the certificate for a first client."

@@ -12,6 +12,7 @@ from typing import Any
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from e2d.archive.sealing import KEY_BYTES
+from e2d.cli.init import instructions
 from e2d.cli.terminal import Failed, aborting_on_interrupt
 from e2d.config.sections.certificates import Certificates
 from e2d.pki.issuing import (
@@ -33,41 +34,6 @@ BACKUP_KEY = "pki/backup.key"
 _PASSWORD = "pki/password"  # noqa: S105 - a path
 
 _CA_LIFETIME = timedelta(days=3650)
-
-_CLUSTER_README = """\
-Keep this directory secret, and away from the machines and the store.
-
-node/       What every machine has in /etc/e2d. If you change the configuration
-            or the CA there, bring this copy up to date.
-escrow.key  Decrypts the backups without the CA's key. No node needs it.
-client/     A certificate for the user "admin", valid for a year. For another:
-              e2d certs generate client --cert-dir node/pki --out-dir shop --client-cn shop
-
-To test the backups:
-  e2d snapshot verify -c node/e2d.yaml --drill
-  e2d snapshot verify -c node/e2d.yaml --open-with escrow.key
-
-If all machines are lost, do not run `e2d init` again. Correct the addresses in
-node/e2d.yaml, and run on each new machine:
-  cp -r --backup=numbered node/. /etc/e2d
-  systemctl enable --now --no-block e2d
-They restore the cluster, or `e2d status` says what they need.
-"""  # noqa: E501 - a command
-
-_AGENT_README = """\
-Keep this directory secret, and away from the machines and the store.
-
-node/ is what every agent has in /etc/e2d, with the key of the backups. If you
-change the configuration or the key there, bring this copy up to date.
-
-To test the backups:
-  e2d snapshot verify -c node/e2d.yaml --drill
-
-If all machines are lost, do not run `e2d init` again. This prints the steps:
-  e2d snapshot restore -c node/e2d.yaml
-
-These commands do not need etcd's certificates, and only warn if those are gone.
-"""
 
 
 def cluster_secrets() -> dict[str, bytes]:
@@ -94,7 +60,7 @@ def cluster_secrets() -> dict[str, bytes]:
         "keep/client/ca.crt": certificate_pem(authority.certificate),
         "keep/client/client.crt": certificate_pem(client),
         "keep/client/client.key": key_pem(client_key),
-        "keep/README": _CLUSTER_README.encode(),
+        "keep/README": instructions.cluster_readme().encode(),
     }
 
 
@@ -102,7 +68,7 @@ def agent_secrets(settings: dict[str, Any]) -> dict[str, bytes]:
     """A new key for backups. A password is moved from the settings into a file."""
     contents = {
         f"node/{BACKUP_KEY}": f"{token_hex(KEY_BYTES)}\n".encode(),
-        "keep/README": _AGENT_README.encode(),
+        "keep/README": instructions.agent_readme().encode(),
     }
     if auth := settings.get("etcd", {}).get("auth"):
         contents[f"node/{_PASSWORD}"] = os.fsencode(f"{auth.pop('password')}\n")

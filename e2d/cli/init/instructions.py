@@ -1,0 +1,98 @@
+"""What ``e2d init`` tells the operator to do: now, and in ``keep/README``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from e2d import shell
+from e2d.config import Configuration
+from e2d.config.portable import SERVICE_DIRECTORY
+from e2d.model import Address
+
+_COPY = "cp -r --backup=numbered"
+_VERIFY = "e2d snapshot verify -c node/e2d.yaml"
+
+
+def _pasted(fixed: str, *values: str) -> str:
+    return " " * 5 + shell.command(fixed, *values)
+
+
+def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
+    """The lines that lead from the new directories to a first request."""
+    node = directory / "node"
+    keep = directory / "keep"
+    yield f"Wrote {node}/ and {keep}/. Both contain secret keys."
+    yield ""
+    yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
+    yield "   If they are lost, nothing else can decrypt the backups."
+    if configuration.gossip_ring.enabled:
+        yield f"2. Copy {node}/ to each machine. Beside that copy, run as root:"
+        node = Path("node")
+    else:
+        yield "2. Run as root:"
+    yield _pasted(_COPY, f"{node}/.", SERVICE_DIRECTORY)
+    unit = ["e2d-agent"] if configuration.is_agent else ["--no-block", "e2d"]
+    yield _pasted("systemctl enable --now", *unit)
+    yield "   Or, without the service:"
+    yield _pasted("e2d run -c", f"{node}/e2d.yaml")
+    yield "3. Check it:"
+    yield _pasted("e2d status")
+    if configuration.is_agent:
+        return
+    peers = configuration.discovery.initial_peers
+    if peers or not configuration.gossip_ring.enabled:
+        host = peers[0].host if peers else "127.0.0.1"
+        address = Address(host, configuration.client.listen.port)
+        yield "4. Connect as a client, in keep/client/:"
+        yield _pasted(
+            "etcdctl --cacert ca.crt --cert client.crt --key client.key",
+            *("--endpoints", f"https://{address}", "member", "list"),
+        )
+    else:
+        yield "4. keep/client/ has the certificate for a first client."
+
+
+def cluster_readme() -> str:
+    """The README of a cluster."""
+    issue = "e2d certs generate client --cert-dir node/pki"
+    return f"""\
+Keep this directory secret, and away from the machines and the store.
+
+node/       What every machine has in /etc/e2d. If you change the configuration
+            or the CA there, bring this copy up to date.
+escrow.key  Decrypts the backups without the CA's key. No node needs it.
+client/     A certificate for the user "admin", valid for a year.
+
+To issue a certificate for another client:
+{_pasted(issue, "--out-dir", "shop", "--client-cn", "shop")}
+
+To test the backups:
+{_pasted(_VERIFY, "--drill")}
+{_pasted(_VERIFY, "--open-with", "escrow.key")}
+
+If all machines are lost, do not run `e2d init` again. Correct the addresses in
+node/e2d.yaml, copy node/ to each new machine, and run there:
+{_pasted(_COPY, "node/.", SERVICE_DIRECTORY)}
+{_pasted("systemctl enable --now --no-block", "e2d")}
+They restore the cluster, or `e2d status` says what they need.
+"""
+
+
+def agent_readme() -> str:
+    """The README of a backup agent."""
+    restore = "e2d snapshot restore -c node/e2d.yaml"
+    return f"""\
+Keep this directory secret, and away from the machines and the store.
+
+node/ is what every agent has in /etc/e2d, with the key of the backups. If you
+change the configuration or the key there, bring this copy up to date.
+
+To test the backups:
+{_pasted(_VERIFY, "--drill")}
+
+If all machines are lost, do not run `e2d init` again. This prints the steps:
+{_pasted(restore)}
+
+These commands do not need etcd's certificates, and only warn if those are gone.
+"""
