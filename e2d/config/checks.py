@@ -25,6 +25,7 @@ from e2d.config.sections.gossip import (
 from e2d.config.sections.snapshot import ROLE_SESSION_NAME, ServerEncryption
 from e2d.config.settings import Settings
 from e2d.model import Address
+from e2d.model.warning_codes import WarningCode
 
 _MAXIMUM_SOCKET_BYTES = 107
 
@@ -162,11 +163,13 @@ def _check_migration(node: Configuration, report: _Report) -> None:
         return
     report.refuse_both("certs.migration", "gossip.compat")
     gossip = node.gossip_ring.enabled and node.gossip_migrates
-    report.warn(
+    report.findings.warn(
+        report.settings.place("certs.migration"),
         "certs.migration",
         f"`certs.migration`: TLS protects nothing yet, since clients"
         f"{' and gossip' if gossip else ''} are still accepted in plaintext",
         "`e2d certs migration` shows the next step",
+        WarningCode.NO_TLS,
     )
 
 

@@ -118,10 +118,16 @@ class Findings:
         self._problems.append(evolve(found, about=about))
 
     def warn(
-        self, place: Place | None, key: str, message: str, suggestion: str = ""
+        self,
+        place: Place | None,
+        key: str,
+        message: str,
+        suggestion: str = "",
+        code: WarningCode = WarningCode.CONFIGURATION,
     ) -> None:
         """Add a warning."""
-        self._warnings.append(self._found(place, key, message, suggestion))
+        found = self._found(place, key, message, suggestion)
+        self._warnings.append(evolve(found, code=code))
 
     def turn_into_warnings(self, place: Place, used: str) -> None:
         """
@@ -132,7 +138,12 @@ class Findings:
         there = [problem for problem in self._problems if problem.place == place]
         self._problems = [each for each in self._problems if each not in there]
         self._warnings += [
-            evolve(problem, suggestion=f"{quoted(used)} is used") for problem in there
+            evolve(
+                problem,
+                suggestion=f"{quoted(used)} is used",
+                code=WarningCode.CONFIGURATION,
+            )
+            for problem in there
         ]
 
     def errors(self) -> tuple[Problem, ...]:
@@ -141,8 +152,7 @@ class Findings:
 
     def warnings(self) -> tuple[Problem, ...]:
         """The warnings, in the order of the text."""
-        ordered = sorted(self._warnings, key=_order)
-        return tuple(evolve(found, code=WarningCode.CONFIGURATION) for found in ordered)
+        return tuple(sorted(self._warnings, key=_order))
 
     def _found(
         self, place: Place | None, key: str, message: str, suggestion: str

@@ -186,7 +186,8 @@ class BaseComposition:
         for problem in exposure_warnings(loaded):
             code = problem.code or WarningCode.CONFIGURATION
             yield StatusWarning(code, problem.text, is_choice=problem.code is not None)
-        yield from choices(WarningCode.CONFIGURATION, *map(str, loaded.warnings))
+        for problem in loaded.warnings:
+            yield from choices(problem.code or WarningCode.CONFIGURATION, str(problem))
 
 
 def _absolute_source(source: str) -> str:

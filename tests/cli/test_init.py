@@ -10,9 +10,10 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cli.config import host_facts
-from e2d.cli.init import files
+from e2d.cli.init import files, instructions
 from e2d.cli.init.command import init
 from e2d.config import load
+from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
 
 
@@ -109,6 +110,26 @@ class InitTests(SynchronousTestCase):
         before = self.contents()
         self.assertEqual(self.init().exit_code, 1)
         self.assertEqual(self.contents(), before)
+
+    def test_keys_in_the_store(self):
+        """The keys must not lie beside the backups."""
+        done = self.init(f"--store {self.out.parent}")
+        self.assertIn("would be in the store", done.output)
+        self.assertFalse(self.out.exists())
+
+    def test_service_has_data(self):
+        """The warning stands before the command that would replace its keys."""
+        self.patch(instructions, "SERVICE_DATA", str(self.out))
+        self.assertRegex(self.init().output, "(?s)WARNING.*cp -r")
+
+    def test_other_names(self):
+        """A link leads to the same data, and a stream has no directory."""
+        self.init()
+        (self.out / "link").symlink_to("node")
+        found = directory_of(f"{self.out}/link/e2d.yaml")
+        self.assertEqual(found, str(self.out.resolve() / "node"))
+        with open(f"{found}/e2d.yaml") as file:
+            self.assertIsNone(directory_of(f"/dev/fd/{file.fileno()}"))
 
     def test_modes(self):
         """Keys are private under any umask, and the nodes get only the CA's."""

@@ -72,7 +72,7 @@ def init(
         raise WrongUsage("--agent needs --store, such as --store s3://bucket/path/")
     directory = Path(out_dir)
     files.refuse_existing(directory)
-    snapshot = {} if url is None else store.settings_for(url)
+    snapshot = {} if url is None else store.settings_for(url, directory)
     if agent:
         text, secrets = run_with_reactor(partial(_configure_agent, name, snapshot))
     else:

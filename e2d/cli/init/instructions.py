@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from e2d import shell
 from e2d.config import Configuration
-from e2d.config.portable import SERVICE_DIRECTORY
+from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.model import Address
 
 _COPY = "cp -r --backup=numbered"
@@ -18,16 +20,30 @@ def _pasted(fixed: str, *values: str) -> str:
     return " " * 5 + shell.command(fixed, *values)
 
 
+def _used_by_service() -> str | None:
+    """A directory with the service's keys or data, as far as this user can see."""
+    for path in (f"{SERVICE_DIRECTORY}/pki", SERVICE_DATA):
+        with suppress(OSError):
+            if set(os.listdir(path)) - {"lost+found"}:
+                return path
+    return None
+
+
 def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
     """The lines that lead from the new directories to a first request."""
     node = directory / "node"
     keep = directory / "keep"
     yield f"Wrote {node}/ and {keep}/. Both contain secret keys."
     yield ""
+    if used := _used_by_service():
+        yield f"WARNING: {used} is not empty, so this machine may have a cluster."
+        yield "The new keys fit neither its members nor its backups: do not copy them"
+        yield "over its files. To secure it, see `e2d explain E2D-W53` and E2D-W54."
+        yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
-    yield "   If they are lost, nothing else can decrypt the backups."
+    yield "   If they are lost, you need it to decrypt the backups."
     if configuration.gossip_ring.enabled:
-        yield f"2. Copy {node}/ to each machine. Beside that copy, run as root:"
+        yield f"2. Copy {node}/ to each new machine. Beside that copy, run as root:"
         node = Path("node")
     else:
         yield "2. Run as root:"
@@ -38,6 +54,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
     yield _pasted("e2d run -c", f"{node}/e2d.yaml")
     yield "3. Check it:"
     yield _pasted("e2d status")
+    yield "   Then delete the copies of node/ from which no e2d runs."
     if configuration.is_agent:
         return
     peers = configuration.discovery.initial_peers
@@ -55,7 +72,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
 
 def cluster_readme() -> str:
     """The README of a cluster."""
-    issue = "e2d certs generate client --cert-dir node/pki"
+    issue = shell.command("e2d certs generate", "client", "--cert-dir", "node/pki")
     return f"""\
 Keep this directory secret, and away from the machines and the store.
 

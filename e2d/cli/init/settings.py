@@ -153,6 +153,7 @@ def cluster_text(name: str | None, members: Keys, snapshot: Keys) -> str:
 # also encrypts gossip and backups, and signs the backups.
 {as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}
 # Backups. The escrow key decrypts them even after the CA has been replaced.
+# The URL must end with a slash.
 {backups if snapshot else indent(backups, "#")}"""
 
 
@@ -174,6 +175,7 @@ kind: {kind}
 {as_yaml({"cluster": {"name": "e2d" if name is None else name}})}
 # Paths start at this directory. If that is {SERVICE_DIRECTORY}, the data is in
 # {SERVICE_DATA}. For any other DIR it is in DIR-data, unless you set dataDir.
+# If you move DIR, move DIR-data too.
 portable: true
 """
 

@@ -8,6 +8,7 @@ import re
 import stat
 from collections.abc import Iterator
 from contextlib import suppress
+from pathlib import Path
 
 from e2d.cli.backups.access import store_threads
 from e2d.cli.terminal import Failed, WrongUsage
@@ -28,12 +29,14 @@ _CLOSED_TO_SERVICE = re.compile(r"/(boot|etc|home|root|run/user|tmp|usr|var/tmp)
 """The units hide these, or make them read-only."""
 
 
-def settings_for(url: str) -> dict[str, object]:
+def settings_for(url: str, out_dir: Path) -> dict[str, object]:
     """The keys of ``snapshot`` that name this store on every node."""
     path = url.removeprefix("file://")
     if not path:
         raise WrongUsage("--store is empty; give s3://bucket/path/, or a directory")
     if "://" not in path:
+        if Path(os.path.realpath(out_dir)).is_relative_to(os.path.realpath(path)):
+            raise WrongUsage("the keys would be in the store; choose another --out-dir")
         url = f"file://{os.path.abspath(path)}"
     keys: dict[str, object] = {"file": url.removesuffix("/") + "/"}
     s3 = {
