@@ -16,6 +16,13 @@ from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
 GIVEN_FILE = "file"
 """The name of the snapshot that a command has put into the data directory."""
 
+GIVEN_PATTERNS = (
+    "given-snapshot.db",
+    "given-snapshot.db.signatures",
+    ".given-snapshot.db.*.tmp",
+)
+"""Its files in ``e2d/``, with the part that a killed command of e2d 1.1 has left."""
+
 CANCELLING = "cancelling the recovery"
 """Begins the step that gives up an order. Commands look for it in the status."""
 

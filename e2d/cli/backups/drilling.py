@@ -41,7 +41,7 @@ async def drill_by_hand(
     """
     keys = partial(load_keys, configuration, key_files, only_to_open=True)
     cert = None if configuration.is_agent else configuration.certs.server_cert
-    as_root = bool(configuration.ca_cert and cert and not os.path.lexists(cert))
+    as_root = bool(configuration.ca_cert and cert and _is_absent(cert))
     if as_root:  # a machine that only tests backups
         click.echo(
             f"warning: {printable(cert)} was not found, so this drill does not test"
@@ -67,6 +67,15 @@ async def drill_by_hand(
             err=True,
         )
     return result
+
+
+def _is_absent(path: str) -> bool:
+    """A file in a directory that this user may not enter is not absent."""
+    try:
+        os.lstat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _directory(configuration: Configuration, stack: ExitStack) -> str:

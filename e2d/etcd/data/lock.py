@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import stat
+from pathlib import Path
 
 from e2d.etcd.data.disk import disk_errors
 from e2d.interfaces import DataDirectoryError
@@ -37,7 +38,8 @@ class DataDirectoryLock:
         assert self._descriptor is None
         own = os.path.join(self._path, "e2d")
         with disk_errors(self._path, "use the data directory"):
-            os.makedirs(os.path.dirname(self._path), exist_ok=True)
+            for parent in reversed(Path(self._path).parents):
+                parent.mkdir(0o755, exist_ok=True)  # makedirs sets only the last mode
             make_directory(self._path)
             _check_not_foreign(self._path)
             make_private(self._path)

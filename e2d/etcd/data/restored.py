@@ -29,12 +29,11 @@ from e2d.etcd.data.swap import finish_swap, set_aside
 from e2d.etcd.data.wal import WalError
 from e2d.interfaces import DataDirectoryError
 from e2d.model import Joining, MemberID, MemberRef, RecoveryRecord, RestoreProposal
+from e2d.model.recovery import GIVEN_PATTERNS
 from e2d.support.files import remove_file, sync_directory
 
 _RECOVERY = "recovery"
 _RESTORING = "restoring"
-_GIVEN_FILES = "*given-snapshot.db*"
-"""With the part of one that a killed command of e2d 1.1 has left."""
 
 
 def read_recovery_record(e2d_directory: str) -> RecoveryRecord:
@@ -63,8 +62,8 @@ def write_recovery_record(e2d_directory: str, record: RecoveryRecord) -> None:
 def has_restore_files(e2d_directory: str) -> bool:
     """`IEtcdDataDirectory.has_restore_files`."""
     return any(
-        glob.glob(pattern, root_dir=e2d_directory, include_hidden=True)
-        for pattern in (_RESTORING, _GIVEN_FILES)
+        glob.glob(pattern, root_dir=e2d_directory)
+        for pattern in (_RESTORING, *GIVEN_PATTERNS)
     )
 
 

@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from attrs import define, field
 
 from e2d.interfaces import JobFailed
+from e2d.model.recovery import GIVEN_PATTERNS
 from e2d.support.files import (
     explain_error,
     make_directory,
@@ -72,10 +73,8 @@ class WorkDirectory:
 
     def given_files(self) -> list[str]:
         """That snapshot, its signatures, and the parts that a killed command left."""
-        return glob.glob(
-            f"{glob.escape(self.data_directory)}/e2d/*given-snapshot.db*",
-            include_hidden=True,
-        )
+        own = glob.escape(os.path.dirname(self.path))
+        return [path for name in GIVEN_PATTERNS for path in glob.glob(f"{own}/{name}")]
 
     def remove_given(self) -> None:
         """Delete that snapshot and its signatures."""

@@ -34,6 +34,13 @@ class DataDirectoryLockTests(SynchronousTestCase):
         self.assertEqual(self.path.stat().st_mode & 0o777, 0o700)
         self.assertEqual((self.path / "e2d").stat().st_mode & 0o777, 0o700)
 
+    def test_parents(self) -> None:
+        """Under any umask, no other user can replace the directory."""
+        self.addCleanup(os.umask, os.umask(0))
+        self.lock.acquire()
+        for parent in self.path.parents[:2]:
+            self.assertEqual(parent.stat().st_mode & 0o777, 0o755)
+
     def test_mends_the_mode(self) -> None:
         """The mode of a directory that others may enter is changed."""
         self.path.mkdir(parents=True, mode=0o755)

@@ -100,7 +100,8 @@ class RecordTests(OnDisk):
         self.assertTrue(has_restore_files(str(self.path)))
 
     def test_part_of_a_snapshot(self) -> None:
-        """So does the part of one."""
+        """So does the part of one, but not an operator's copy."""
+        (self.path / "given-snapshot.db.keep").touch()
         self.assertFalse(has_restore_files(str(self.path)))
         (self.path / ".given-snapshot.db.0a1b2c3d.tmp").touch()
         self.assertTrue(has_restore_files(str(self.path)))
