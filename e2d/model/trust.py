@@ -93,8 +93,10 @@ class TrustReport:
     :param stage: of its files; None if they are of neither CA of the order.
     :param loaded: False while its etcd runs with other CAs than the file has.
     :param problem: why it cannot follow the order, and what to do.
-    :param named: whether its peer certificate has `PEER_NAME`; None up to e2d 1.1.
+    :param named: whether its peer certificate has `PEER_NAME`, and a rotation keeps
+        it; None up to e2d 1.1.
     :param all_named: whether it knows that the certificates of all members have it.
+    :param uses_other_name: whether the certificate that is in use now lacks it.
     """
 
     issuer: str | None = None
@@ -104,6 +106,7 @@ class TrustReport:
     problem: str | None = None
     named: bool | None = None
     all_named: bool = False
+    uses_other_name: bool = False
 
     def values(self) -> list[object]:
         """The report as it is sent."""
@@ -115,6 +118,7 @@ class TrustReport:
             _line(self.problem),
             self.named,
             self.all_named,
+            self.uses_other_name,
         ]
 
     @classmethod
@@ -124,7 +128,7 @@ class TrustReport:
             return None
         try:
             issuer, order, stage, loaded, problem, *later = values
-            named, all_named, *_ = *later, None, None
+            named, all_named, uses_other_name, *_ = *later, None, None, None
             return cls(
                 issuer=None if issuer is None else read_ca_id(issuer),
                 order=None if order is None else RotationOrder.from_values(order),
@@ -133,6 +137,7 @@ class TrustReport:
                 problem=_line(problem),
                 named=named if isinstance(named, bool) else None,
                 all_named=all_named is True,
+                uses_other_name=uses_other_name is True,
             )
         except ValueError:
             return None
@@ -154,11 +159,15 @@ class CAFile:
     :param trusted: what it holds now.
     :param started_with: what it held when etcd started; None if that is not known.
     :param defect: why etcd would not work if it started now.
+    :param examined: whether a defect was looked for, as it is only before a restart.
     :param requires_name: whether e2d has made the running etcd require `PEER_NAME`.
+    :param once_named: the ids of the nodes that had that name when they last told.
     """
 
     report: TrustReport
     trusted: TrustedCAs
     started_with: TrustedCAs | None
     defect: str | None = None
+    examined: bool = True
     requires_name: bool = False
+    once_named: frozenset[str] = frozenset()

@@ -30,7 +30,7 @@ from e2d.cluster.restarts.steps import (
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
-from e2d.cluster.trust.peer_names import refused_nodes
+from e2d.cluster.trust.peer_names import is_locked_out
 from e2d.cluster.trust.reloading import wants_open_port, wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Job, Serving
@@ -283,8 +283,9 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     if not behind or len(others) - len(behind) > len(membership.voters) // 2:
         return None
     # Nor would it for members that cannot come back before this restart.
-    refused = refused_nodes(membership.situation)
-    if all(other.peer and other.peer.name in refused for other in behind):
+    seen = membership.situation
+    opens = view.local and wants_open_port(seen)
+    if opens and all(is_locked_out(other.peer, other.answer, seen) for other in behind):
         return None
     return (
         f"the cluster would lose quorum without {title(view.member)}; down or behind:"

@@ -12,11 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from e2d.cluster.peers import Peer
+from e2d.cluster.peers import DATA_GONE, Peer
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import list_names
-from e2d.model import DataKind, NodeName
+from e2d.model import DataKind, EtcdStatus, NodeName
 from e2d.model.trust import PEER_NAME, TrustReport
+
+_MAY_JOIN = (DataKind.EMPTY, DataKind.NEVER_WRITTEN, *DATA_GONE)
 
 
 def _reports(situation: Situation) -> Iterator[tuple[Peer, TrustReport]]:
@@ -57,11 +59,22 @@ def why_open(situation: Situation, unchecked: Sequence[str] | None) -> str | Non
     return None
 
 
+def once_named(situation: Situation, before: frozenset[str]) -> frozenset[str]:
+    """Bring `CAFile.once_named` up to date."""
+    told = {peer.node_id: report.named for peer, report in _reports(situation)}
+    return frozenset(
+        peer.node_id
+        for peer in situation.peers
+        if (named := told.get(peer.node_id))
+        or (named is None and peer.node_id in before and peer.data not in _MAY_JOIN)
+    )
+
+
 def refused_nodes(situation: Situation) -> set[NodeName]:
     """
     The nodes that this node's etcd may refuse until it is restarted.
 
-    An older e2d with data is not among them: it was downgraded, and kept its files.
+    An older e2d that once had the name was downgraded, and has kept its files.
     """
     file = situation.observation.ca_file
     if file is None or not file.requires_name:
@@ -70,5 +83,26 @@ def refused_nodes(situation: Situation) -> set[NodeName]:
         peer.name
         for peer, report in _reports(situation)
         if report.named is False
-        or (report.named is None and peer.data is not DataKind.HOLDS)
+        or (
+            report.named is None
+            and peer.data in (DataKind.HOLDS, *_MAY_JOIN)
+            and peer.node_id not in file.once_named
+        )
     }
+
+
+def is_locked_out(
+    peer: Peer | None, answer: EtcdStatus | None, situation: Situation
+) -> bool:
+    """
+    Whether this node's peer port keeps a member with data out right now.
+
+    An older e2d does not tell: the sign is an etcd that runs but hears no leader.
+    """
+    if peer is None or peer.state is None or (report := peer.state.trust) is None:
+        return False
+    if peer.data is not DataKind.HOLDS or peer.name not in refused_nodes(situation):
+        return False
+    if report.named is None:
+        return answer is not None and answer.leader is None
+    return report.uses_other_name

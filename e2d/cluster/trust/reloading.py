@@ -6,6 +6,7 @@ from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
 from e2d.cluster.trust.peer_names import refused_nodes
+from e2d.cluster.wording import list_names
 from e2d.model import EtcdRole, Serving, Starting
 from e2d.model.trust import CAFile
 
@@ -22,13 +23,23 @@ def wants_reload(situation: Situation) -> bool:
 
 
 def wants_open_port(situation: Situation) -> bool:
-    """Whether etcd refuses a node, and can be restarted with its CA file."""
+    """Whether etcd refuses a node, and can be restarted with its certificates."""
+    file = situation.observation.ca_file
+    if file is None or not file.examined:
+        return False
     return bool(refused_nodes(situation)) and not reload_warnings(situation)
 
 
 def reload_warnings(situation: Situation) -> tuple[str, ...]:
-    """Why a changed CA file is not taken up, if it is not."""
+    """Why a changed CA file is not taken up, or the peer port is not opened."""
     file = situation.observation.ca_file
+    if file and file.defect and (refused := refused_nodes(situation)):
+        return (
+            (
+                f"etcd's peer port may refuse {list_names(sorted(refused))}, but e2d"
+                f" does not restart etcd to open it: {file.defect}"
+            ),
+        )
     why = None if file is None or file.report.loaded else _obstacle(file, situation)
     if why is None:
         return ()

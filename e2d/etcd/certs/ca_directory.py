@@ -85,6 +85,10 @@ class CADirectory:
             return issuer_of(chain, read_certificates(self.ca_cert))
         return None
 
+    def uses_other_name(self) -> bool:
+        """Whether the peer certificate that is in use lacks `PEER_NAME`."""
+        return _has_other_name(self.configuration.certs.peer_cert or "")
+
     def has_peer_name(self) -> bool:
         """Whether the peer certificate has `PEER_NAME`, and a rotation keeps it."""
         paths = [self.configuration.certs.peer_cert or ""]

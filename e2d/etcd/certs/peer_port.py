@@ -8,7 +8,12 @@ from contextlib import suppress
 from attrs import define, field
 
 from e2d.cluster.situation import Situation
-from e2d.cluster.trust.peer_names import known_elsewhere, member_urls, why_open
+from e2d.cluster.trust.peer_names import (
+    known_elsewhere,
+    member_urls,
+    once_named,
+    why_open,
+)
 from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import PeerAccess
@@ -30,6 +35,7 @@ class PeerPort(PeriodicService):
     Keeps the answer on disk, since a member starts before it has heard any other node.
 
     :ivar all_named: whether all members are known to have the peers' common name.
+    :ivar once_named: see `CAFile`. It is not stored.
     """
 
     _files: CADirectory
@@ -37,6 +43,7 @@ class PeerPort(PeriodicService):
     _run_in_pool: RunInPool
     _loop: ILoop
     all_named: bool | None = field(default=None, init=False)
+    once_named: frozenset[str] = field(default=frozenset(), init=False)
     _stored: bool | None = field(default=None, init=False)
 
     async def may_restrict(self, start: EtcdStart) -> bool:
@@ -56,8 +63,9 @@ class PeerPort(PeriodicService):
         others = [url for name, url in start.peers if name != start.name]
         if others or start.state is InitialState.NEW:  # the member's first start
             return () if known_elsewhere(seen) else others
-        # A restored cluster begins with this member alone.
-        return () if self.all_named or start.quarantined else None
+        # A restored cluster begins with this member alone, unless a record knows more.
+        is_alone = start.quarantined and self._stored is None
+        return () if self.all_named or is_alone else None
 
     def _why_open(
         self, situation: Situation, unchecked: Sequence[str] | None, *, named: bool
@@ -74,6 +82,7 @@ class PeerPort(PeriodicService):
 
     def observe(self, situation: Situation, _plan: object = None) -> None:
         """Learn from a turn of the loop, before that can stop etcd."""
+        self.once_named = once_named(situation, self.once_named)
         if self.all_named is not None and situation.observation.ca_file is not None:
             self.all_named = self._why_open_now(situation) is None
 
@@ -111,7 +120,8 @@ class PeerPort(PeriodicService):
             with suppress(DataDirectoryError):
                 record = await self._records.read(_RECORD)
         if self.all_named is None:  # another call may have been faster
-            self.all_named = self._stored = (record or {}).get("all_named") is True
+            self.all_named = (record or {}).get("all_named") is True
+            self._stored = None if record is None else self.all_named
 
     async def _store(self) -> None:
         """A full disk must not keep etcd from starting. The next turn tries again."""

@@ -15,6 +15,7 @@ from zope.interface import implementer
 
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.requests import Refusal
+from e2d.cluster.trust.peer_names import refused_nodes
 from e2d.cluster.trust.reloading import reload_warnings
 from e2d.cluster.trust.rotation import Rotation, rotation_of
 from e2d.etcd.certs.ca_directory import CADirectory, first_defect
@@ -239,7 +240,9 @@ class CARotator(PeriodicService):
         except (CertificateError, KeyChangeRefused) as error:
             problem = str(error)
         report = TrustReport(order=order, problem=problem)
-        file = await self._on_disk(partial(self._read, report, self._started_with()))
+        situation, running = self._loop.last_situation(), self._started_with()
+        opens = situation is not None and bool(refused_nodes(situation))
+        file = await self._on_disk(partial(self._read, report, running, opens=opens))
         before, self._file, self._finished = self._file, file, finished
         if problem and (before is None or before.report.problem != problem):
             self._log.warn(
@@ -261,16 +264,21 @@ class CARotator(PeriodicService):
         if order and before not in {None, await self._on_disk(files.issuer)}:
             await self._use_key()
 
-    def _read(self, report: TrustReport, running: TrustedCAs | None) -> CAFile:
+    def _read(
+        self, report: TrustReport, running: TrustedCAs | None, *, opens: bool
+    ) -> CAFile:
         files, trusted = self._files, self._files.trusted()
         stage = None if report.order is None else files.stage(report.order)
         loaded = running == trusted if running else not (stage and stage.trusts_both)
-        report = evolve(report, named=files.has_peer_name())
+        named, examined = files.has_peer_name(), opens or not loaded
+        other = not named and files.uses_other_name()
+        report = evolve(report, named=named, uses_other_name=other)
         return CAFile(
             report=evolve(report, issuer=files.issuer(), stage=stage, loaded=loaded),
             trusted=trusted,
             started_with=running,
-            defect=None
-            if loaded
-            else first_defect(files.configuration, self._utc_now()),
+            defect=first_defect(files.configuration, self._utc_now())
+            if examined
+            else None,
+            examined=examined,
         )

@@ -363,12 +363,12 @@ def peer_access_in(command: Sequence[str], settings: EtcdSettings) -> PeerAccess
     """Who may use the peer port of an etcd with this command line."""
     flags = flags_in(command)
     names = [flags[flag] for flag in _PEER_ACCESS_FLAGS & flags.keys()]
-    is_own = _PEER_ACCESS_FLAGS.isdisjoint(dict(settings.options.extra_args))
+    given = dict(settings.options.extra_args)
+    is_pinned = any(map(given.get, _PEER_ACCESS_FLAGS))
     if not any(names):
-        given = dict(settings.options.extra_args)
-        is_wanted = is_own or any(map(given.get, _PEER_ACCESS_FLAGS))
+        is_wanted = is_pinned or _PEER_ACCESS_FLAGS.isdisjoint(given)
         return PeerAccess.OPEN if is_wanted else PeerAccess.OPEN_BY_OPERATOR
-    if is_own and names == [PEER_NAME]:
+    if not is_pinned and names == [PEER_NAME]:
         return PeerAccess.RESTRICTED
     return PeerAccess.RESTRICTED_BY_OPERATOR
 

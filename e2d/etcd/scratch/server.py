@@ -6,6 +6,7 @@ it listens only on Unix sockets in its own directory, which no other user can en
 still has the node's TLS, since a trial must show that e2d gets into the restored data.
 The sockets' names are relative: etcd 3.4 takes no path in a URL, and the path of a
 socket has at most 107 bytes (unix(7)). So e2d connects through ``/proc/self/fd``.
+Later lines ignore the path in a peer URL, and bind an abstract socket that all can use.
 """
 
 from __future__ import annotations
@@ -79,8 +80,8 @@ _FIXED_FLAGS = {
     "log-level": "error",
 }
 
-_DROPPED_FLAGS = re.compile(r"tracing|memory-mlock")
-"""Those of ``etcd.extraArgs`` that need a connection, or pin the data in memory."""
+_DROPPED_FLAGS = re.compile(r"tracing|memory-mlock|peer-cert-allowed-")
+"""Those of ``etcd.extraArgs`` that need a connection or peers, or lock memory."""
 
 _CA_FLAGS = re.compile(r"crl-file|cert-allowed-")
 """Those that choose among the certificates of the configured CA."""

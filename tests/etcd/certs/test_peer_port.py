@@ -7,13 +7,20 @@ from pathlib import Path
 
 from attrs import evolve
 
+from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.conditions import NoQuorum
+from e2d.cluster.restarts.rules import _needed_for_quorum
 from e2d.cluster.situation import Situation
-from e2d.cluster.trust.reloading import reload_without_lock, wants_open_port
+from e2d.cluster.trust.reloading import (
+    reload_warnings,
+    reload_without_lock,
+    wants_open_port,
+)
 from e2d.etcd.certs.peer_port import PeerPort
+from e2d.etcd.certs.rotator import CARotator
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import (
     EtcdSettings,
@@ -21,10 +28,22 @@ from e2d.etcd.process.command_line import (
     etcd_arguments,
     peer_access_in,
 )
-from e2d.model import EtcdStart, EtcdVersion, InitialState, NodeName
+from e2d.etcd.scratch.server import _arguments
+from e2d.model import DataKind, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import CAFile, TrustReport
 from e2d.support.loop_state import LoopState
-from tests.cluster.builders import SERVING, THREE, cluster, holder, says, with_node
+from tests.cluster.builders import (
+    SERVING,
+    THREE,
+    cluster,
+    holder,
+    member_id,
+    membership,
+    node,
+    says,
+    status,
+    with_node,
+)
 from tests.etcd.certs.test_ca_directory import NOW, RELEASED, make_files
 from tests.etcd.on_disk import at_once
 
@@ -142,15 +161,100 @@ class PeerPortTests(SynchronousTestCase):
             self.assertEqual(str(command).count("peer-cert-allowed"), bool(value))
             self.assertIs(peer_access_in(command, given), access)
 
+    def test_emptied_flag(self) -> None:
+        """An etcd that was restricted before the flag was emptied can be opened."""
+        access = peer_access_in(["--peer-cert-allowed-cn=etcd-peer"], self.emptied())
+        self.assertIs(access, PeerAccess.RESTRICTED)
+
+    def test_temporary_etcd(self) -> None:
+        """It has no peers, and gets no name for them."""
+        command = _arguments(self.emptied(), EtcdVersion(3, 5, 16), "/data")
+        self.assertNotIn("peer-cert-allowed", str(command))
+
+    def emptied(self) -> EtcdSettings:
+        """Settings that keep the port open."""
+        settings = EtcdSettings.from_configuration(self.files.configuration, "/data")
+        extra = (("peer-cert-allowed-cn", ""),)
+        return evolve(settings, options=evolve(settings.options, extra_args=extra))
+
+    def test_quarantined(self) -> None:
+        """Such a start does not forget a member with another name."""
+        self.boot(seeing(NAMED, FOREIGN))
+        self.assertFalse(self.restricts(evolve(RESTART, quarantined=True)))
+        self.assertFalse(self.restricts(RESTART))
+
+    def test_older_member(self) -> None:
+        """The port opens for it, unless it had the name before a downgrade."""
+        self.assertTrue(wants_open_port(seeing(OLDER)))
+        for before in (NAMED, FOREIGN):
+            port = self.boot(seeing(NAMED))
+            port.observe(seeing(before))
+            port.observe(seeing(OLDER))
+            seen = seeing(OLDER, ca_file=evolve(FILE, once_named=port.once_named))
+            self.assertEqual(wants_open_port(seen), before is FOREIGN)
+
+    def test_could_not_start_again(self) -> None:
+        """Etcd is stopped only after its certificates were found to work."""
+        clock = Clock()
+        loop = LoopState(clock, lambda: NOW)
+        rotator = CARotator(
+            clock=clock,
+            files=self.files,
+            run_in_pool=at_once,
+            utc_now=lambda: NOW,
+            loop=loop,
+            child=lambda: SERVING,
+            started_with=self.files.trusted,
+            accept_keys=lambda _: succeed(None),
+            use_key=lambda: succeed(None),
+        )
+        rotator.startService()
+        self.addCleanup(rotator.stopService)
+
+        def look() -> Situation:
+            clock.advance(3)
+            file = rotator.ca_file()
+            assert file is not None
+            loop.publish(seeing(FOREIGN))
+            return seeing(FOREIGN, ca_file=evolve(file, requires_name=True))
+
+        self.assertFalse(wants_open_port(look()))
+        self.assertTrue(wants_open_port(look()))
+        shutil.copy(self.root / "client.key", self.root / "peer.key")
+        self.assertFalse(wants_open_port(look()))
+        self.assertRegex(reload_warnings(look())[0], r"refuse n2.*peer\.key")
+
 
 class OpeningTests(SynchronousTestCase):
     """An etcd that runs restricted."""
 
     def test_in_turn(self) -> None:
-        """It restarts for another name, but not for silence or a downgraded member."""
+        """It restarts for another name, but not for silence."""
         self.assertTrue(wants_open_port(seeing(FOREIGN)))
         self.assertIsNone(reload_without_lock(seeing(FOREIGN)))
-        self.assertFalse(wants_open_port(seeing(OLDER, None)))
+        self.assertFalse(wants_open_port(seeing(NAMED, None)))
+
+    def test_cannot_join(self) -> None:
+        """It does not restart for an older node that cannot start etcd."""
+        for data in DataKind:
+            state = evolve(says(data), trust=OLDER)
+            seen = Situation(with_node(seeing().observation, node(3), state), THREE)
+            waits = data in {DataKind.MISSING, DataKind.UNREADABLE, DataKind.SWAPPING}
+            self.assertEqual(wants_open_port(seen), not waits, data)
+
+    def test_quorum(self) -> None:
+        """It gives up the quorum only for a voter that the port keeps out now."""
+
+        def waits(report: TrustReport | None, answer: object = None) -> bool:
+            answers = {member_id(2): status(2), member_id(3): answer}
+            seen = membership(seeing(NAMED, report, answers=answers).observation)
+            return _needed_for_quorum(seen.voters[0], seen) is not None
+
+        self.assertTrue(waits(FOREIGN))  # only after a rotation
+        self.assertTrue(waits(OLDER))
+        self.assertFalse(waits(OLDER, status(3, leader=None)))
+        sent = evolve(FOREIGN, uses_other_name=True).values()
+        self.assertFalse(waits(TrustReport.from_values(sent)))
 
     def test_at_once(self) -> None:
         """Without a quorum, and in quarantine, there is no turn to wait for."""
