@@ -78,7 +78,11 @@ class IUpload(Interface):
         """Make the object visible, and durable as far as the store says."""
 
     async def abort() -> None:
-        """Delete what was written, as far as possible. Idempotent; raises nothing."""
+        """
+        Delete what was written, as far as possible. Idempotent; raises nothing.
+
+        If the name had an object before, either that or the new one must stay.
+        """
 
 
 class ISnapshotStore(Interface):

@@ -223,7 +223,7 @@ class MultipartUpload:
     _pending: deque[Deferred[str]] = field(factory=deque, init=False)
     _etags: list[str] = field(factory=list, init=False)
     _sent_bytes: int = field(default=0, init=False)
-    _completing: bool = field(default=False, init=False)
+    _creating: bool = field(default=False, init=False)
 
     async def write(self, piece: bytes) -> None:
         """See `IUpload.write`."""
@@ -243,12 +243,15 @@ class MultipartUpload:
         if self._buffer.tell() or not self._sent_bytes:
             self._send()
         await self._wait_for_parts(0)
-        self._completing = True
+        # An object that replaces another is the only copy, so `abort` must leave it.
+        with suppress(StoreError):
+            self._creating = await self._stored_bytes() is None
         try:
             await self._call(f"write {self._name}", self._complete_parts)
         except StoreError:
-            # It may have succeeded, and only the answer was lost.
-            if await self._stored_bytes() != self._sent_bytes:
+            # It may have succeeded, and only the answer was lost. But the size
+            # does not tell a new object from the one that it was to replace.
+            if not self._creating or await self._stored_bytes() != self._sent_bytes:
                 raise
             return
         kept = await self._stored_bytes()
@@ -272,7 +275,7 @@ class MultipartUpload:
                     **self._key, UploadId=self._upload_id
                 ),
             )
-        if self._completing:
+        if self._creating:
             with suppress(StoreError):
                 await self._call(
                     f"remove {self._name}",

@@ -9,6 +9,7 @@ from typing import Any
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.snapshots.stores.objects import completing
 from e2d.snapshots.stores.s3_client import S3Timeouts
 from simulation.contracts.driving import driven
 from tests.harness.s3_proxy import (
@@ -153,6 +154,27 @@ class FaultTests(S3TestCase):
         self.proxy.faults = {"complete": repeat(lose_answer)}
         await self.save(self.faulty)
         self.assertEqual(await self.saved(), [1])
+
+    async def replace(self) -> None:
+        """Replace an object by one of the same size."""
+        await self.sound.write("only", b"old")
+        async with completing(await self.faulty.upload("only", 3)) as upload:
+            await upload.write(b"new")
+
+    @driven
+    async def test_replaced_unchecked(self) -> None:
+        """The abort leaves the only copy."""
+        self.proxy.faults = {"size": repeat(DENIED)}
+        await self.refused(self.replace())
+        self.assertEqual(await self.sound.read("only", whole), b"new")
+
+    @driven
+    async def test_replaced_or_not(self) -> None:
+        """The size does not tell, so it is a failure, and the object stays."""
+        for fault, content in ((BUSY, b"old"), (lose_answer, b"new")):
+            self.proxy.faults = {"complete": repeat(fault)}
+            await self.refused(self.replace())
+            self.assertEqual(await self.sound.read("only", whole), content)
 
     @driven
     async def test_hanging(self) -> None:
