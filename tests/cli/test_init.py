@@ -85,6 +85,8 @@ class InitTests(SynchronousTestCase):
         for words, expected in {
             "--peers a,b": "--peers has 2 machines",
             "--peers a,b,a": "a:7980 twice",
+            "--peers a,b,10.0.0.300": "--peers: .*neither",
+            "--store s3:/b/x": "--store: ",
             "--peers ,": "--peers is empty",
             "--peers a,b,c:x": "--peers: `c:x`",
             "--peers a:2380,b:2380,c:2380": "--peers: .*gossip",

@@ -116,7 +116,9 @@ class GettingStartedTests(SynchronousTestCase):
     @long
     def test_with_users(self) -> None:
         """``docs/security.rst`` shuts other clients out, also after a restore."""
-        Reader(self, "security").type_next(self.shells[0])
+        reader = Reader(self, "security")
+        reader.blanks["snapshot save"] = "snapshot save -c node/e2d.yaml"
+        reader.type_next(self.shells[0])
         self.assert_no_warning()
         readme = (self.root / "9/keep/README").read_text()
         for line in re.findall(r"(?m)^ +(e2d .*)", readme):

@@ -84,8 +84,8 @@ def init(
     configuration = settings.checked(text)
     files.write(directory, text, secrets)
     notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
-    _print(*instructions.next_steps(directory, configuration), "")
-    _print(*(f"Note: {note}." for note in notes))
+    _print(*(f"Note: {note}." for note in notes), "")
+    _print(*instructions.next_steps(directory, configuration))
 
 
 async def _configure_agent(

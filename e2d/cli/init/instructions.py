@@ -41,7 +41,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
         yield "over its files. To secure it, see `e2d explain E2D-W53` and E2D-W54."
         yield ""
     yield f"1. Move {keep}/ to a safe place, away from these machines and the store."
-    yield "   If they are lost, you need it to decrypt the backups."
+    yield "   You need it to add a machine, and to restore if all are lost."
     if configuration.gossip_ring.enabled:
         yield f"2. Copy {node}/ to each new machine. Beside that copy, run as root:"
         node = Path("node")

@@ -24,6 +24,7 @@ from e2d.config.problems import quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
 from e2d.model import Address
+from e2d.pki.issuing import alt_name
 
 Keys = Mapping[str, object]
 
@@ -73,6 +74,10 @@ def _addresses(peers: str) -> list[Address]:
             address = read_peer(word, GOSSIP_PORT)
         except ValueError as error:
             raise WrongUsage(f"--peers: {quoted(word)} {error}") from None
+        try:
+            alt_name(address.host)
+        except ValueError as error:
+            raise WrongUsage(f"--peers: {error}") from None
         if address.port in {CLIENT_PORT, PEER_PORT}:
             raise WrongUsage(
                 f"--peers: {address} has a port of etcd, not that of e2d's gossip;"

@@ -34,7 +34,7 @@ def settings_for(url: str, out_dir: Path) -> dict[str, object]:
     path = url.removeprefix("file://")
     if not path:
         raise WrongUsage("--store is empty; give s3://bucket/path/, or a directory")
-    if "://" not in path:
+    if not re.match(r"[\w+.-]+:/", path):
         if Path(os.path.realpath(out_dir)).is_relative_to(os.path.realpath(path)):
             raise WrongUsage("the keys would be in the store; choose another --out-dir")
         url = f"file://{os.path.abspath(path)}"
@@ -94,7 +94,10 @@ def prepare(configuration: Configuration) -> Iterator[str]:
     path = url.removeprefix("file://")
     yield f"all machines must share {path}, and it must survive their loss"
     if _CLOSED_TO_SERVICE.match(f"{os.path.realpath(path)}/"):
-        yield f"the service CANNOT write to {path}; give it a store below /mnt or /srv"
+        yield (
+            f"the service CANNOT write to {path}, only `e2d run` can; for the service,"
+            " begin again with a store below /mnt or /srv"
+        )
     elif _give_to_service(path):
         yield f"{path} now belongs to the user e2d, who needs one uid on all machines"
     else:
