@@ -48,7 +48,7 @@ class SnapshotKeys:
     :param missing: one line for each configured file that could not be read.
     :param encrypts: whether ``snapshot.encryption`` is on, even if its keys are lost.
     :param passphrases: all that check signatures; the misread ones come last.
-    :param misread_keys: those trusted keys that only e2d 1.1 and older signed with.
+    :param misread_keys: those trusted keys that are a file as e2d 1.1 misread it.
     """
 
     recipients: tuple[Key, ...] = ()
@@ -88,6 +88,10 @@ class SnapshotKeys:
         return bool(self.recipients) and all(
             isinstance(each, PublicKey) for each in self.recipients
         )
+
+    def is_weakened(self, wrapped: Sequence[WrappedKey]) -> bool:
+        """Whether a weakened passphrase opens a data key. Blocks."""
+        return any(key.weakened and key.opens(wrapped) for key in self.passphrases)
 
     def wrap(self, data_key: bytes) -> tuple[WrappedKey, ...]:
         """Wrap a data key for each recipient."""
@@ -146,9 +150,7 @@ def load_keys(
     }
     own = [signing[path] for path in configured if path in found]
     signers = [*_configured_signing_keys(configuration, written), *filter(None, own)]
-    # An old passphrase must not count as a signing key where none is in use.
-    trusted = [*written, *given] if snapshot.signing_key_file else []
-    misread = [line.misread.encode() for line in trusted if line.misread]
+    misread = [line.misread.encode() for line in written if line.misread]
     # Where that is as safe, nodes of e2d 1.1 with the same file can open new backups.
     phrases = [phrase for phrase in _passphrases(words) if not phrase.weakened]
     recipients = (*(keys[path] for path in named if path in keys), *phrases)
@@ -169,8 +171,7 @@ def load_keys(
         trusted_keys=(
             *signers,
             *filter(None, signing.values()),
-            *(bytes_of(line.text) for line in trusted),
-            *misread,
+            *(bytes_of(line.text) for line in written),
         ),
         misread_keys=tuple(misread),
         encrypts=snapshot.encryption,
@@ -240,7 +241,7 @@ def _other_ca_keys(configuration: Configuration) -> Iterator[tuple[str, bytes]]:
         for name in sorted(glob(pattern, root_dir=directory)):
             path = str(directory / name)
             with suppress(StoreError):
-                yield path, _read(path)
+                yield path, _plain_pem(_read(path))
 
 
 def _sealing_files(configuration: Configuration) -> tuple[str, ...]:
@@ -288,7 +289,7 @@ def _configured_signing_keys(
     if snapshot.signing_key is not None:
         yield snapshot.signing_key.reveal().encode()
     for line in written:
-        yield bytes_of(line.text)
+        yield bytes_of(line.misread or line.text)  # e2d 1.1 trusts only its own reading
 
 
 def _derived_signing_key(content: bytes, key: Key | None) -> bytes | None:

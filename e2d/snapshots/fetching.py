@@ -178,8 +178,15 @@ class SnapshotFetcher:
     async def _auth_in(self, name: SnapshotName) -> AuthState | None:
         backup = await self._named(str(name))
         with suppress(ArchiveError):  # it is reported if that one is restored
-            return (await self._unpack(backup)).auth
+            return (await self._unpack(await self._settled(backup))).auth
         return None
+
+    async def _settled(self, backup: Backup) -> Backup:
+        """After an interrupted rekey, find out which snapshot is the stored one."""
+        if backup.manifest is None or backup.manifest.replacement is None:
+            return backup
+        stored_keys = await keys_in(self.store, backup.object_name)
+        return evolve(backup, manifest=backup.manifest.settled(stored_keys))
 
     async def choose_point(
         self, wanted: int | datetime | None, generation: int | None = None
@@ -303,19 +310,17 @@ class SnapshotFetcher:
                 self._warn(subject, Weakness.UNSIGNED)
             return backup
         try:
-            signed, weakness = await self._run_in_pool(
+            signed, weaknesses = await self._run_in_pool(
                 partial(examine, manifest.document, manifest.keys, self.keys)
             )
-            if manifest.replacement is not None:
-                stored_keys = await keys_in(self.store, backup.object_name)
-                manifest = manifest.settled(stored_keys)
-            if weakness is not None:
+            backup = await self._settled(backup)
+            for weakness in weaknesses:
                 with suppress(KeyMissing):  # reading it will report that instead
-                    await self._run_in_pool(partial(self._require_key, manifest))
+                    await self._run_in_pool(partial(self._require_key, backup.manifest))
                     self._warn(subject, weakness)
         except ArchiveError as error:
             raise error.about(backup.title) from None
-        return evolve(backup, manifest=manifest, signed=signed)
+        return evolve(backup, signed=signed)
 
     async def manifest(self, name: SnapshotName) -> Manifest:
         """

@@ -149,8 +149,10 @@ class LogReader:
         try:
             await self._store.read(str(name), consume)
         finally:
-            while self._weaknesses:
-                self._warn("a part of the change log", self._weaknesses.pop())
+            for weakness in Weakness:
+                if weakness in self._weaknesses:
+                    self._weaknesses.remove(weakness)
+                    self._warn("a part of the change log", weakness)
 
     def segments(
         self, name: LogName, pieces: Iterator[bytes], wanted: Wanted = bool
@@ -178,9 +180,8 @@ class LogReader:
         """
         key = self._unwrap(segment.header)
         if key is not None or self._keys.encrypts or self._keys.misread_keys:
-            _, weakness = examine(segment.document, segment.header.keys, self._keys)
-            if weakness is not None:
-                self._weaknesses.add(weakness)
+            _, found = examine(segment.document, segment.header.keys, self._keys)
+            self._weaknesses.update(found)
         return key
 
     def _unwrap(self, header: Header) -> bytes | None:
@@ -196,6 +197,16 @@ class LogReader:
     def open(self, segment: Segment) -> Iterator[Records]:
         """The content of a segment. Blocks, and raises as `data_key` does."""
         return segment.open(self.data_key(segment))
+
+    async def examine_at(self, folder: ClusterFolder, revision: int) -> None:
+        """Warn of the weaknesses of the segment with a revision. Raises as `read`."""
+        listed = await list_log(self._store, folder, revision - 1, reaching(revision))
+        for found in chain_from(listed, revision - 1)[:1]:
+            await self.read(
+                found.name,
+                self.data_key,
+                lambda header: header.start.revision < revision <= header.end.revision,
+            )
 
     async def replay(self, replay: Replay, folder: ClusterFolder) -> None:
         """

@@ -27,8 +27,12 @@ class Weakness(Enum):
         "has no signature that this node can check, so tampering may not be noticed"
     )
     MISREAD = (
-        "depends on a passphrase or signing key file that e2d 1.1 or older misread:"
+        "depends on a passphrase file that e2d 1.1 or older misread:"
         " keep that file, and run `e2d snapshot rekey`"
+    )
+    MISREAD_SIGNER = (
+        "is signed with a signing key file that is not plain UTF-8: follow the advice"
+        " of `e2d config check` to replace it"
     )
 
 
@@ -43,22 +47,27 @@ def log_weakness(subject: str, weakness: Weakness) -> None:
 
 def examine(
     document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
-) -> tuple[bool, Weakness | None]:
+) -> tuple[bool, list[Weakness]]:
     """
     Examine a manifest or the header of a segment. Blocks.
 
     :param wrapped: its data key; empty if it is not encrypted.
-    :return: whether one of our keys or passphrases signed it, and its weakness.
+    :return: whether one of our keys or passphrases signed it, and its weaknesses.
     :raises ArchiveError: it was changed after it was signed.
     """
     signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
         document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
     )
-    if _is_misread(document, wrapped, keys):
-        return signed, Weakness.MISREAD
+    found = []
     if keys.encrypts and not wrapped:
-        return signed, Weakness.UNENCRYPTED if signed else Weakness.UNPROTECTED
-    return signed, Weakness.UNSIGNED if keys.encrypts and not signed else None
+        found.append(Weakness.UNENCRYPTED if signed else Weakness.UNPROTECTED)
+    elif keys.encrypts and not signed:
+        found.append(Weakness.UNSIGNED)
+    if _is_misread(wrapped, keys):
+        found.append(Weakness.MISREAD)
+    if _is_signed(document, keys.misread_keys):
+        found.append(Weakness.MISREAD_SIGNER)
+    return signed, found
 
 
 def _is_signed(document: Mapping[str, object], keys: Sequence[bytes]) -> bool:
@@ -69,11 +78,7 @@ def _is_signed(document: Mapping[str, object], keys: Sequence[bytes]) -> bool:
     return True
 
 
-def _is_misread(
-    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
-) -> bool:
-    if _is_signed(document, keys.misread_keys):
-        return True
+def _is_misread(wrapped: Sequence[WrappedKey], keys: SnapshotKeys) -> bool:
     if not any(phrase.misread for phrase in keys.passphrases):
         return False
     fitting = (phrase for phrase in keys.passphrases if phrase.opens(wrapped))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
@@ -17,6 +18,7 @@ from attrs import evolve, frozen
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import (
+    MAX_MANIFEST_BYTES,
     Manifest,
     Replacement,
     check_signature,
@@ -152,7 +154,7 @@ class Rekeyer:
         Wrap the data key of a snapshot for the configured keys, and sign the manifest.
 
         :return: False if the snapshot is not sealed, although new ones are.
-        :raises ArchiveError: none of our keys opens the snapshot.
+        :raises ArchiveError: none of our keys opens it, or TMPDIR has no room for it.
         :raises StoreError: the store refused, or did not answer.
         """
         manifest = (await self._fetcher.named(str(name))).manifest
@@ -175,9 +177,9 @@ class Rekeyer:
         await self._store.write(name.manifest, written)
 
     async def _is_weakened(self, name: SnapshotName) -> bool:
-        weakened = [phrase for phrase in self._keys.passphrases if phrase.weakened]
-        wrapped = await keys_in(self._store, name.snapshot) if weakened else ()
-        return any(phrase.opens(wrapped) for phrase in weakened)
+        if not any(phrase.weakened for phrase in self._keys.passphrases):
+            return False
+        return self._keys.is_weakened(await keys_in(self._store, name.snapshot))
 
     async def _encrypt_again(
         self, name: SnapshotName, manifest: Manifest, old_key: bytes
@@ -187,10 +189,20 @@ class Rekeyer:
 
         Meanwhile the stored manifest describes both, so an interruption does no harm.
         """
-        self._require_room(manifest.stored_bytes)
         key = secrets.token_bytes(KEY_BYTES)
         wrapped = self._keys.wrap(key)
         with TemporaryFile() as file:
+            size = manifest.stored_bytes + MAX_MANIFEST_BYTES  # the header may grow
+            try:
+                require_room_beside(self._data_directory, gettempdir(), size)
+                os.posix_fallocate(file.fileno(), 0, size)
+            except OSError as error:
+                await self._write_manifest(name, manifest)
+                raise ArchiveError(
+                    "it opens with the new keys, but was not encrypted again:"
+                    f" {gettempdir()}: {error.strerror}: set TMPDIR to a directory with"
+                    " more room, and repeat this command"
+                ) from None
 
             def encrypt(reader: BlockingReader) -> Replacement:
                 sealer = Sealer(key, wrapped)
@@ -200,6 +212,7 @@ class Rekeyer:
                 for chunk in unseal(ByteReader(stored), lambda _wrapped: old_key):
                     file.write(sealer.update(chunk))
                 file.write(sealer.finish())
+                file.truncate()
                 file.seek(0)
                 sha256 = hashlib.file_digest(file, "sha256").hexdigest()
                 return Replacement(
@@ -210,6 +223,10 @@ class Rekeyer:
             manifest = evolve(manifest, replacement=replacement)
             await self._write_manifest(name, manifest)
             await self._upload(name.snapshot, file)
+        if await keys_in(self._store, name.snapshot) != wrapped:
+            raise StoreError(
+                f"{self._store.url} did not replace {name.version}: repeat this command"
+            )
         return manifest.settled(wrapped)
 
     async def _rekey_log(self, reader: LogReader, name: LogName) -> None:

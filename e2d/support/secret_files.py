@@ -79,18 +79,28 @@ def misread_file_warnings(configuration: Configuration) -> tuple[str, ...]:
     return tuple(
         f"{path} {problem}"
         for path in filter(None, paths)
-        if (problem := _misreading(_content(path)))
+        if (problem := _misreading(path, signs=path == snapshot.signing_key_file))
     )
 
 
-def _misreading(content: bytes) -> str | None:
+def _misreading(path: str, *, signs: bool) -> str | None:
+    content = _content(path)
     line = SecretLine.of(content)
+    flags = "--key OLD --unsigned" if signs else "--key OLD"
     replace = (
         "keep a copy of the file as OLD, write a new secret in UTF-8 into it on all"
-        " nodes, and run `e2d snapshot rekey --key OLD`"
+        f" nodes, and run `e2d snapshot rekey {flags}`"
     )
     if line.text and not first_line(content):
         return f"has an empty first line, which is no secret: {replace}"
+    if signs and line.misread:
+        risk = (
+            "other secrets may also fit" if line.is_weakened else "only this file fits"
+        )
+        return (
+            f"has a byte order mark or is not UTF-8, so {risk} the signatures of"
+            f" backups: {replace}"
+        )
     if line.is_weakened:
         return (
             "is not a line of UTF-8, so other secrets may also fit the backups that"

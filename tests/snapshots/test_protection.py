@@ -2,19 +2,27 @@
 
 import hashlib
 import json
+import resource
 from datetime import UTC, datetime
 from pathlib import Path
+
+from attrs import evolve
 
 from twisted.python.components import proxyForInterface
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import mark_drilled
+from e2d.archive.names import SnapshotName
 from e2d.archive.packing import OpenedSnapshot
 from e2d.archive.recipients import Passphrase, _scrypt, parse_key
+from e2d.archive.replay import Replay
+from e2d.cli.backups.commands import _warn_of_log
 from e2d.config import HostFacts, load
+from e2d.config.sections.certificates import NEXT_DIRECTORY
 from e2d.interfaces import ISnapshotStore, StoreError
-from e2d.snapshots.encryption_keys import load_keys
+from e2d.snapshots.drill.trial import Drill
+from e2d.snapshots.encryption_keys import _other_ca_keys, load_keys
 from e2d.snapshots.fetching import SnapshotFetcher
 from e2d.snapshots.protection import Weakness
 from e2d.snapshots.rekeying import Rekeyer
@@ -67,10 +75,10 @@ class StoreCase(SynchronousTestCase):
         self.assertGreater(revision, self.backup.manifest.revision)
         return list(found.values())
 
-    def rekey(self, *files, store=None):
+    def rekey(self, *files, store=None, unsigned=False):
         """Return the problems."""
         keys = self.keys(*files)
-        fetcher = SnapshotFetcher(self.store, keys)
+        fetcher = SnapshotFetcher(self.store, keys, unsigned)
         return result(Rekeyer(store or self.store, fetcher, keys).rekey_all())[1]
 
     def replace_secret(self, content):
@@ -117,7 +125,7 @@ class MisreadTests(StoreCase):
     @thorough
     def test_typed_again(self) -> None:
         """After a rekey, the words alone are enough."""
-        for name in ("mark", "utf-16", "signed-mark"):
+        for name in ("mark", "utf-16"):
             self.use(name)
             self.assertEqual(self.verify(), [Weakness.MISREAD] * 2)
             self.assertEqual((self.rekey(), self.verify()), ([], []))
@@ -155,12 +163,99 @@ class MisreadTests(StoreCase):
             self.assertEqual((self.rekey(old), self.verify()), ([], []))
             self.open_alone()
 
-    def test_new_signing_key(self) -> None:
-        """``--key`` takes the old file."""
-        self.use("signed-cp1251")
+    def test_upload_without_effect(self) -> None:
+        """A store's word is not enough to drop the old snapshot's key."""
+        self.use("cp1251")
+        store = FailingStore(self.store)
+        store.writes_left = 99
+        store.upload = lambda _name, size: self.store.upload("elsewhere", size)
+        self.assertRaises(StoreError, self.rekey, store=store)
+        self.verify()
+
+    def test_no_room(self) -> None:
+        """All gets the new key, and a second rekey encrypts the snapshot again."""
+        self.use("cp1251")
         old = self.replace_secret(TYPED)
-        self.assertRaises(KeyMissing, self.verify)
-        self.assertEqual((self.rekey(old), self.verify()), ([], []))
+        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (16384, limits[1]))
+        try:
+            problems = self.rekey(old)
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        self.assertIn("TMPDIR", problems[0])
+        self.assertEqual((self.verify(), self.rekey(old)), ([], []))
+        self.open_alone()
+
+    def interrupt(self):
+        """Stop a rekey before the snapshot's last manifest, and return its name."""
+        self.verify()
+        name = SnapshotName.parse(self.backup.manifest.name)
+        store, keys = FailingStore(self.store), self.keys()
+        store.writes_left = 2
+        rekeying = Rekeyer(store, SnapshotFetcher(store, keys), keys).rekey(name)
+        self.assertRaises(StoreError, result, rekeying)
+        return name
+
+    def mark(self):
+        """Record a drill, and return the problem."""
+        self.verify()
+        unused = dict.fromkeys(["clock", "tools", "free_room", "directory", "timeout"])
+        drill = Drill(store=self.store, run_in_pool=at_once, keys=self.keys, **unused)
+        return result(drill.mark(self.backup, datetime(2026, 1, 1, tzinfo=UTC)))
+
+    def test_drill(self) -> None:
+        """It is recorded only once a rekey will not replace the snapshot."""
+        self.use("cp1251")
+        before = self.manifest.read_bytes()
+        self.assertIn("rekey", self.mark() or "")
+        self.assertEqual(self.manifest.read_bytes(), before)
+        self.interrupt()
+        self.assertEqual((self.mark(), self.mark()), (None, None))
+
+    def test_users_after_interruption(self) -> None:
+        """They are read from the new snapshot."""
+        self.use("cp1251")
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        self.assertIsNotNone(result(fetcher._auth_in(self.interrupt())))
+
+    def test_also_unsigned(self) -> None:
+        """One weakness does not hide another. A restore finds them without a replay."""
+        self.use("mark")
+        self.verify()
+        found = []
+        fetcher = SnapshotFetcher(
+            self.store, self.keys(), warn=lambda _, weakness: found.append(weakness)
+        )
+        result(fetcher.choose(None))
+        self.assertEqual(found, [Weakness.UNSIGNED, Weakness.MISREAD])
+        found.clear()
+        self.patch(Replay, "apply", None)
+        result(_warn_of_log(fetcher, self.backup, unsigned=False))
+        self.assertEqual(set(found), {Weakness.UNSIGNED, Weakness.MISREAD})
+
+    def test_signs_as_before(self) -> None:
+        """Nodes of e2d 1.1 trust the key that signs."""
+        self.use("signed-mark")
+        self.assertEqual(self.keys().signing_key, "correct horse".encode("utf-8-sig"))
+        self.assertIn(b"correct horse", self.keys().trusted_keys)
+        self.assertEqual(self.verify(), [Weakness.MISREAD_SIGNER] * 2)
+
+    def test_new_signing_key(self) -> None:
+        """A passphrase of ``--key`` is no signing key, so it takes ``--unsigned``."""
+        for name in ("signed-cp1251", "signed-mark"):
+            self.use(name)
+            old = self.replace_secret(TYPED)
+            self.assertRaises(KeyMissing, self.verify, old)
+            self.assertEqual((self.rekey(old, unsigned=True), self.verify()), ([], []))
+
+    def test_pem_of_next_ca(self) -> None:
+        """It is read like the current CA's key."""
+        root = Path(self.mktemp()).absolute()
+        (root / NEXT_DIRECTORY).mkdir(parents=True)
+        (root / NEXT_DIRECTORY / "ca.key").write_text(CURVE[0].decode(), "utf-16")
+        loaded = load("{}", source="test", host=HostFacts(host_ip="127.0.0.1"))
+        configuration = evolve(loaded.configuration, ca_cert=str(root / "ca.crt"))
+        self.assertEqual([pem for _, pem in _other_ca_keys(configuration)], [CURVE[0]])
 
     def test_only_signed(self) -> None:
         """A rekey without encryption leaves the keys of encrypted backups alone."""
@@ -233,7 +328,8 @@ class SignatureTests(StoreCase):
         """The warning says whether they are at least signed."""
         encrypting = self.settings
         self.use("signed-mark")
-        self.rekey()
+        self.replace_secret(TYPED)
+        self.rekey(unsigned=True)
         self.settings |= encrypting
         self.assertEqual(self.verify(), [Weakness.UNENCRYPTED] * 2)
         self.settings = encrypting

@@ -85,6 +85,13 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(secret_file_warnings(loaded), ())
         self.assertEqual(misread_file_warnings(loaded.configuration), ())
 
+    def test_misread_signing_key(self) -> None:
+        """A rekey alone would sign with the same key again."""
+        self.file.write_text("green", "utf-8-sig")
+        loaded = self.loaded("snapshot: {signingKeyFile: FILE}")
+        (line,) = misread_file_warnings(loaded.configuration)
+        self.assertRegex(line, "new secret.*rekey.*--unsigned")
+
     def test_misread(self) -> None:
         """Owners of such files are told to rekey."""
         configuration = self.loaded(PASSPHRASE).configuration

@@ -19,7 +19,6 @@ from attrs import evolve
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories
-from e2d.archive.replay import Replay
 from e2d.cli.backups.access import (
     SNAPSHOT_ALONE,
     configuration_or_packaged,
@@ -55,7 +54,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
-from e2d.interfaces import EtcdUnavailable, ISnapshotStore, StoreError
+from e2d.interfaces import EtcdUnavailable, ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -454,12 +453,12 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
 async def _warn_of_log(
     fetcher: SnapshotFetcher, backup: Backup, *, unsigned: bool
 ) -> None:
-    """Read a log that may lack signatures, to warn before the confirmation."""
+    """Read both ends of a log that may be unsigned, to warn before the confirmation."""
     may_lack = fetcher.keys.encrypts and (unsigned or not fetcher.keys.signing_keys)
     if may_lack and backup.manifest and backup.folder and backup.up_to:
-        replay = Replay(None, backup.manifest.revision, backup.up_to)
-        with suppress(ArchiveError):  # the restore reports it, with what to do
-            await fetcher.log.replay(replay, backup.folder)
+        for revision in {backup.manifest.revision + 1, backup.up_to}:
+            with suppress(ArchiveError, ObjectMissing):  # the restore deals with these
+                await fetcher.log.examine_at(backup.folder, revision)
 
 
 async def _forked_lineages(store: ISnapshotStore, catalogue: Catalogue) -> list[str]:

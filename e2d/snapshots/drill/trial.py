@@ -43,7 +43,7 @@ from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
 from e2d.snapshots.key_hash import compare_keys, compare_replayed
 from e2d.snapshots.restore.page_checking import check_pages
-from e2d.snapshots.stores.objects import read_document
+from e2d.snapshots.stores.objects import keys_in, read_document
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.services import Repeater
 
@@ -183,9 +183,15 @@ class Drill:
         name = f"{backup.manifest.name}{MANIFEST_SUFFIX}"
         try:
             keys = await self._run_in_pool(self._keys)
+            # No write is conditional, so ours could undo the manifest of a rekey that
+            # replaces the snapshot. Once the header is new, all later manifests fit.
+            sealed = backup.manifest.keys
+            header = await keys_in(self._store, backup.object_name) if sealed else ()
+            if await self._run_in_pool(partial(keys.is_weakened, header)):
+                return "its passphrase was misread: run `e2d snapshot rekey` first"
             # Read it again: it may have been removed or rekeyed during the drill.
             content = await read_document(self._store, name)
-            stored = decode_manifest(content, ())
+            stored = decode_manifest(content, ()).settled(header)
             if stored.stored_sha256 != backup.manifest.stored_sha256:
                 return "the snapshot was replaced during the drill"
             await self._store.write(name, mark_drilled(content, at, keys.trusted_keys))
