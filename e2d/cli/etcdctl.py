@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import subprocess
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,9 @@ from e2d.support.files import explain_error
 
 if TYPE_CHECKING:
     from e2d.config.configuration import Configuration
+
+_REFUSED = b"authentication failed"
+"""From ``ErrGRPCAuthFailed`` in etcd's ``api/v3rpc/rpctypes/error.go``."""
 
 
 @click.command(context_settings={"allow_interspersed_args": False})
@@ -47,13 +51,18 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
     except NotForAgent as agent:
         path, urls = agent.config, member_url(load_for_client(agent.config))
     flags, program = {"endpoints": urls}, None
+    logins: list[str] = []
     given = {each.partition("=")[0] for each in words}
     if where.config or os.path.isfile(path):
         configuration = load_for_client(where.config or path)
-        flags |= _credentials(configuration)
+        flags |= _tls_files(configuration)
+        if logins := _logins(configuration):
+            flags["user"] = logins[0]
         beside = os.path.dirname(configuration.etcd.binary or "")
         program = shutil.which("etcdctl", path=beside)
     program = program or _default_program(version)
+    if len(logins) > 1 and "--user" not in given and _is_refused(program, flags):
+        flags["user"] = logins[1]
     ours = {
         f"ETCDCTL_{name.upper()}": value
         for name, value in flags.items()
@@ -67,6 +76,24 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         raise Failed(f"could not run etcdctl: {error.strerror}; {advice}") from None
 
 
+def _is_refused(program: str, flags: dict[str, str]) -> bool:
+    """Whether etcd refuses the password. Other failures are left to the real run."""
+    ours = {f"ETCDCTL_{name.upper()}": value for name, value in flags.items()}
+    try:
+        done = subprocess.run(  # noqa: S603 - no shell
+            [program, "member", "list"],
+            env=ours | os.environ,
+            input=b"",
+            capture_output=True,
+            timeout=30,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    # With an empty first line, etcdctl does not even try to log in.
+    return flags["user"].partition(":")[2] == "" or _REFUSED in done.stderr
+
+
 def _default_program(version: str | None) -> str:
     """The etcdctl of etcd's bundled line, else of PATH, else of the newest line."""
     return (
@@ -77,21 +104,27 @@ def _default_program(version: str | None) -> str:
     )
 
 
-def _credentials(configuration: Configuration) -> dict[str, str]:
+def _tls_files(configuration: Configuration) -> dict[str, str]:
     """By the names of etcdctl's flags."""
-    from e2d.etcd.client.access import client_tls, etcd_login
+    from e2d.etcd.client.access import client_tls
 
     files: dict[str, str | None] = {}
     if configuration.tls_stage.uses_tls and (tls := client_tls(configuration)):
         cert, key = tls.client_certificate()
         files = {"cacert": tls.ca, "cert": cert, "key": key}
-    flags = {name: os.path.abspath(path) for name, path in files.items() if path}
+    return {name: os.path.abspath(path) for name, path in files.items() if path}
+
+
+def _logins(configuration: Configuration) -> list[str]:
+    """The values for ``--user``, in the order in which the daemon tries them."""
+    from e2d.etcd.client.access import etcd_login
+
     if login := etcd_login(configuration):
         try:
-            flags["user"] = f"{login.user}:{login.read_password()}"
+            return [f"{login.user}:{word}" for word in login.read_passwords()]
         except OSError as error:
             why = explain_error(error, "etcd.auth", "read the password")
             raise Failed(why) from None
         except ValueError as error:
             raise Failed(str(error)) from None
-    return flags
+    return []

@@ -27,7 +27,7 @@ from e2d.discovery.http import Session, Web, base_url
 from e2d.discovery.service import MAX_INSTANCES
 from e2d.interfaces import DiscoveryFailed, DiscoveryRefused, IDiscovery
 from e2d.model import Address, Instance, InstanceState
-from e2d.model.text_files import text_of
+from e2d.model.text_files import first_line, text_of
 from e2d.support.files import read_file
 from e2d.support.web import Reply
 
@@ -98,7 +98,7 @@ class TaggedDroplets:
                 raise DiscoveryRefused(
                     f"discovery.tokenFile can't be read: {error}"
                 ) from None
-            token = text_of(content)
+            token = first_line(content).strip() or text_of(content)  # after empty lines
         if not re.fullmatch("[!-~]+", token.strip()):
             where = (
                 path

@@ -72,7 +72,7 @@ def read_url(hook: Hook) -> str:
     assert hook.url_file is not None
     try:
         with open(hook.url_file, "rb") as file:
-            url = first_line(file.read(8 * MAX_URL_LENGTH)).strip()
+            url = first_line(file.read(8 * MAX_URL_LENGTH)).partition("\r")[0].strip()
     except OSError as error:
         raise HookFailed(f"could not read its urlFile: {error.strerror}") from None
     if problem := url_problem(url):

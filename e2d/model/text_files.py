@@ -47,7 +47,7 @@ def first_line(content: bytes) -> str:
     """
     line = content.decode(encoding_of(content), "replace").partition("\n")[0]
     if "\ufffd" not in line:
-        return line.partition("\r")[0]
+        return line.rstrip("\r")
     raw = content.removeprefix(BOM_UTF8).partition(b"\n")[0].rstrip(b"\r")
     return raw.decode("utf-8", "surrogateescape")
 

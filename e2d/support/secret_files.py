@@ -86,10 +86,10 @@ def misread_file_warnings(configuration: Configuration) -> tuple[str, ...]:
 def _misreading(path: str, *, signs: bool) -> str | None:
     content = _content(path)
     line = SecretLine.of(content)
-    flags = "--key OLD --unsigned" if signs else "--key OLD"
+    flags = ["--unsigned"] if signs else []
     replace = (
         "keep a copy of the file as OLD, write a new secret in UTF-8 into it on all"
-        f" nodes, and run `e2d snapshot rekey {flags}`"
+        f" nodes, and run `{shell.command('e2d snapshot rekey --key OLD', *flags)}`"
     )
     if line.text and not first_line(content):
         return f"has an empty first line, which is no secret: {replace}"

@@ -27,11 +27,11 @@ PEERS = "# the nodes\n10.0.0.1 # not\x0c10.0.0.9\n10.0.0.2\n"
 class EditorTests(SynchronousTestCase):
     """All line ends, with and without a byte-order mark."""
 
-    def saved(self, text: str) -> Iterator[Path]:
+    def saved(self, text: str, ends=("\n", "\r\n", "\r")) -> Iterator[Path]:
         """A file with a text, in each form."""
         path = Path(self.mktemp())
         for encoding in ("utf-8", "utf-8-sig", "utf-16"):
-            for end in ("\n", "\r\n", "\r"):
+            for end in ends:
                 path.write_text(text, encoding, newline=end)
                 yield path
 
@@ -71,9 +71,14 @@ class EditorTests(SynchronousTestCase):
 
     def test_first_line(self) -> None:
         """Passwords, passphrases and signing keys keep their spaces."""
-        for path in self.saved(" grün \nof 2026\n"):
+        for path in self.saved(" grün \nof 2026\n", ("\n", "\r\n")):
             self.assertEqual(Login("root", str(path)).read_password(), " grün ")
             self.assertEqual(SecretLine.of(path.read_bytes()).text, " grün ")
+
+    def test_carriage_return(self) -> None:
+        """Inside the line it is a part of the secret, as for e2d 1.1."""
+        for end in (b"", b"\n", b"\r\n", b"\r"):
+            self.assertEqual(SecretLine.of(b"a\rb" + end), SecretLine("a\rb", None))
 
     def test_not_text(self) -> None:
         """A passphrase keeps its bytes. A password is refused, and not shown."""

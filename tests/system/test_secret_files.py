@@ -95,6 +95,8 @@ class SecretTests(LogCase):
             node.ctl("user", "grant-role", "root", "root")
             node.ctl("auth", "enable")
             command(node, "snapshot", "save")
+            etcdctl = (*node.program, "etcdctl", "-c", str(node.config))
+            self.assertIn("root", node.run(*etcdctl, "user", "list").out)
             node.ctl(f"--user=root:{password}", "auth", "disable")
             node.ctl("user", "delete", "root")
 
@@ -124,7 +126,8 @@ class SecretTests(LogCase):
             node.crash()
         kept = self.secret.rename(self.secret.with_name("old"))
         self.secret.write_text("a new one\n")
-        command(new[0], "snapshot", "rekey", f"--key={kept}")
+        unsigned = ["--unsigned"] if "signingKeyFile" in snapshot else []
+        command(new[0], "snapshot", "rekey", f"--key={kept}", *unsigned)
         self.assert_signed(new[0])
         for stored in self.listing(old)["snapshots"]:
             command(old, "snapshot", "verify", stored["version"])
@@ -151,4 +154,4 @@ class SecretTests(LogCase):
     @long
     def test_upgrade_with_signing_key(self) -> None:
         """A signing key with a byte order mark."""
-        self.upgrade({"signingKeyFile": self.file(MARKED)}, old_reads_new=False)
+        self.upgrade({"signingKeyFile": self.file(MARKED)}, old_reads_new=True)

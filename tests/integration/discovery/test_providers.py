@@ -110,8 +110,9 @@ class DropletTests(DiscoveryContract, ProviderTestCase):
         await self.fails(discovery.discover(), "no valid API token", DiscoveryRefused)
         file.write_text("old")
         await self.fails(discovery.discover(), "has expired", DiscoveryRefused)
-        file.write_text(f"{TOKEN}\r\n", "utf-8-sig")
-        self.assertEqual(await self.found(discovery), {FIRST})
+        for text in (f"{TOKEN}\r\n", f"\n {TOKEN} \n\n", f"{TOKEN}\nof 2026\n"):
+            file.write_text(text, "utf-8-sig")
+            self.assertEqual(await self.found(discovery), {FIRST})
 
     async def test_scopes(self) -> None:
         """Those of the manual are enough, and a refusal names the missing one."""
