@@ -89,6 +89,13 @@ class Program(ClosesPipes):
         line = (self._fatal_line or self._last_line).removeprefix("Error: ")
         return line[:_REASON_LIMIT] or f"the process exited with code {self.exit_code}"
 
+    def working_directories(self) -> list[str]:
+        """Where the program is now. It is the only child of ``confine.py``."""
+        pid = getattr(self.transport, "pid", None)
+        with suppress(OSError), open(f"/proc/{pid}/task/{pid}/children") as file:
+            return [os.readlink(f"/proc/{child}/cwd") for child in file.read().split()]
+        return []
+
     def ended(self) -> Deferred[None]:
         """Wait for its end."""
         if self.exit_code is not None:

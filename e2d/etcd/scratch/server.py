@@ -7,14 +7,17 @@ still has the node's TLS, since a trial must show that e2d gets into the restore
 The sockets' names are relative: etcd 3.4 takes no path in a URL, and the path of a
 socket has at most 107 bytes (unix(7)). So e2d connects through ``/proc/self/fd``.
 Later lines ignore the path in a peer URL, and bind an abstract socket that all can use.
+If ``etcd.binary`` is a script that changes its directory, the sockets are there. Their
+mode keeps others out, and a random name keeps two such etcds apart.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import secrets
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -56,8 +59,8 @@ BOOT_SECONDS = 1800.0
 
 _POLL_SECONDS = 0.05
 
-_SOCKET = Address("127.0.0.1", 0)
-"""The name of the socket for clients. Certificates are checked as on loopback."""
+_HOST = "127.0.0.1"
+"""In the name of the socket for clients. Certificates are checked as on loopback."""
 
 _LISTEN_SECONDS = 120.0
 """Etcd makes its sockets before it reads any data."""
@@ -91,10 +94,10 @@ _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 
 
 def _arguments(
-    settings: EtcdSettings, version: EtcdVersion, directory: str
+    settings: EtcdSettings, version: EtcdVersion, directory: str, socket: Address
 ) -> list[str]:
     tls, peer_tls = settings.client_tls, settings.peer_tls
-    url = f"{'unixs' if tls else 'unix'}://{_SOCKET}"
+    url = f"{'unixs' if tls else 'unix'}://{socket}"
     extra, gates = known_as(settings.options.extra_args, version.line)
     flags: dict[str, str | None] = {
         **{flag: on for flag, on in extra.items() if not _DROPPED_FLAGS.search(flag)},
@@ -155,7 +158,7 @@ class ScratchServer:
         leaf = issuing.LeafRequest(
             subject=issuing.common_name("root"),
             usages=issuing.LeafKind.PEER.usages,
-            names=(issuing.alt_name(_SOCKET.host),),
+            names=(issuing.alt_name(_HOST),),
             lifetime=day,
         )
         key, ca = make_key(), issuing.make_authority(make_key(), day, now)
@@ -184,13 +187,14 @@ class ScratchServer:
         self, etcd: Binary, directory: str, flags: Sequence[str] = ()
     ) -> AsyncIterator[IEtcdClient]:
         """See `IEtcdTools.boot`."""
-        with _short_path(directory) as sockets:
-            arguments = _arguments(self._settings, etcd.version, directory)
-            command = [etcd.path, *arguments, *flags]
-            async with self._runner.running(command, directory) as program:
-                client = self._connect(_SOCKET, sockets=sockets)
+        socket = Address(_HOST, secrets.randbits(16))
+        arguments = _arguments(self._settings, etcd.version, directory, socket)
+        command = [etcd.path, *arguments, *flags]
+        async with self._runner.running(command, directory) as program:
+            place = await self._find_socket(program, directory, socket)
+            with _short_path(place) as sockets:
+                client = self._connect(socket, sockets=sockets)
                 try:
-                    await self._wait_for_socket(program, directory)
                     await self._wait_until_serving(program, client)
                     yield client
                 except EtcdError as error:
@@ -200,18 +204,28 @@ class ScratchServer:
                         f" {why}"
                     ) from None
                 finally:
+                    with suppress(OSError):
+                        os.unlink(f"{sockets}/{socket}")
                     await client.close()
 
-    async def _wait_for_socket(self, program: Program, directory: str) -> None:
-        path = os.path.join(directory, str(_SOCKET))
+    async def _find_socket(
+        self, program: Program, directory: str, socket: Address
+    ) -> str:
+        """Wait until etcd has made its socket or ended, and return the directory."""
         deadline = self._clock.seconds() + _LISTEN_SECONDS
-        while program.exit_code is None and not os.path.exists(path):
+        while program.exit_code is None:
+            for place in (directory, *program.working_directories()):
+                with suppress(OSError):
+                    owner = os.lstat(f"{place}/{socket}").st_uid
+                    if place == directory or owner == os.geteuid():
+                        return place
             if self._clock.seconds() > deadline:
                 raise JobFailed(
                     f"{directory}: the temporary etcd made no socket there: if"
-                    " etcd.binary is a script, it must not change the working directory"
+                    " etcd.binary is a script, let it keep the working directory"
                 )
             await deferLater(self._clock, _POLL_SECONDS)
+        return directory
 
     async def _wait_until_serving(self, program: Program, client: EtcdClient) -> None:
         deadline, tls_failures = self._clock.seconds() + BOOT_SECONDS, 0

@@ -29,7 +29,7 @@ from e2d.etcd.process.command_line import (
     peer_access_in,
 )
 from e2d.etcd.scratch.server import _arguments
-from e2d.model import DataKind, EtcdStart, EtcdVersion, InitialState, NodeName
+from e2d.model import Address, DataKind, EtcdStart, EtcdVersion, InitialState, NodeName
 from e2d.model.trust import CAFile, TrustReport
 from e2d.support.loop_state import LoopState
 from tests.cluster.builders import (
@@ -168,7 +168,9 @@ class PeerPortTests(SynchronousTestCase):
 
     def test_temporary_etcd(self) -> None:
         """It has no peers, and gets no name for them."""
-        command = _arguments(self.emptied(), EtcdVersion(3, 5, 16), "/data")
+        command = _arguments(
+            self.emptied(), EtcdVersion(3, 5, 16), "/data", Address("127.0.0.1", 0)
+        )
         self.assertNotIn("peer-cert-allowed", str(command))
 
     def emptied(self) -> EtcdSettings:

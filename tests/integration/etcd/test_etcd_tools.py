@@ -14,14 +14,13 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.tls import ClientTLS
 from e2d.etcd.data.database import open_unused_database
 from e2d.etcd.process.procfs import Processes
-from e2d.etcd.scratch import server
 from e2d.interfaces import EtcdUnavailable, JobFailed
 from e2d.model import Address
 from tests.harness.etcds import EtcdLine, Security
 from tests.harness.lines import line_at_hand, on_each_line, on_newest_line
 from tests.harness.scratch import REACTOR, ScratchTestCase, processes_in
 from tests.harness.watching import arguments_of, until
-from tests.options import long, scaled
+from tests.options import long
 
 
 @on_each_line
@@ -84,8 +83,9 @@ class BootTests(ScratchTestCase):
 
     def other_client(self, place: str, tls: ClientTLS | None) -> EtcdClient:
         """One more client of the etcd in a directory."""
-        address = Address("127.0.0.1", 0)
-        self.assertTrue(Path(place, str(address)).is_socket())
+        (socket,) = Path(place).glob("127.0.0.1:*")
+        self.assertTrue(socket.is_socket())
+        address = Address("127.0.0.1", int(socket.name.partition(":")[2]))
         return EtcdClient(REACTOR, self.pool.threads, address, tls=tls, sockets=place)
 
     async def test_long_path(self, etcd: EtcdLine) -> None:
@@ -101,7 +101,7 @@ class BootTests(ScratchTestCase):
 
     @long
     async def test_wrapper_leaves(self, etcd: EtcdLine) -> None:
-        """A wrapper that changes the directory is named, and opens nothing."""
+        """A wrapper that changes the directory works, and opens nothing."""
         self.configure(etcd)
         await self.found()
         place, wrapper = await self.restored(), self.root / "wrapper"
@@ -109,12 +109,11 @@ class BootTests(ScratchTestCase):
         wrapper.write_text(script)
         wrapper.chmod(0o755)
         self.settings["etcd"]["binary"] = str(wrapper)
-        self.patch(server, "_LISTEN_SECONDS", scaled(3))
-        with self.assertRaisesRegex(JobFailed, "working directory"):
-            async with self.tools().boot(place):
-                pass
-        modes = [path.stat().st_mode & 0o777 for path in self.root.glob("*:0")]
+        async with self.tools().boot(place) as client:
+            self.assertIsNotNone(await client.get(b"colour"))
+            modes = [path.stat().st_mode & 0o777 for path in self.root.glob("*:*")]
         self.assertEqual(modes, [0o700, 0o700])
+        self.assertEqual(list(self.root.glob("127.*")), [])
 
     async def test_certificate(self, etcd: EtcdLine) -> None:
         """The configured certificate reads the same keys; nobody reads without one."""
