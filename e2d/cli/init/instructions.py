@@ -54,7 +54,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
     yield _pasted("e2d run -c", f"{node}/e2d.yaml")
     yield "3. Check it:"
     yield _pasted("e2d status")
-    yield "   Then delete the copies of node/ from which no e2d runs."
+    yield "   Then delete unused copies of node/, but never the one in keep/."
     if configuration.is_agent:
         return
     peers = configuration.discovery.initial_peers

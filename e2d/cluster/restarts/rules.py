@@ -287,7 +287,10 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     opens = view.local and wants_open_port(seen)
     if opens and all(is_locked_out(other.peer, other.answer, seen) for other in behind):
         return None
-    return (
+    reason = (
         f"the cluster would lose quorum without {title(view.member)}; down or behind:"
         f" {list_names(title(other.member) for other in behind)}"
     )
+    if opens:
+        reason += "; if one of those runs e2d 1.1 or older, upgrade e2d there"
+    return reason
