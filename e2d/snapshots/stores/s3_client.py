@@ -223,7 +223,7 @@ class MultipartUpload:
     _pending: deque[Deferred[str]] = field(factory=deque, init=False)
     _etags: list[str] = field(factory=list, init=False)
     _sent_bytes: int = field(default=0, init=False)
-    _creating: bool = field(default=False, init=False)
+    _is_cut: bool = field(default=False, init=False)
 
     async def write(self, piece: bytes) -> None:
         """See `IUpload.write`."""
@@ -243,19 +243,21 @@ class MultipartUpload:
         if self._buffer.tell() or not self._sent_bytes:
             self._send()
         await self._wait_for_parts(0)
-        # An object that replaces another is the only copy, so `abort` must leave it.
+        is_new = False
         with suppress(StoreError):
-            self._creating = await self._stored_bytes() is None
+            is_new = await self._stored_bytes() is None
         try:
             await self._call(f"write {self._name}", self._complete_parts)
         except StoreError:
             # It may have succeeded, and only the answer was lost. But the size
             # does not tell a new object from the one that it was to replace.
-            if not self._creating or await self._stored_bytes() != self._sent_bytes:
+            kept = await self._stored_bytes() if is_new else None
+            if kept is None:
                 raise
-            return
-        kept = await self._stored_bytes()
+        else:
+            kept = await self._stored_bytes()
         if kept != self._sent_bytes:
+            self._is_cut = is_new
             raise StoreError(
                 f"{self._url}: the store kept {kept or 0} of the {self._sent_bytes}"
                 f" bytes of {self._name}; if this happens again, use another snapshot"
@@ -275,7 +277,9 @@ class MultipartUpload:
                     **self._key, UploadId=self._upload_id
                 ),
             )
-        if self._creating:
+        # Any other object may be the only copy: it has replaced one, or another node
+        # has already removed the segments that it merges.
+        if self._is_cut:
             with suppress(StoreError):
                 await self._call(
                     f"remove {self._name}",

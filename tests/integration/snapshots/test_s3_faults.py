@@ -169,6 +169,15 @@ class FaultTests(S3TestCase):
         self.assertEqual(await self.sound.read("only", whole), b"new")
 
     @driven
+    async def test_complete_stays(self) -> None:
+        """Another node may already rely on a new object, so a late abort leaves it."""
+        upload = await self.faulty.upload("merged", 3)
+        await upload.write(b"new")
+        await upload.complete()
+        await upload.abort()
+        self.assertEqual(await self.sound.read("merged", whole), b"new")
+
+    @driven
     async def test_replaced_or_not(self) -> None:
         """The size does not tell, so it is a failure, and the object stays."""
         for fault, content in ((BUSY, b"old"), (lose_answer, b"new")):
