@@ -2,15 +2,17 @@
 
 import hashlib
 import json
-import resource
 from datetime import UTC, datetime
+from itertools import chain
 from pathlib import Path
+from tempfile import TemporaryFile
 
 from attrs import evolve
 
 from twisted.python.components import proxyForInterface
 from twisted.trial.unittest import SynchronousTestCase
 
+import e2d.snapshots.rekeying
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import mark_drilled
 from e2d.archive.names import SnapshotName
@@ -176,12 +178,10 @@ class MisreadTests(StoreCase):
         """All gets the new key, and a second rekey encrypts the snapshot again."""
         self.use("cp1251")
         old = self.replace_secret(TYPED)
-        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-        resource.setrlimit(resource.RLIMIT_FSIZE, (16384, limits[1]))
-        try:
-            problems = self.rekey(old)
-        finally:
-            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        # Only the first temporary file, the snapshot's, is on a full disk.
+        files = chain([open("/dev/full", "r+b")], iter(TemporaryFile, None))  # noqa: SIM115 - rekey closes it
+        self.patch(e2d.snapshots.rekeying, "TemporaryFile", lambda: next(files))
+        problems = self.rekey(old)
         self.assertIn("TMPDIR", problems[0])
         self.assertEqual((self.verify(), self.rekey(old)), ([], []))
         self.open_alone()
