@@ -11,19 +11,17 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import click
-from attrs import evolve
 
 from e2d.cli.options import config_option
 from e2d.cli.terminal import WrongUsage, require_agent_command, warn_of_ignored
 from e2d.config import (
     ConfigurationError,
-    HostFacts,
     Loaded,
     Problem,
     read_configuration,
@@ -34,9 +32,9 @@ from e2d.config.loading import DEFAULT_FILE
 from e2d.config.needs import EVERYTHING, Needs
 from e2d.config.original_flags import OriginalFlags
 from e2d.config.sections.gossip import parse_ring_keys
+from e2d.host import host_facts, this_host
 from e2d.model.text_files import text_of
 from e2d.model.warning_codes import WarningCode
-from e2d.support.config_directory import directory_of
 
 if TYPE_CHECKING:
     from e2d.etcd.certs.leaves import Leaf
@@ -188,42 +186,14 @@ def load(path: str | None, needs: Needs = EVERYTHING) -> Loaded:
 
 def load_quietly(path: str | None, needs: Needs) -> Loaded:
     """As `load`, without the warning: for a file that no daemon has to accept."""
-    host = host_facts("127.0.0.1")
-    if needs.addresses:
-        from e2d.discovery.host import available_addresses, host_address
-
-        host = evolve(host, host_ip=host_address(), addresses=available_addresses)
     return read_configuration(
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=host,
+        host=this_host() if needs.addresses else host_facts("127.0.0.1"),
         original=OriginalFlags(environment=os.environ),
         needs=needs,
     )
-
-
-def host_facts(host_ip: str) -> HostFacts:
-    """The facts of this host, as if it had only this address."""
-    return HostFacts(
-        host_ip=host_ip,
-        has_store=_has_store,
-        discovery_types=_plugins,
-        directory_of=directory_of,
-    )
-
-
-def _has_store(scheme: str) -> bool:
-    """Plugins need Twisted, so they load only for a name that is not built in."""
-    from e2d.snapshots.plugins import has_plugin
-
-    return has_plugin(scheme)
-
-
-def _plugins() -> Iterable[str]:
-    from e2d.discovery.providers import plugins
-
-    return plugins()
 
 
 def load_or_refuse(path: str | None, needs: Needs) -> Loaded:

@@ -26,19 +26,15 @@ from twisted.logger import Logger, globalLogBeginner
 from twisted.python import usage
 
 from e2d import __version__
-from e2d.config.building import HostFacts
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
-from e2d.discovery.host import available_addresses, host_address
-from e2d.discovery.providers import plugins
+from e2d.host import this_host
 from e2d.interfaces import (
     ConfigurationRefused,
     DataDirectoryError,
     IDaemonReactor,
 )
-from e2d.snapshots.plugins import has_plugin
-from e2d.support.config_directory import directory_of
 from e2d.tap.clock import RunningTimeClock, boottime
 from e2d.tap.configuration import with_reloadable_changes, with_ring_keys, with_seeds
 from e2d.tap.footprint import import_without, share_one_arena
@@ -99,13 +95,7 @@ def _read_configuration(path: str | None, flags: Mapping[str, str]) -> Loaded:
         path,
         opener=lambda name: open(name, "rb"),
         standard_input=sys.stdin.buffer,
-        host=HostFacts(
-            host_ip=host_address(),
-            has_store=has_plugin,
-            discovery_types=plugins,
-            addresses=available_addresses,
-            directory_of=directory_of,
-        ),
+        host=this_host(),
         original=OriginalFlags(flags=flags, environment=os.environ),
     )
 

@@ -9,10 +9,10 @@ from click.testing import CliRunner
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cli.config import host_facts
 from e2d.cli.init import files, instructions
 from e2d.cli.init.command import init
 from e2d.config import load
+from e2d.host import host_facts
 from e2d.support.config_directory import directory_of
 from e2d.support.exposure import exposure_warnings
 

@@ -6,7 +6,6 @@ import os
 from collections.abc import Iterator, Mapping
 from textwrap import indent
 
-from e2d.cli.config import host_facts
 from e2d.cli.init.files import BACKUP_KEY, CA_CERT, CA_KEY, ESCROW
 from e2d.cli.terminal import WrongUsage
 from e2d.config import Configuration, ConfigurationError, load
@@ -23,6 +22,7 @@ from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.config.problems import quoted
 from e2d.config.sections.discovery import NEEDED_BY_TYPE
 from e2d.config.writing import as_yaml
+from e2d.host import host_facts
 from e2d.model import Address
 from e2d.pki.issuing import alt_name
 

@@ -1,0 +1,43 @@
+"""
+The facts of this host that a configuration depends on, for the daemon and commands.
+
+Plugins need Twisted, so they are imported only for a name that is not built in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from attrs import evolve
+
+from e2d.config.building import HostFacts
+from e2d.support.config_directory import directory_of
+
+
+def host_facts(host_ip: str | None) -> HostFacts:
+    """The facts of this host, as if it had only this address."""
+    return HostFacts(
+        host_ip=host_ip,
+        has_store=_has_store,
+        discovery_types=_discovery_types,
+        directory_of=directory_of,
+    )
+
+
+def this_host() -> HostFacts:
+    """The facts of this host, with its real addresses."""
+    from e2d.discovery.host import available_addresses, host_address
+
+    return evolve(host_facts(host_address()), addresses=available_addresses)
+
+
+def _has_store(scheme: str) -> bool:
+    from e2d.snapshots.plugins import has_plugin
+
+    return has_plugin(scheme)
+
+
+def _discovery_types() -> Iterable[str]:
+    from e2d.discovery.providers import plugins
+
+    return plugins()
