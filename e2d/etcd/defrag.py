@@ -15,7 +15,7 @@ from zope.interface import implementer
 
 from e2d.cluster.etcd_keys import PREFIX
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.etcd.data.disk import free_bytes
+from e2d.etcd.data.disk import free_bytes, fullest_disk
 from e2d.etcd.process.supervisor import EtcdSupervisor
 from e2d.interfaces import EtcdError, IDefragmenter, IEtcdTools, JobFailed
 from e2d.model.maintenance import Space
@@ -46,10 +46,16 @@ class Defragmenter:
     counts: Counter[str] = field(factory=Counter, init=False)
     _running: int = field(default=0, init=False)
 
+    @property
+    def _snap_directory(self) -> str:
+        """The directory of the database and its copy. It may be a mount of its own."""
+        return os.path.join(self._data_dir, "member", "snap")
+
     async def space(self) -> Space:
         """See `IDefragmenter.space`."""
-        free, leftovers = await self._run_in_pool(
-            lambda: (free_bytes(self._data_dir), _leftovers(self._data_dir))
+        snap = self._snap_directory
+        free, leftovers, fullest = await self._run_in_pool(
+            lambda: (free_bytes(snap), _leftovers(snap), fullest_disk(self._data_dir))
         )
         return Space(
             quota_bytes=self._server.running_quota_bytes(),
@@ -58,6 +64,7 @@ class Defragmenter:
             snapshot_open=self._client.snapshot_open,
             defragmenting=self._running > 0,
             in_window=self._in_window(),
+            fullest=fullest,
         )
 
     async def offline_problem(self) -> str | None:
@@ -108,7 +115,7 @@ class Defragmenter:
             await self._remove(paths)
 
     async def _list(self) -> Sequence[str]:
-        return list(await self._run_in_pool(lambda: _leftovers(self._data_dir)))
+        return list(await self._run_in_pool(lambda: _leftovers(self._snap_directory)))
 
     async def _remove(self, paths: Sequence[str]) -> None:
         for path in paths:
@@ -120,10 +127,10 @@ class Defragmenter:
                 )
 
 
-def _leftovers(data_dir: str) -> dict[str, int]:
+def _leftovers(directory: str) -> dict[str, int]:
     """The temporary files beside the database, with the bytes that each takes."""
     try:
-        with os.scandir(os.path.join(data_dir, "member", "snap")) as entries:
+        with os.scandir(directory) as entries:
             return {
                 each.path: each.stat().st_blocks * 512
                 for each in entries

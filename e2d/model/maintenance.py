@@ -34,6 +34,14 @@ class Window:
         return f"{self.start:%H:%M}-{self.end:%H:%M}"
 
 
+@frozen
+class DiskRoom:
+    """The free room on the disk of a directory."""
+
+    directory: str
+    free_bytes: int
+
+
 @frozen(kw_only=True)
 class Space:
     """
@@ -45,6 +53,7 @@ class Space:
     :param snapshot_open: whether e2d is reading a snapshot from this member.
     :param defragmenting: whether e2d is defragmenting this member.
     :param in_window: whether it is the time for maintenance.
+    :param fullest: the one of etcd's disks with the least room; None if not known.
     """
 
     quota_bytes: int
@@ -53,6 +62,7 @@ class Space:
     snapshot_open: bool = False
     defragmenting: bool = False
     in_window: bool = True
+    fullest: DiskRoom | None = None
 
 
 @frozen(kw_only=True)

@@ -107,11 +107,19 @@ def require_room(directory: str, size_bytes: int) -> None:
         )
 
 
+def etcd_directories(data_directory: str) -> tuple[str, ...]:
+    """The directories that etcd needs room in. Each may be on a disk of its own."""
+    member = os.path.join(data_directory, "member")
+    return data_directory, os.path.join(member, "snap"), os.path.join(member, "wal")
+
+
 def require_room_beside(data_directory: str, directory: str, size_bytes: int) -> None:
-    """As `require_room`, but only on the file system of etcd's data, if it has any."""
-    with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
-        if os.stat(directory).st_dev == os.stat(data_directory).st_dev:
-            require_room(directory, size_bytes)
+    """As `require_room`, but only on a file system with data of etcd."""
+    for path in etcd_directories(data_directory):
+        with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            if os.stat(directory).st_dev == os.stat(path).st_dev:
+                require_room(directory, size_bytes)
+                return
 
 
 def sync_directory(path: str) -> None:

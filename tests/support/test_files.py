@@ -7,7 +7,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.support.files import read_file
+from e2d.support.files import NoRoom, read_file, require_room_beside
+from tests.harness.disks import mount_disk
 
 
 class ReadFileTests(SynchronousTestCase):
@@ -21,3 +22,18 @@ class ReadFileTests(SynchronousTestCase):
         error = self.assertRaises(ValueError, read_file, str(directory), 10)
         self.assertEqual("it is not a regular file", str(error))
         self.assertEqual(before, os.listdir("/proc/self/fd"))
+
+
+class RoomTests(SynchronousTestCase):
+    """`require_room_beside`."""
+
+    def test_each_disk_of_etcd(self) -> None:
+        """Room is also left on a disk that has only the database, or only the WAL."""
+        data = Path(self.mktemp()).absolute()
+        (data / "member").mkdir(parents=True)
+        disk = mount_disk(self, data.parent / "disk", 1)
+        require_room_beside(str(data), str(disk), 1)
+        (data / "member/snap").symlink_to(disk)
+        self.assertRaises(NoRoom, require_room_beside, str(data), str(disk), 1)
+        (data / "member/snap").rename(data / "member/wal")
+        self.assertRaises(NoRoom, require_room_beside, str(data), str(disk), 1)

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shutil
 import signal
 import sys
 from functools import partial
@@ -10,6 +11,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from tests.harness.clusters import FORMING, RESEATING
+from tests.harness.disks import mount_disk
 from tests.harness.lines import newest, on_each_line
 from tests.harness.maintained import (
     MaintainedTestCase,
@@ -172,3 +174,27 @@ class FullDiskTests(MaintainedTestCase):
         cluster.await_looks(2, *nodes)
         command(nodes[1], "defrag", "--yes")
         self.assert_intact(cluster, *nodes, data={nodes[0]: self.disk / "data"})
+
+
+class OwnMountTests(MaintainedTestCase):
+    """``member/snap`` is a disk of its own."""
+
+    def test_no_room(self) -> None:
+        """A defragmentation is refused until that disk has room for the copy."""
+        cluster, [node] = self.small(newest(), 1, "1GiB")
+        self.fragment(node, kept=3 * MB, size=5 * MB)
+        node.crash()
+        snap = node.data / "member/snap"
+        moved = snap.rename(node.root / "snap")
+        shutil.copytree(moved, mount_disk(self, snap, 160), dirs_exist_ok=True)
+        with (snap / "filler").open("wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(snap).free - MB)
+        node.start()
+        cluster.await_voters("n1")
+        pid = node.etcd_pid()
+        self.assertIn("make room", command(node, "defrag", "--yes", code=1).err)
+        self.assertIn("E2D-W47", str(node.status()))
+        (snap / "filler").unlink()
+        cluster.await_looks(2, node)
+        command(node, "defrag", "--yes")
+        self.assertEqual(node.etcd_pid(), pid)

@@ -116,12 +116,12 @@ def disk_problem(observation: Observation, in_use_bytes: int) -> str | None:
     # etcd 3.4 and 3.5 crash if the disk fills during a defragmentation (etcd#18810).
     space, needed = observation.space, disk_needed(in_use_bytes)
     if space.free_bytes is None:
-        return "the free space on the disk of the data directory cannot be read"
+        return "the free space on the disk of the database cannot be read"
     if space.free_bytes + space.leftover_bytes >= needed:
         return None
     return (
-        f"a defragmentation needs {mebibytes(needed)} on the disk of the data"
-        " directory, and less is free: make room there"
+        f"a defragmentation needs {mebibytes(needed)} on the disk of the database"
+        " (member/snap), and less is free: make room there"
     )
 
 

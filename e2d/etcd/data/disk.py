@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from e2d.interfaces import DataDirectoryError
-from e2d.support.files import explain_error
+from e2d.model.maintenance import DiskRoom
+from e2d.support.files import etcd_directories, explain_error
 
 _MINIMUM_FREE_BYTES = 64 * 1024
 """More than the last log lines of an etcd that crashes, with the traces of Go."""
@@ -44,7 +45,18 @@ def free_bytes(path: str) -> int | None:
     return disk.f_bavail * disk.f_frsize
 
 
+def fullest_disk(data_dir: str) -> DiskRoom | None:
+    """The one of etcd's disks with the least room; None if none can be measured."""
+    disks = [
+        DiskRoom(directory, free)
+        for directory in etcd_directories(data_dir)
+        if (free := free_bytes(directory)) is not None
+    ]
+    return min(disks, key=lambda disk: disk.free_bytes, default=None)
+
+
 def is_disk_full(path: str) -> bool:
     """Whether the disk has no room for a crash log; False if that is not known."""
-    free = free_bytes(path)
+    # A full disk may have had no room for the directory itself.
+    free = free_bytes(path if os.path.exists(path) else os.path.dirname(path))
     return free is not None and free < _MINIMUM_FREE_BYTES

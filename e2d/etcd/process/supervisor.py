@@ -10,6 +10,7 @@ another start is worth trying.
 
 from __future__ import annotations
 
+import os
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
@@ -178,7 +179,6 @@ class EtcdSupervisor:
     def warnings(self) -> Sequence[str]:
         """Warnings for the operator, one line each."""
         lines = (
-            *self.standing_warnings(),
             *self._launcher.warnings,
             self._settings_warning,
             self._foreign_member_warning(),
@@ -399,7 +399,7 @@ class EtcdSupervisor:
     async def _read_log_to_end(self) -> bool:
         """Read the rest of the log; return whether its disk is full."""
         await self._log_follower.stop()
-        directory = self._settings.data_dir
+        directory = os.path.dirname(log_path(self._settings.data_dir))
         return await self._run_in_pool(lambda: is_disk_full(directory))
 
     def _on_log_unreadable(self, failure: Failure) -> None:

@@ -348,7 +348,7 @@ class StartTests(SupervisorTests):
         """A cluster of one member runs it, with a warning."""
         self.successResultOf(self._start(b"etcd Version: 3.5.1\n"))
         self.assertIsInstance(self.supervisor.state(), Starting)
-        self.assertIn("known bugs", self.supervisor.warnings()[0])
+        self.assertEqual(self.supervisor.warnings(), ())
         self.assertIn("known bugs", self.supervisor.standing_warnings()[0])
 
     def test_nothing_is_left_behind(self) -> None:

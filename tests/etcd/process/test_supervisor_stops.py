@@ -236,4 +236,4 @@ class WarningTests(SupervisorTests):
     def test_settings(self) -> None:
         """Dangerous settings are among the warnings."""
         self.settings = evolve(self.settings, options=options(compaction_interval=0.0))
-        self.assertIn("compaction is off", self._supervisor().warnings()[0])
+        self.assertIn("compaction is off", self._supervisor().standing_warnings()[0])
