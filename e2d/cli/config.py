@@ -91,6 +91,7 @@ def check(path: str | None, *, as_json: bool) -> None:
             *_certificate_problems(loaded, errors=False),
             *snapshot_warnings(loaded),
             *_hook_warnings(loaded),
+            *_etcd_version_warnings(loaded),
         )
         ca_key = loaded.configuration.ca_key
         if ca_key and (named := [each for each in errors if ca_key in each.message]):
@@ -279,6 +280,29 @@ def _hook_warnings(loaded: Loaded) -> Iterator[Problem]:
                 read_url(hook)
         except HookFailed as error:
             yield _problem(loaded, "hooks", f"{hook.label(number)}: {error.reason}")
+
+
+def _etcd_version_warnings(loaded: Loaded) -> Iterator[Problem]:
+    """Find an ``etcd.version`` that is not installed. Another machine may have it."""
+    options = loaded.configuration.etcd
+    if options.line is None:
+        return
+    from e2d.cli.version import etcd_version
+    from e2d.etcd.bundled import bundled_etcds
+    from e2d.model.etcd import parse_line
+
+    if options.binary is None and options.line in bundled_etcds():
+        return
+    installed = etcd_version(options.binary or "etcd")
+    if parse_line(installed or "") != options.line:
+        yield _problem(
+            loaded,
+            "etcd.version",
+            f"etcd.version is {options.version}, but"
+            f" {options.binary or 'the etcd on PATH'} is"
+            f" {installed or 'missing or does not answer'}",
+            "install that version, or change etcd.version",
+        )
 
 
 def _key_errors(loaded: Loaded) -> Iterator[Problem]:

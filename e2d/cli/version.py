@@ -28,7 +28,7 @@ def version(*, as_json: bool) -> None:
     """Show versions: e2d, what it runs on, and the etcds that it finds."""
     binary = shutil.which("etcd")
     bundled = [
-        {"version": _etcd_version(path), "binary": lasting_path(path)}
+        {"version": etcd_version(path), "binary": lasting_path(path)}
         for path in bundled_etcds().values()
     ]
     found = {
@@ -37,7 +37,7 @@ def version(*, as_json: bool) -> None:
         "twisted": _installed("twisted"),
         "etcd_library": _installed(ETCD_LIBRARY),
         "etcd_binary": binary,
-        "etcd": None if binary is None else _etcd_version(binary),
+        "etcd": None if binary is None else etcd_version(binary),
         "bundled_etcds": bundled,
     }
     if as_json:
@@ -63,7 +63,8 @@ def _installed(distribution: str) -> str | None:
         return None
 
 
-def _etcd_version(binary: str) -> str | None:
+def etcd_version(binary: str) -> str | None:
+    """The version that an etcd prints; None if it prints none in time."""
     try:
         output, _ = BlockingProcess(
             [binary, "--version"], stdin=DEVNULL, stdout=PIPE, stderr=DEVNULL

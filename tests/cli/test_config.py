@@ -53,6 +53,22 @@ class ConfigTests(SynchronousTestCase):
         self.assertRegex(result.stderr, r"^warning: <stdin>:3:16: `unsafeNoFsync`.*\n$")
         self.assertEqual("ok\n", result.stdout)
 
+    def test_etcd_version(self) -> None:
+        """A line that this machine does not have is a warning."""
+        etcd = Path(self.mktemp()).absolute()
+
+        def warned(line: str) -> str:
+            text = f'{_EXPLICIT}etcd: {{version: "{line}", binary: {etcd}}}'
+            result = self.run_config("check", "-c", "-", text=text)
+            self.assertEqual(result.exit_code, 0)
+            return result.stderr
+
+        self.assertIn("missing", warned("3.6"))
+        etcd.write_text("#!/bin/sh\necho etcd Version: 3.5.33\n")
+        etcd.chmod(0o755)
+        self.assertIn("3.5.33", warned("3.6"))
+        self.assertEqual(warned("3.5"), "")
+
     def test_open_doors(self) -> None:
         """Each has a warning with its code, until that is acknowledged."""
         for code, text in (

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import define, field
 
+from e2d.cluster.wording import list_names
 from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.etcd.data.database import read_stored_line
 from e2d.etcd.data.line import (
@@ -188,11 +189,15 @@ class BinaryChooser:
         if recorded != line and (self._bundled or recorded):
             await self._run_in_pool(lambda: record_line(data_dir, line))
 
-    def warnings(self, version: EtcdVersion | None) -> list[str]:
-        """A warning if this node's etcd is not of the line in ``etcd.version``."""
+    def warnings(
+        self, version: EtcdVersion | None, peers: Iterable[PeerEtcd] = ()
+    ) -> list[str]:
+        """A warning if this node's line is not that of ``etcd.version`` or a member."""
         options = self.settings.options
-        if version is None or options.line in {None, version.line}:
+        if version is None:
             return []
+        if options.line in {None, version.line}:
+            return _mixed_line_warnings(version, peers)
         if self.chooses:
             advice = (
                 "set it on all nodes, and run `e2d restart --rolling` once for each"
@@ -203,6 +208,21 @@ class BinaryChooser:
         else:
             advice = "this e2d has no bundled etcd, and takes the one on PATH"
         return [f"etcd.version is {options.version}, but etcd is {version}: {advice}"]
+
+
+def _mixed_line_warnings(version: EtcdVersion, peers: Iterable[PeerEtcd]) -> list[str]:
+    others = sorted(
+        f"{peer.version} on {peer.name}"
+        for peer in peers
+        if peer.serves and peer.version.line != version.line
+    )
+    if not others:
+        return []
+    warning = (
+        f"etcd is {version} here, but {list_names(others)}: give all nodes the same"
+        " minor version, and run `e2d restart --rolling` unless it is under way"
+    )
+    return [warning]
 
 
 def _lines(peers: Iterable[PeerEtcd]) -> list[MinorVersion]:

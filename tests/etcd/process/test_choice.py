@@ -200,6 +200,14 @@ class ChooserTests(SynchronousTestCase):
         self.assertIn("etcd.binary", warned(version="3.6", binary="etcd"))
         self.assertIn("PATH", warned(version="3.6", bundled={}))
 
+    def test_mixed_lines(self):
+        """A node whose own setting is met warns of members on other lines."""
+        peers = [member("n2", "3.6"), member("n3", "3.7", serves=False)]
+        chooser = self.chooser(version="3.6")
+        self.assertEqual(chooser.warnings(EtcdVersion(3, 6, 1), peers), [])
+        [warning] = chooser.warnings(INSTALLED["3.6"], [*peers, member("n4", "3.5")])
+        self.assertIn("3.5.33 on n4", warning)
+
 
 def reachable_lines(rule):
     """

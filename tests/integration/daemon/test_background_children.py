@@ -15,7 +15,7 @@ from twisted.internet import reactor  # noqa: TID251 - real processes
 from twisted.internet.defer import Deferred
 from twisted.internet.process import ProcessReader
 
-from e2d.cli.version import _etcd_version
+from e2d.cli.version import etcd_version
 from e2d.discovery.aws.credentials import _search
 from e2d.etcd.process.binary import BinaryFinder
 from e2d.etcd.scratch.programs import ProgramRunner
@@ -89,7 +89,7 @@ class BackgroundChildTests(TestCase):
 
     def test_version_command(self) -> None:
         """So does ``e2d version``."""
-        self.assertEqual(_etcd_version(self.program(VERSION)), "3.6.1")
+        self.assertEqual(etcd_version(self.program(VERSION)), "3.6.1")
 
     async def test_etcd_tool(self) -> None:
         """The child has left the group of processes that is killed with the tool."""
