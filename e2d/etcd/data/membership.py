@@ -28,7 +28,7 @@ import json
 import os
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import lru_cache
 
 from attrs import define, evolve, field, frozen
@@ -126,18 +126,22 @@ _SNAPSHOT_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.snap")
 _MEMBER_PATH = re.compile(r"/0/members/([0-9a-f]{1,16})")
 
 
-def read_membership(path: str) -> tuple[EtcdMember, ...] | None:
+def read_membership(
+    path: str, limit_bytes: float | None = None
+) -> tuple[EtcdMember, ...] | None:
     """
     Read the members, sorted by id. Blocks.
 
     :param path: the path of ``member/wal``.
+    :param limit_bytes: how much of the log is read; by default `MAXIMUM_LOG_BYTES`.
     :return: None if the snapshots or the log can't be read or understood.
     """
     snapshots = os.path.join(os.path.dirname(path), "snap")
     try:
         saved = newest_snapshot_membership(snapshots)
         members = _MembershipState({} if saved is None else dict(saved.members))
-        for entry in _entries(path, 0 if saved is None else saved.index).committed():
+        after = 0 if saved is None else saved.index
+        for entry in _entries(path, after, limit_bytes).committed():
             members.apply(entry)
     except (OSError, WalError, ValueError, RecursionError):
         return None
@@ -152,11 +156,13 @@ class V2Content:
     :param keys: the newest snapshot has keys or users.
     :param client_requests: the log after it has requests of clients.
     :param member_requests: it has requests that members up to 3.5 write at each start.
+    :param unread: why the log could not be searched, so that there may be more.
     """
 
     keys: bool = False
     client_requests: bool = False
     member_requests: bool = False
+    unread: str | None = None
 
 
 def read_v2_content(path: str, *, read_log: bool) -> V2Content:
@@ -166,7 +172,7 @@ def read_v2_content(path: str, *, read_log: bool) -> V2Content:
     :param path: the path of ``member/wal``.
     """
     keys = clients = members = False
-    with suppress(OSError, WalError, ValueError, RecursionError):
+    try:
         saved = newest_snapshot_membership(os.path.join(os.path.dirname(path), "snap"))
         keys = saved is not None and saved.has_v2_keys
         if read_log:
@@ -177,6 +183,9 @@ def read_v2_content(path: str, *, read_log: bool) -> V2Content:
                 and isinstance(dict(protobuf_fields(each.data)).get(3), bytes)
                 for each in entries.committed()
             )
+    except (OSError, WalError, ValueError, RecursionError) as error:
+        unread = str(error) if read_log else None
+        return V2Content(keys=keys, client_requests=clients, unread=unread)
     return V2Content(keys=keys, client_requests=clients, member_requests=members)
 
 
@@ -245,9 +254,11 @@ def _json_object(value: int | bytes | None) -> _Object:
     return found
 
 
-def _entries(path: str, after: int) -> _MembershipEntries:
+def _entries(
+    path: str, after: int, limit_bytes: float | None = None
+) -> _MembershipEntries:
     """Search the log after an index."""
-    entries = _MembershipEntries(after)
+    entries = _MembershipEntries(after, limit_bytes or MAXIMUM_LOG_BYTES)
     for file in _files_after(log_files(path), after):
         with opened(file) as descriptor:
             for block in read_blocks(descriptor):
@@ -293,6 +304,7 @@ class _MembershipEntries:
     """
 
     _after: int
+    _limit_bytes: float
     has_v2_clients: bool = field(default=False, init=False)
     _found: list[_Entry] = field(factory=list, init=False)
     _term: int = field(default=0, init=False)
@@ -305,7 +317,7 @@ class _MembershipEntries:
         if self._cut_off and block.record_words:
             raise WalError("a record in the middle of the WAL is damaged")
         self._read_bytes += len(block.content)
-        if self._read_bytes > MAXIMUM_LOG_BYTES:
+        if self._read_bytes > self._limit_bytes:
             raise WalError("the WAL since the newest Raft snapshot is too long to read")
         content, match = block.content, _entry_pattern(self._term).match
         for word in block.record_words:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from math import inf
 
 from e2d.cluster.trust.tls_migration import stage_refusal
 from e2d.etcd.data.member_files import read_wal_head
@@ -24,4 +25,6 @@ def skipped_stage(data_dir: str, wanted: TLSStage) -> str | None:
         return None
     if head is None:
         return None
-    return stage_refusal(wanted, head.member_id, read_membership(wal) or ())
+    # No turn of the loop waits for this, and etcd reads as much at its start.
+    members = read_membership(wal, limit_bytes=inf)
+    return stage_refusal(wanted, head.member_id, members or ())

@@ -105,6 +105,8 @@ class BinaryFinder:
             )
             timer = self._reactor.callLater(_TIMEOUT_SECONDS, protocol.kill)
             await protocol.ended
+            if not timer.active():
+                raise LaunchFailed(_timeout_problem(path))
         except OSError as error:
             raise LaunchFailed(self._unusable_problem(path, str(error))) from error
         except CancelledError:
@@ -141,3 +143,12 @@ class BinaryFinder:
             message=f"{path} can't be run as etcd: {reason}",
             remedy=f"install etcd for this machine {GOOD_ETCD}, or correct etcd.binary",
         )
+
+
+def _timeout_problem(path: str) -> ChildProblem:
+    return ChildProblem(
+        kind=ProblemKind.BINARY_MISSING,
+        message=f"{path} did not answer within {_TIMEOUT_SECONDS:.0f} s, so its version"
+        " and flags cannot be checked",
+        remedy="check etcd.binary, and the load of this machine",
+    )

@@ -19,7 +19,7 @@ from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
-from e2d.etcd.data.database import read_data_format
+from e2d.etcd.data.database import DataFormat, read_data_format
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
 from e2d.etcd.process.child import Child, OnExit, adopt, setsid_command, spawn
@@ -56,6 +56,7 @@ from e2d.etcd.process.upgrades import (
     PeerEtcd,
     panics_on_v2_member_requests,
     reads_members_from_database,
+    unchecked_problem,
     upgrade_problem,
 )
 from e2d.etcd.process.versions import is_supported, version_refusal, version_warnings
@@ -140,6 +141,7 @@ class Launcher:
     trusted_cas: TrustedCAs | None = field(default=None, init=False)
     version: EtcdVersion | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
+    _last_started: EtcdVersion | None = field(default=None, init=False)
     _write_warnings: list[str] = field(factory=list, init=False)
     _file: LaunchFile = field(init=False)
     _binary_finder: BinaryFinder = field(init=False)
@@ -208,7 +210,8 @@ class Launcher:
     def warnings(self) -> Sequence[str]:
         """What the last start could not write or switch on, one line each."""
         gateway = gateway_warnings(self.settings, self._command or ())
-        return (*self._write_warnings, *gateway, *self._chooser.warnings(self.version))
+        lines = self._chooser.warnings(self.version, self._peers())
+        return (*self._write_warnings, *gateway, *lines)
 
     def request_version(self) -> None:
         """Ask the binary for its version in the background, before a start needs it."""
@@ -259,7 +262,11 @@ class Launcher:
                 running["this node"] = self.version
             binary = await self._chooser.for_upgrade(wanted, running)
         self._require_allowed(binary.version)
-        command = await self._checked_command(binary, start)
+        written, unchecked = await self._read_data(binary.version)
+        last = self._last_started
+        if unchecked and last and last.line != binary.version.line:
+            raise LaunchFailed(unchecked)
+        command = await self._checked_command(binary, start, written)
         await self._binary_finder.check_flags(binary, command[1:])
         return binary
 
@@ -319,7 +326,12 @@ class Launcher:
         if obstacle is not None:
             raise LaunchFailed(obstacle)
         restricts = self._may_restrict is not None and await self._may_restrict(start)
-        command = await self._checked_command(binary, start, restricts_peers=restricts)
+        written, unchecked = await self._read_data(binary.version)
+        command = await self._checked_command(
+            binary, start, written, restricts_peers=restricts
+        )
+        if unchecked is not None:  # a refusal would keep a member down for a doubt
+            self._log.warn("{reason}; starting it anyway", reason=unchecked.message)
         tls = settings.peer_tls or settings.client_tls
         self.trusted_cas = (
             None if tls is None else await self._run_in_pool(lambda: _read_cas(tls.ca))
@@ -334,6 +346,7 @@ class Launcher:
         )
         self._file.launch_id, self._command = launch.launch_id, launch.command
         self.version = binary.version  # a reload may have set another meanwhile
+        self._last_started = binary.version
         self._write_warnings.clear()
         await self._write_record_if_possible(launch, binary.version.line)
         return PreparedLaunch(
@@ -342,8 +355,26 @@ class Launcher:
             output=await self._open_log(launch),
         )
 
+    async def _read_data(
+        self, version: EtcdVersion
+    ) -> tuple[DataFormat | None, ChildProblem | None]:
+        """The format of the data, and the reason if that is not fully known."""
+        data_dir = self.settings.data_dir
+        log = panics_on_v2_member_requests(version)
+        compare = reads_members_from_database(version)
+        written = await self._run_in_pool(
+            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
+        )
+        has_data = await self._chooser.has_data()
+        return written, unchecked_problem(version, written) if has_data else None
+
     async def _checked_command(
-        self, binary: Binary, start: EtcdStart, *, restricts_peers: bool = False
+        self,
+        binary: Binary,
+        start: EtcdStart,
+        written: DataFormat | None,
+        *,
+        restricts_peers: bool = False,
     ) -> tuple[str, ...]:
         """
         The command, if this version can read the data and work with the other members.
@@ -351,11 +382,6 @@ class Launcher:
         :raises LaunchFailed: it can't yet.
         """
         settings, version = self.settings, binary.version
-        data_dir, log = settings.data_dir, panics_on_v2_member_requests(version)
-        compare = reads_members_from_database(version)
-        written = await self._run_in_pool(
-            lambda: read_data_format(data_dir, read_log=log, compare_schemes=compare)
-        )
         if written is not None and written.storage_version is not None:
             # Learners beyond the configured spares may be removed already, but the
             # removal has not reached this data, and etcd counts what it finds.
@@ -484,6 +510,7 @@ class Launcher:
         launch = found.launch
         self.trusted_cas = None if launch is None else launch.trusted_cas
         self._command = () if launch is None else launch.command
+        self._last_started = None if launch is None else launch.release
         return child, launch
 
     async def compare_settings(self, launch: LaunchRecord | None) -> str | None:

@@ -137,6 +137,28 @@ def upgrade_problem(
     return problem or _v2_problem(version, data, flags)
 
 
+def unchecked_problem(
+    version: EtcdVersion, data: DataFormat | None
+) -> ChildProblem | None:
+    """
+    The reason why `upgrade_problem` cannot judge existing data; None if it can.
+
+    :param data: None if the database can't be read.
+    """
+    doubt = f"e2d cannot check whether etcd {version} can run on this data"
+    if data is None:
+        return version_problem(
+            f"{doubt}: member/snap/db is unreadable", "check that file, and try again"
+        )
+    if data.v2.unread is None:
+        return None
+    return version_problem(
+        f"{doubt}: {data.v2.unread}",
+        "first restart the present etcd once with etcd.extraArgs {snapshot-count: 1},"
+        " or see `e2d explain E2D-H22`",
+    )
+
+
 def _peer_version_problem(
     version: EtcdVersion, peers: Iterable[PeerEtcd]
 ) -> ChildProblem | None:

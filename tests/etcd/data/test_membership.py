@@ -12,7 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.etcd.data import membership
 from e2d.etcd.data.membership import read_membership
+from e2d.etcd.data.stage_check import skipped_stage
 from e2d.model import EtcdMember, EtcdRole
+from e2d.model.tls_stage import TLSStage
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
 from tests.tarballs import extract
 
@@ -55,6 +57,11 @@ class FixtureTests(SynchronousTestCase):
                 )
             },
         )
+
+    def test_stage_in_long_log(self) -> None:
+        """A skipped stage of the switch to TLS is found in a log of any length."""
+        self.patch(membership, "MAXIMUM_LOG_BYTES", 1)
+        self.assertIsNotNone(skipped_stage(str(self.path / "3.6"), max(TLSStage)))
 
     def test_3_4(self) -> None:
         """Etcd 3.4."""
