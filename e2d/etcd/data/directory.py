@@ -37,6 +37,7 @@ from e2d.etcd.data.record_store import (
     RecordStore,
     read_field,
     read_record,
+    record_path,
     write_record,
 )
 from e2d.etcd.data.records import (
@@ -392,6 +393,9 @@ class DataDirectory:
         try:
             if read_record(self._e2d_directory, name) == record:
                 return
-        except DataDirectoryError as error:
-            _log.warn("Replaced: {reason}", reason=error.message)
-        write_record(self._e2d_directory, name, record)
+        except DataDirectoryError:
+            write_record(self._e2d_directory, name, record)
+            path = record_path(self._e2d_directory, name)
+            _log.warn("Rewrote {path}, which was damaged or unreadable", path=path)
+        else:
+            write_record(self._e2d_directory, name, record)

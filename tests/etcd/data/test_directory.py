@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
+from twisted.logger import capturedLogs, formatEvent
 
 from e2d.etcd.data.directory import DataDirectory
 from e2d.etcd.data.lock import DataDirectoryLock
@@ -385,6 +386,15 @@ class RecordsBesideDataTests(OnDisk):
         """Without data a damaged record makes the directory Unreadable."""
         (self.path / "e2d/member.json").write_text("{")
         self.assertIn("member.json", self.unreadable())
+
+    def test_a_torn_name(self) -> None:
+        """The log says that the record was rewritten, and asks for no repair."""
+        (self.path / "e2d/name.json").write_text("{")
+        with capturedLogs() as events:
+            self.successResultOf(self.make().record_name(NodeName("n1")))
+        [line] = map(formatEvent, events)
+        self.assertRegex(line, "Rewrote .*name.json")
+        self.assertNotIn("repair", line)
 
     def test_the_same_name_needs_no_writing(self) -> None:
         """
