@@ -30,7 +30,7 @@ from e2d.cluster.restarts.steps import (
 from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.steps import Wait
 from e2d.cluster.stopping import member_serves, successor
-from e2d.cluster.trust.peer_names import is_locked_out
+from e2d.cluster.trust.peer_names import is_locked_out, lacks_name
 from e2d.cluster.trust.reloading import wants_open_port, wants_reload
 from e2d.cluster.wording import list_names
 from e2d.model import Job, Serving
@@ -287,10 +287,15 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     opens = view.local and wants_open_port(seen)
     if opens and all(is_locked_out(other.peer, other.answer, seen) for other in behind):
         return None
-    reason = (
-        f"the cluster would lose quorum without {title(view.member)}; down or behind:"
-        f" {list_names(title(other.member) for other in behind)}"
-    )
+    name = title(view.member)
+    down = list_names(title(other.member) for other in behind)
+    # Only that member's own node knows whether its port is restricted.
+    if not view.local and all(lacks_name(other.peer, other.answer) for other in behind):
+        return (
+            f"{name} is needed for quorum while {down} cannot serve, and restarts only"
+            " if its peer port is the cause: run `e2d status` there"
+        )
+    reason = f"the cluster would lose quorum without {name}; down or behind: {down}"
     if opens:
         reason += "; if one of those runs e2d 1.1 or older, upgrade e2d there"
     return reason

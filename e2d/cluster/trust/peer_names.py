@@ -94,14 +94,20 @@ def refused_nodes(situation: Situation) -> set[NodeName]:
 def is_locked_out(
     peer: Peer | None, answer: EtcdStatus | None, situation: Situation
 ) -> bool:
+    """Whether this node's peer port keeps a member with data out right now."""
+    is_refused = peer is not None and peer.name in refused_nodes(situation)
+    return is_refused and lacks_name(peer, answer)
+
+
+def lacks_name(peer: Peer | None, answer: EtcdStatus | None) -> bool:
     """
-    Whether this node's peer port keeps a member with data out right now.
+    Whether a member with data uses a certificate that a restricted port refuses.
 
     An older e2d does not tell: the sign is an etcd that runs but hears no leader.
     """
     if peer is None or peer.state is None or (report := peer.state.trust) is None:
         return False
-    if peer.data is not DataKind.HOLDS or peer.name not in refused_nodes(situation):
+    if peer.data is not DataKind.HOLDS:
         return False
     if report.named is None:
         return answer is not None and answer.leader is None

@@ -120,6 +120,13 @@ class PeerPortTests(SynchronousTestCase):
             self.assertIn(words, str(warning))
             self.assertEqual(warning.remedy is not None, third is NAMED)
 
+    def test_unknown_flags(self) -> None:
+        """An etcd that was adopted without its record may have an open port."""
+        adopted = seeing(NAMED, NAMED, child=evolve(SERVING, adopted=True))
+        (warning,) = self.boot(adopted).warnings(None)
+        self.assertIn("cannot check", warning.text)
+        self.assertEqual(list(self.boot(seeing(NAMED, NAMED)).warnings(None)), [])
+
     def test_joining(self) -> None:
         """A new member believes the cluster, and not its record of an earlier one."""
         knows = TrustReport.from_values(evolve(NAMED, all_named=True).values())
@@ -257,6 +264,17 @@ class OpeningTests(SynchronousTestCase):
         self.assertFalse(waits(OLDER, status(3, leader=None)))
         sent = evolve(FOREIGN, uses_other_name=True).values()
         self.assertFalse(waits(TrustReport.from_values(sent)))
+
+    def test_seen_from_another_node(self) -> None:
+        """That node cannot know whether the port is restricted, and says so."""
+
+        def reason(report: TrustReport) -> str:
+            answers = {member_id(2): status(2), member_id(3): None}
+            seen = membership(seeing(NAMED, report, answers=answers).observation)
+            return _needed_for_quorum(seen.voters[1], seen)
+
+        self.assertIn("peer port", reason(evolve(FOREIGN, uses_other_name=True)))
+        self.assertNotIn("peer port", reason(NAMED))
 
     def test_at_once(self) -> None:
         """Without a quorum, and in quarantine, there is no turn to wait for."""
