@@ -7,7 +7,6 @@ from attrs import evolve
 from e2d.archive.names import ClusterFolder
 from e2d.cluster.backups.drills import DrillView
 from e2d.cluster.observation import Observation
-from e2d.snapshots.cluster_state import folder_of
 from e2d.snapshots.duties import SnapshotDuties
 
 
@@ -24,15 +23,15 @@ class AgentDuties(SnapshotDuties):
         seen = self._recognized()
         return bool(seen and seen.agents and seen.agents.writer is None)
 
-    def _own_folder(self) -> ClusterFolder | None:
-        seen = self._recognized()
-        return None if seen is None else folder_of(seen.keys, seen.status)
+    def others_go_on(self) -> bool:
+        """Whether an older agent writes. The writer cannot know who else is stopped."""
+        return self._recognized() is not None and not self.takes_snapshots()
 
     def log_folder(self) -> ClusterFolder | None:
         """While etcd is away the writer keeps its position: the store may be, too."""
         last = self._loop.last_situation()
         if last is not None and last.observation.quorum:
-            self._folder = self._own_folder() if self.takes_snapshots() else None
+            self._folder = self.served_folder() if self.takes_snapshots() else None
         return self._folder
 
     def may_prune(self) -> bool:
@@ -56,10 +55,10 @@ class AgentDuties(SnapshotDuties):
 
     def is_own(self, folder: ClusterFolder) -> bool:
         """Whether the folder is of the cluster that was recognized."""
-        own = self._own_folder()
+        own = self.served_folder()
         return own is not None and own.lineage == folder.lineage
 
     def folder_when_full(self) -> ClusterFolder | None:
         """During NOSPACE, a deleted lineage key cannot be put back."""
         seen = self._recognized()
-        return self._own_folder() if seen and seen.only_full else None
+        return self.served_folder() if seen and seen.only_full else None

@@ -27,9 +27,15 @@ def safe_to_stop(situation: Situation, ring: Sequence[GossipMember] = ()) -> boo
 
     :param ring: the gossip ring now. The situation may be seconds older, since a turn
         waits for etcd when the leader has died. A voter does not count if its node was
-        live then and is suspect or gone now. One without e2d counts by its answer.
+        live then and is suspect, stopping or gone now. One without e2d counts by its
+        answer.
     """
-    doubted = {each.name for each in ring if each.gossip_state is not GossipState.ALIVE}
+    doubted = {
+        node.name
+        for node in ring
+        if node.gossip_state is not GossipState.ALIVE
+        or node.status is NodeStatus.STOPPING
+    }
     observation = situation.observation
     if observation.list_denied:
         return not observation.alarms and _others_serve(situation, doubted)

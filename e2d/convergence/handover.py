@@ -36,7 +36,7 @@ from e2d.interfaces import EtcdError, EtcdRefused, IEtcdClient
 from e2d.model import EtcdMember, MemberID
 
 _SECONDS = 3.0
-"""For both together. The whole daemon has fifteen seconds to stop."""
+"""For both together."""
 
 
 @define(eq=False, repr=False, kw_only=True)

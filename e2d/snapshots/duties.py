@@ -17,9 +17,15 @@ from e2d.cluster.backups.snapshots import (
     member_instances,
     should_take_snapshots,
 )
-from e2d.interfaces import ILoop
-from e2d.model import MemberRef
+from e2d.cluster.diagnosis.quorum import seconds_without_quorum
+from e2d.cluster.recovery.quarantine import is_quarantined
+from e2d.cluster.stopping import safe_to_stop
+from e2d.interfaces import IGossipRing, ILoop
+from e2d.model import Alarm, DataKind, MemberRef
 from e2d.snapshots.cluster_state import folder_of
+
+_VOTE_SECONDS = 2.0
+"""Etcd's longest election timeout, by default."""
 
 
 @define(eq=False, repr=False)
@@ -27,6 +33,7 @@ class SnapshotDuties:
     """Applies `e2d.cluster.backups.snapshots` to the last situation, if any."""
 
     _loop: ILoop
+    _ring: IGossipRing | None = None
     _folder: ClusterFolder | None = field(default=None, init=False)
 
     def takes_snapshots(self) -> bool:
@@ -55,6 +62,42 @@ class SnapshotDuties:
         if last is None or not log_is_written(last):
             return None
         return folder_of(last.observation.keys, last.observation.status)
+
+    def served_folder(self) -> ClusterFolder | None:
+        """The cluster whose clients this member serves; None without a quorum."""
+        last = self._loop.last_situation()
+        if last is None or is_quarantined(last):
+            return None
+        return folder_of(last.observation.keys, last.observation.status)
+
+    def has_left(self, folder: ClusterFolder) -> bool:
+        """Whether the data of a cluster was set aside or replaced on this node."""
+        last = self._loop.last_situation()
+        if last is None or last.observation.agents is not None:
+            return False
+        local = last.recovery.local
+        is_other = local.holds not in {None, folder.cluster_id}
+        return is_other or local.data not in {None, DataKind.HOLDS}
+
+    def is_left_alone(self) -> bool:
+        """Whether this node's etcd has lacked a quorum for longer than an election."""
+        last = self._loop.last_situation()
+        return (
+            last is not None
+            and seconds_without_quorum(last.observation) > _VOTE_SECONDS
+        )
+
+    def others_go_on(self) -> bool:
+        """Whether other nodes go on with the backups when this one stops."""
+        last = self._loop.last_situation()
+        members = None if self._ring is None else self._ring.view().members
+        return last is not None and safe_to_stop(last, members or ())
+
+    def is_corrupt(self) -> bool:
+        """Whether etcd has found that the data of its members differ."""
+        last = self._loop.last_situation()
+        alarms = None if last is None else last.observation.alarms
+        return any(name == Alarm.CORRUPT for _, name in alarms or ())
 
     def may_prune(self) -> bool:
         """Whether old snapshots may be removed."""

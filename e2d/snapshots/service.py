@@ -88,6 +88,7 @@ class SnapshotService(PeriodicService):
     _watcher: Repeater = field(init=False)
     _early: deque[float] = field(factory=lambda: deque(maxlen=_EARLY_COUNT), init=False)
     _rests_until: float = field(default=0.0, init=False)
+    _next_retry: float = field(default=0.0, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _work: Deferred[Any] | None = field(default=None, init=False)
     _hang_timer: IDelayedCall | None = field(default=None, init=False)
@@ -141,7 +142,15 @@ class SnapshotService(PeriodicService):
             blind=self._taker.only_seals,
             users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
             unrestorable=self._taker.unlogged.unrestorable,
+            users_unknown=self._taker.unlogged.users_unknown,
         )
+
+    def retry(self) -> None:
+        """Try again now after a failure, whose cause may have ended; once a minute."""
+        now = self._clock.seconds()
+        if self._problem is not None and now >= self._next_retry:
+            self._next_retry = now + max(RETRY_SECONDS, 2 * self._rest_seconds)
+            self._repeater.wake()
 
     @property
     def stalled_seconds(self) -> float:
@@ -260,6 +269,8 @@ class SnapshotService(PeriodicService):
         unlogged = self._taker.unlogged
         if not self._is_responsible():
             unlogged.forget()
+            if self._problem is not None:
+                self._repeater.wake()  # to drop the failure, which is outdated now
             return WATCH_SECONDS
         await unlogged.look()
         if self._is_due_early() and not self._taking:
@@ -343,7 +354,7 @@ class SnapshotService(PeriodicService):
             return min(self._interval, MAX_AGE_SECONDS) - age
         # The log has neither users nor members. Alerts wait for a success to follow.
         is_due = not state.fits(last) or self._problem is not None
-        if self._taker.unlogged.keys_differ:
+        if self._taker.unlogged.needs_snapshot:
             return 0.0
         is_logged = not is_due and age < self._logged_interval(last)
         if (state.changed and not is_logged) or not await self._is_stored(last, state):
@@ -448,7 +459,7 @@ class SnapshotService(PeriodicService):
 
 
 def stop_within(
-    clock: IReactorTime, seconds: float, stop: Coroutine[Any, Any, None]
+    clock: IReactorTime, seconds: float, stop: Coroutine[Any, Any, Any]
 ) -> Deferred[None]:
     """Run a service's last work, and cancel it after a time: a store may hang."""
     stopping = Deferred.fromCoroutine(stop).addTimeout(seconds, clock)

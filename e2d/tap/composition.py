@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from twisted.application.service import IService
 
@@ -62,7 +62,7 @@ class DaemonParts(Parts):
     @property
     def resources(self) -> Sequence[IService]:
         """Those that do nothing by themselves: the lock, threads and connections."""
-        return [each for each in self._services if isinstance(each, ResourceService)]
+        return _resources(self._services)
 
     def gossip_keys(self) -> NodeKeys | None:
         """The keys that gossip uses now; None: none."""
@@ -107,7 +107,9 @@ class Composition(BaseComposition):
         ring = self._make_ring()
         gossip = None if ring is None else ring.gossip
         etcd = etcd_parts(reactor, configuration, gossip, loop)
-        backups = self._make_backups(etcd.client, loop)
+        backups = self._make_backups(etcd.client, loop, gossip)
+        if backups is not None and ring is not None:
+            backups = self._with_writer_lag(backups, ring, loop)
         rotation = self._make_rotation(etcd, ring, loop)
         defragmenter = self._make_defragmenter(etcd)
         restorer = make_restorer(reactor, configuration)
@@ -145,12 +147,13 @@ class Composition(BaseComposition):
         late = partial(LateFeature, reactor, etcd.server)
         maintenance, diagnosis = late(make_maintenance), late(make_diagnosis)
         api = late(lambda: api_parts(reactor, configuration, view, features))
-        problem = (lambda: None) if backups is None else backups.problem
         events = event_parts(
-            reactor, configuration, loop, problem, lambda: performance.warnings
+            reactor, configuration, loop, lambda: view, lambda: performance.warnings
         )
         # The ring stops after etcd, so that the other nodes hear of that first.
-        first = (self._process(), etcd, events, ring, turns)
+        # Between them, the resources of the backups store etcd's last writes.
+        last_writes = None if backups is None else Feature(_resources(backups.services))
+        first = (self._process(), etcd, events, ring, last_writes, turns)
         listed = (*first, rotation, backups, maintenance, diagnosis, api)
         features: list[IFeature] = [each for each in listed if each is not None]
         view: Reporter = Reporter(
@@ -170,7 +173,8 @@ class Composition(BaseComposition):
             timeline=(lambda: None) if backups is None else backups.timeline.current,
         )
         loop.summarize_with(view.summary)
-        services = self._services_of(features, view)
+        # A service that two features list has its place with the first.
+        services = list(dict.fromkeys(self._services_of(features, view)))
         return DaemonParts(
             services, events, backups, observer, recovery, etcd, restorer, ring
         )
@@ -278,13 +282,31 @@ class Composition(BaseComposition):
         services = [released(etcd.server.stop), released(jobs.stop), service]
         return _LoopParts(services, step_runner, make_commands)
 
-    def _make_backups(self, client: EtcdClient, loop: ILoop) -> BackupParts | None:
+    def _make_backups(
+        self, client: EtcdClient, loop: ILoop, ring: IGossipRing | None
+    ) -> BackupParts | None:
         if self._current().snapshot.file is None:
             return None
         # Imported here: without snapshots there is no need to load the compressors.
         from e2d.tap.backups.building import backup_parts
 
-        return backup_parts(self._reactor, self._current, client, self._jobs, loop)
+        return backup_parts(
+            self._reactor, self._current, client, self._jobs, loop, ring=ring
+        )
+
+    def _with_writer_lag(
+        self, backups: BackupParts, ring: RingParts, loop: ILoop
+    ) -> BackupParts:
+        from e2d.tap.backups.lag import WriterLag
+
+        lag = WriterLag(
+            clock=self._reactor,
+            loop=loop,
+            ring=ring.gossip,
+            own_lag=backups.own_lag,
+            skipped_seconds=self._skipped_seconds,
+        )
+        return evolve(backups, services=(*backups.services, lag), heard_lag=lag.seconds)
 
     def _make_defragmenter(self, etcd: EtcdParts) -> Defragmenter:
         reactor, window = self._reactor, self._current().maintenance.window
@@ -366,6 +388,10 @@ class Composition(BaseComposition):
             jobs=self._jobs.jobs,
             space=defragmenter.space,
         )
+
+
+def _resources(services: Sequence[IService]) -> list[IService]:
+    return [service for service in services if isinstance(service, ResourceService)]
 
 
 def default_name(configuration: Configuration) -> NodeName:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
+from tempfile import NamedTemporaryFile
+from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from attrs import define, field, frozen
@@ -23,10 +25,13 @@ from e2d.cluster.etcd_keys import (
     read_keys,
 )
 from e2d.config.sections.snapshot import Compression
-from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.interfaces import IChangeSource, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import StoreAnswer
+from e2d.snapshots.changes.database import DatabaseChanges
+from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.changes.recording import Recorder
 from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.spool import Spool, Uploader
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.contents import LogRuns
 from e2d.snapshots.encryption_keys import SnapshotKeys
@@ -39,6 +44,7 @@ from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.support.services import Repeater
 from e2d.undo.past import Comparer
 from e2d.undo.sources import Backups, look_at_cluster
+from simulation.backups.states import database_of
 from simulation.backups.stores import MemorySpool
 from simulation.backups.truth import Life
 
@@ -62,6 +68,7 @@ class Parts:
     heartbeat_writer: type[HeartbeatWriter] = HeartbeatWriter
     snapshots: type[SnapshotService] = SnapshotService
     changes: type[ChangeLogService] = ChangeLogService
+    last_writes: type[LastWrites] = LastWrites
     recorder: type[Recorder] = Recorder
     upkeep: type[LogUpkeep] = LogUpkeep
     pruner: type[Pruner] = Pruner
@@ -120,6 +127,7 @@ class Promise:
 
     writes: float
     users: float
+    users_unknown: bool
 
 
 async def _at_once(function: Callable[[], _T]) -> _T:
@@ -187,6 +195,7 @@ class Daemon:
         self._heartbeats = self._make_heartbeats(taker)
         self._snapshots = self._make_snapshots(taker)
         self._changes = self._make_changes(taker)
+        self._last_writes = partial(self._make_last_writes, taker)
 
     def _services(self) -> list[Service]:
         return [self._heartbeats, self._snapshots, self._changes]
@@ -199,11 +208,24 @@ class Daemon:
             each.startService()
 
     def stop(self) -> None:
-        """Begin to stop. What is still stored depends on the connections."""
+        """Stop the loop and the services, without the last writes."""
         for loop in self._loops:
             loop.stop()  # type: ignore[unused-awaitable]
         for each in reversed(self._services()):
             each.stopService()
+
+    async def stop_in_order(
+        self, stop_etcd: Callable[[], Awaitable[None]], *, others_go_on: bool = False
+    ) -> bool:
+        """SIGTERM. Returns whether the daemon's log says that the store has all."""
+        with NamedTemporaryFile() as database:
+            last_writes = self._last_writes(database.name, others_go_on=others_go_on)
+            await last_writes.stopService()
+            self.stop()
+            await stop_etcd()
+            database.write(database_of(self._life.state))
+            database.flush()
+            return await last_writes.finish()
 
     def promise(self) -> Promise | None:
         """What the status says; None if that is unknown, or "cannot be restored"."""
@@ -212,7 +234,7 @@ class Daemon:
         is_doubted = not self.survey or self.survey.doubt or self.prunes_since is None
         if lag is None or report.unrestorable or is_doubted:
             return None
-        return Promise(lag, report.users_unsaved_seconds or 0.0)
+        return Promise(lag, report.users_unsaved_seconds or 0.0, report.users_unknown)
 
     def _stored_revision(self, folder: ClusterFolder) -> int | None:
         return self._changes.stored_revision(folder)
@@ -261,29 +283,66 @@ class Daemon:
             clock=given.clock,
             wall_clock=given.wall_clock,
             store=given.store,
-            recorder=given.parts.recorder(
-                clock=given.clock,
-                wall_clock=given.wall_clock,
-                source=given.client,
-                spool=spool,
-                keys=given.keys,
-                run_in_pool=_at_once,
-                nonce=given.nonce,
-            ),
+            recorder=self._make_recorder(given.client, spool),
             spool=spool,
-            upkeep=given.parts.upkeep(
-                store=given.store,
-                keys=given.keys,
-                run_in_pool=_at_once,
-                wall_clock=given.wall_clock,
-                may_prune=lambda: self.prunes_since is not None,
-                keep=KEEP_SECONDS,
-            ),
+            upkeep=self._make_upkeep(),
             taker=taker,
             snapshots=self._snapshots,
             run_in_pool=_at_once,
             folder=lambda: self.folder,
             interval=TICK_SECONDS,
+        )
+
+    def _make_last_writes(
+        self, taker: SnapshotTaker, path: str, *, others_go_on: bool
+    ) -> LastWrites:
+        given = self._given
+        source = DatabaseChanges(path, _at_once)
+        spool: Any = MemorySpool()
+        duties: Any = SimpleNamespace(
+            served_folder=lambda: self.folder,
+            logged_folder=lambda: None,
+            others_go_on=lambda: others_go_on,
+            is_corrupt=lambda: False,
+        )
+        return given.parts.last_writes(
+            clock=given.clock,
+            store=given.store,
+            source=source,
+            recorder=self._make_recorder(source, spool),
+            spool=spool,
+            uploader=Uploader(
+                given.clock, given.store, spool, _at_once, UPLOAD_SECONDS
+            ),
+            upkeep=self._make_upkeep(),
+            run_in_pool=_at_once,
+            taker=taker,
+            snapshots=self._snapshots,
+            changes=self._changes,
+            duties=duties,
+        )
+
+    def _make_recorder(self, source: IChangeSource, spool: Spool) -> Recorder:
+        given = self._given
+        return given.parts.recorder(
+            clock=given.clock,
+            wall_clock=given.wall_clock,
+            source=source,
+            spool=spool,
+            keys=given.keys,
+            run_in_pool=_at_once,
+            nonce=given.nonce,
+        )
+
+    def _make_upkeep(self) -> LogUpkeep:
+        given = self._given
+        return given.parts.upkeep(
+            store=given.store,
+            keys=given.keys,
+            run_in_pool=_at_once,
+            wall_clock=given.wall_clock,
+            may_prune=lambda: self.prunes_since is not None,
+            keep=KEEP_SECONDS,
         )
 
     async def _turn(self) -> float:

@@ -116,6 +116,13 @@ class Database:
             pairs = self._walk(self._bucket(root), 0, None, containing)
             yield from ((key, value) for key, value, nested in pairs if not nested)
 
+    def pairs_from(self, bucket: bytes, first: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """As `pairs`, from a key on. The pages before that key are not read."""
+        root = self._find_bucket(bucket)
+        if root is not None:
+            pairs = self._walk(self._bucket(root), 0, first)
+            yield from ((key, value) for key, value, _ in pairs if key >= first)
+
     def last_key(self, bucket: bytes) -> bytes | None:
         """
         The greatest key of a top-level bucket. Its values may have any size.
@@ -206,7 +213,7 @@ class Database:
         """
         The pairs in the tree below a page.
 
-        :param wanted: search only the subtree that has this key; None for all.
+        :param wanted: begin with the subtree that has this key; None for all.
         :param containing: values without these bytes are skipped.
         """
         if depth > _MAXIMUM_DEPTH:
@@ -220,7 +227,7 @@ class Database:
         elif flags & BRANCH_PAGE:
             entries = list(_entries(page, count))
             if wanted is not None:
-                entries = [(key, child) for key, child in entries if key <= wanted][-1:]
+                del entries[: sum(key <= wanted for key, _child in entries[1:])]
             for _key, child in entries:
                 yield from self._walk(self._page(child), depth + 1, wanted, containing)
         else:

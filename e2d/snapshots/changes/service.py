@@ -48,7 +48,7 @@ from e2d.snapshots.changes.recording import SEGMENT_BYTES, Diverged, Gap, Record
 from e2d.snapshots.changes.spool import Spool, Spooled, Uploader, next_object
 from e2d.snapshots.changes.upkeep import UPKEEP_SECONDS, LogTidier, LogUpkeep
 from e2d.snapshots.cluster_state import ClusterState
-from e2d.snapshots.service import SnapshotService, stop_within
+from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.taking import NotReady, SnapshotTaker
 from e2d.status.report import ChangeLogReport
 from e2d.support.files import NoRoom, RunInPool, explain_error
@@ -72,9 +72,6 @@ RETRY_SECONDS = 2.0
 SNAPSHOT_RETRY_SECONDS = 30.0
 """The least time between two snapshots that the log asks for."""
 
-STOP_SECONDS = 4.0
-"""For storing the rest. The whole daemon has fifteen seconds to stop."""
-
 LATE_SECONDS = 30.0
 """A failure is reported once the log is so far behind: etcd may just be electing."""
 
@@ -87,7 +84,7 @@ _MAYBE_SET_BACK = (
 )
 _SILENT = "the snapshot store does not answer"
 
-_FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
+FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -149,10 +146,26 @@ class ChangeLogService(Service):
         for each in self._repeaters.values():
             each.start()
 
-    def stopService(self) -> Deferred[None]:
-        """Store the last changes, if that takes only a few seconds."""
+    def stopService(self) -> None:
+        """Stop at once: `e2d.snapshots.changes.last_writes` stores the rest."""
         super().stopService()
-        return stop_within(self._clock, STOP_SECONDS, self._stop())
+        for repeater in self._repeaters.values():
+            repeater.stop()  # type: ignore[unused-awaitable]
+        for work in self._work.values():
+            work.cancel()
+
+    async def upload_rest(self) -> bool:
+        """After the stop, store what waits in the spool. Returns whether any was."""
+        before = len(self._waiting or ())
+        with suppress(*FAILURES):
+            while self._waiting and not self.running and not await self._upload():
+                continue
+        return len(self._waiting or ()) < before
+
+    @property
+    def has_gap(self) -> bool:
+        """Whether the log waits for a snapshot: see Note [After a gap]."""
+        return self._gap is not None
 
     @property
     def is_writing(self) -> bool:
@@ -227,7 +240,7 @@ class ChangeLogService(Service):
                 wait = await work
             except CancelledError:
                 return RETRY_SECONDS
-            except _FAILURES as error:
+            except FAILURES as error:
                 self._problems[name] = self._explain(error)
                 waits = {"record": min(self._interval, 1.0), "upload": RETRY_SECONDS}
                 wait = waits.get(name, UPKEEP_SECONDS)
@@ -477,31 +490,6 @@ class ChangeLogService(Service):
         await self._run_in_pool(lambda: self._spool.remove(segments))
 
     # -- the rest ----------------------------------------------------------------------
-
-    async def _stop(self) -> None:
-        idle = [self._repeaters[each].stop() for each in ("record", "merge")]
-        uploads = self._repeaters["upload"]
-        uploads.wake()  # etcd may not answer any more, and a recording may wait for it
-        try:
-            if "merge" in self._work:
-                self._work["merge"].cancel()
-            for each in idle:
-                await each
-            with suppress(*_FAILURES):
-                while self._position and self._writing:
-                    if await self._record(self._writing):
-                        break
-            await uploads.stop()
-            await self._upload_all()
-        finally:
-            uploads.stop()  # type: ignore[unused-awaitable]
-            for work in self._work.values():
-                work.cancel()
-
-    async def _upload_all(self) -> None:
-        with suppress(*_FAILURES):
-            while self._waiting and not await self._upload():
-                continue
 
     def _explain(self, error: Exception) -> str:
         if isinstance(error, OSError):

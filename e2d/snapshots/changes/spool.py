@@ -63,9 +63,13 @@ class Spooled:
 
 @frozen
 class Spool:
-    """:param directory: is made when it is needed; its parent exists."""
+    """
+    :param directory: is made when it is needed; its parent exists.
+    :param prefix: letters for the files of a second spool, which `load` deletes.
+    """
 
     directory: str
+    _prefix: str = ""
     _held: dict[str, list[bytes]] = field(factory=dict, init=False)
 
     def load(self) -> list[Spooled]:
@@ -146,7 +150,7 @@ class Spool:
 
     def _path(self, header: Header) -> str:
         name = f"{header.folder.generation:06d}-{header.end.revision:020d}"
-        return os.path.join(self.directory, name)
+        return os.path.join(self.directory, self._prefix + name)
 
 
 class _Draft(SpooledTemporaryFile[bytes]):
@@ -197,19 +201,22 @@ class Uploader:
     _store: ISnapshotStore
     _spool: Spool
     _run_in_pool: RunInPool
-    _seconds: float = field(default=UPLOAD_SECONDS, init=False)
+    _first_seconds: float = UPLOAD_SECONDS
+    _timeouts: int = field(default=0, init=False)
 
     async def write(self, segments: Sequence[Spooled]) -> None:
         """:raises StoreError: it failed; ``OSError`` if the spool did."""
         size = sum(each.size_bytes for each in segments)
-        seconds = self._seconds + size / UPLOAD_BYTES_PER_SECOND
+        seconds = (
+            self._first_seconds * 2**self._timeouts + size / UPLOAD_BYTES_PER_SECOND
+        )
         writing = Deferred.fromCoroutine(self._write(segments, size))
         try:
             await writing.addTimeout(seconds, self._clock)
         except defer.TimeoutError:
-            self._seconds *= 2
+            self._timeouts += 1
             raise StoreError(f"{self._store.url} does not answer") from None
-        self._seconds = UPLOAD_SECONDS
+        self._timeouts = 0
 
     async def _write(self, segments: Sequence[Spooled], size: int) -> None:
         name = str(name_of(segments[0].header, segments[-1].header))

@@ -85,9 +85,10 @@ class LogUpkeep:
     async def end_of(self, folder: ClusterFolder, after: int) -> Position | None:
         """Where the log ends; None if that is not after a revision, or is not clear."""
         listed = await list_log(self._store, folder, max(0, after))
-        if not listed:
-            return None
-        name = max(listed).name
+        return await self.end_of_object(max(listed).name) if listed else None
+
+    async def end_of_object(self, name: LogName) -> Position | None:
+        """Where an object ends; None if it is damaged, or signed with another key."""
         last: deque[Segment] = deque(maxlen=1)
         try:
             await (await self._reader()).read(name, last.append)

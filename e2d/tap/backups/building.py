@@ -22,12 +22,17 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.line import cluster_line
 from e2d.etcd.data.records import is_own_folder, read_identity
 from e2d.interfaces import (
+    IChangeSource,
     IDaemonReactor,
+    IGossipRing,
     ILoop,
     ISnapshotStore,
 )
+from e2d.snapshots.changes.database import DatabaseChanges
+from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.changes.recording import BacklogLimit, Recorder
-from e2d.snapshots.changes.spool import Spool
+from e2d.snapshots.changes.service import ChangeLogService
+from e2d.snapshots.changes.spool import Spool, Uploader
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.claims import StoreClaims
 from e2d.snapshots.drill.room import free_room
@@ -49,14 +54,13 @@ from e2d.snapshots.taking import SnapshotSettings, SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.support.jobs import JobRunner
 from e2d.support.services import ResourceService
-from e2d.tap.backups.parts import BackupParts
+from e2d.tap.backups.parts import BackupParts, Rechecks
 from e2d.tap.backups.stores import load_library, make_store
 from e2d.tap.clock import wall_clock
 from e2d.tap.threads import SnapshotThreads, StoreThreads
 
 if TYPE_CHECKING:
     from e2d.agent.duties import AgentDuties
-    from e2d.snapshots.changes.service import ChangeLogService
     from e2d.snapshots.drill.trial import Drill
 
 
@@ -68,6 +72,7 @@ def backup_parts(
     loop: ILoop,
     *,
     agent: AgentDuties | None = None,
+    ring: IGossipRing | None = None,
 ) -> BackupParts:
     """
     Make the parts that take snapshots. ``snapshot.file`` must be set.
@@ -83,7 +88,7 @@ def backup_parts(
     if configuration.snapshot.key_files:
         # One may be a certificate, and be first read after an upgrade of the library.
         import_module("cryptography.x509")
-    duties = agent or SnapshotDuties(loop)
+    duties = agent or SnapshotDuties(loop, ring)
     pool, store_pool = SnapshotThreads(reactor), StoreThreads(reactor)
     store = make_store(configuration, store_pool.run, for_ticks=True)
     address = None if configuration.is_agent else str(configuration.peer.advertise)
@@ -157,18 +162,38 @@ def backup_parts(
     store_check = StoreCheck(
         clock=reactor, store=searched, on_change=loop.wake, keys=known_keys
     )
+    loop.follow(Rechecks(heartbeats, snapshots, store_check).follow)
     work = WorkDirectory(os.path.abspath(configuration.data_dir))
     claims = StoreClaims(store, known_keys, partial(pool.run, work.given_signatures))
     timeline = TimelineReader(
         clock=reactor, wall_clock=wall_clock, store=searched, loop=loop
     )
+    database = os.path.abspath(f"{configuration.data_dir}/member/snap/db")
+    source = _changes_of(client, pool) if agent else DatabaseChanges(database, pool.run)
+    spool = Spool(_spool_directory(configuration), prefix="last-")
+    last_writes = LastWrites(
+        clock=reactor,
+        store=searched,
+        source=source,
+        recorder=_make_recorder(configuration, source, spool, pool),
+        spool=spool,
+        uploader=Uploader(reactor, store, spool, pool.run, UPLOAD_SECONDS),
+        upkeep=_make_upkeep(configuration, store, pool, duties),
+        run_in_pool=pool.run,
+        taker=taker,
+        snapshots=snapshots,
+        changes=changes,
+        duties=duties,
+    )
     services = (
         ResourceService(pool.threads.start, pool.stop),
         ResourceService(store_pool.threads.start, store_pool.stop),
+        ResourceService(lambda: None, last_writes.finish),
         heartbeats,
         snapshots,
         *(() if changes is None else (changes,)),
         drills,
+        last_writes,
     )
     return BackupParts(
         services,
@@ -197,40 +222,56 @@ def make_change_log(
     duties: SnapshotDuties,
 ) -> ChangeLogService:
     """Make the part that stores the changes between snapshots."""
-    from e2d.snapshots.changes.service import ChangeLogService
-
-    settings = configuration.snapshot.continuous
-    spool = Spool(
-        os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")
-    )
-    keys = partial(load_keys, configuration)
+    spool = Spool(_spool_directory(configuration))
     return ChangeLogService(
         clock=pool.reactor,
         wall_clock=wall_clock,
         store=store,
-        recorder=Recorder(
-            clock=pool.reactor,
-            wall_clock=wall_clock,
-            source=_changes_of(client, pool),
-            spool=spool,
-            keys=keys,
-            run_in_pool=pool.run,
-            nonce=secrets.token_bytes,
-        ),
+        recorder=_make_recorder(configuration, _changes_of(client, pool), spool, pool),
         spool=spool,
-        upkeep=LogUpkeep(
-            store=store,
-            keys=keys,
-            run_in_pool=pool.run,
-            wall_clock=wall_clock,
-            may_prune=duties.may_prune,
-            keep=settings.keep,
-        ),
+        upkeep=_make_upkeep(configuration, store, pool, duties),
         taker=taker,
         snapshots=snapshots,
         run_in_pool=pool.run,
         folder=duties.log_folder,
-        interval=settings.interval,
+        interval=configuration.snapshot.continuous.interval,
+    )
+
+
+def _spool_directory(configuration: Configuration) -> str:
+    return os.path.join(os.path.abspath(configuration.data_dir), "e2d", "changes")
+
+
+def _make_recorder(
+    configuration: Configuration,
+    source: IChangeSource,
+    spool: Spool,
+    pool: SnapshotThreads,
+) -> Recorder:
+    return Recorder(
+        clock=pool.reactor,
+        wall_clock=wall_clock,
+        source=source,
+        spool=spool,
+        keys=partial(load_keys, configuration),
+        run_in_pool=pool.run,
+        nonce=secrets.token_bytes,
+    )
+
+
+def _make_upkeep(
+    configuration: Configuration,
+    store: ISnapshotStore,
+    pool: SnapshotThreads,
+    duties: SnapshotDuties,
+) -> LogUpkeep:
+    return LogUpkeep(
+        store=store,
+        keys=partial(load_keys, configuration),
+        run_in_pool=pool.run,
+        wall_clock=wall_clock,
+        may_prune=duties.may_prune,
+        keep=configuration.snapshot.continuous.keep,
     )
 
 

@@ -2,6 +2,9 @@
 
 from functools import partial
 from random import Random
+from types import SimpleNamespace
+
+from attrs import evolve
 
 from twisted.internet.defer import Deferred
 
@@ -9,8 +12,9 @@ from e2d.archive.change_log import LogName
 from e2d.interfaces import EtcdRefused
 from e2d.model.changes import Change, Changes
 from e2d.snapshots.changes import service
+from e2d.snapshots.changes.last_writes import LastWrites
 from e2d.snapshots.changes.recording import Recorder
-from e2d.snapshots.changes.spool import Spool
+from e2d.snapshots.changes.spool import Spool, Uploader
 from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.fetching import SnapshotFetcher
@@ -121,6 +125,34 @@ class Logging:
             **common,
         )
         self.nodes[number].startService()
+
+    async def stop(self, number):
+        """SIGTERM, as for an agent. Returns whether it says that the store has all."""
+        saving = self.saving
+        changes = self.nodes.pop(number)
+        spool = Spool(changes._spool.directory, prefix="last-")
+        last_writes = LastWrites(
+            clock=saving.clock,
+            store=self.store,
+            source=self.history,
+            recorder=evolve(changes._recorder, spool=spool),
+            spool=spool,
+            uploader=Uploader(saving.clock, self.store, spool, at_once),
+            upkeep=changes._upkeep,
+            run_in_pool=at_once,
+            taker=saving.taker,
+            snapshots=saving.service,
+            changes=changes,
+            duties=SimpleNamespace(
+                served_folder=partial(self._folder, number),
+                logged_folder=lambda: None,
+                others_go_on=bool,
+                is_corrupt=bool,
+            ),
+        )
+        await last_writes.stopService()
+        changes.stopService()
+        return await last_writes.finish()
 
     def kill(self, number):
         """Its timers never fire again."""

@@ -94,7 +94,7 @@ class BadDayTests(LogCase):
             raise EtcdUnavailable("n1", "no leader")
 
         self.log.history.revision, self.store.refusal = down, None
-        self.successResultOf(self.log.nodes[0].stopService())
+        self.assertFalse(self.successResultOf(self.log.stop(0)))
         self.assertEqual(self.log.restorable(), self.revision)
 
     def test_old_cluster_goes_on(self) -> None:

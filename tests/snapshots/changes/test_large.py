@@ -149,8 +149,7 @@ class NoRoomTests(LargeCase):
         """A clean stop stores the rest."""
         self.fill_disk()
         self.burst(*[1] * 6)
-        self.log.nodes[0].stopService()
-        self.saving.pass_seconds(4)
+        self.assertTrue(self.successResultOf(self.log.stop(0)))
         self.assert_no_gap()
 
     def test_pauses(self) -> None:

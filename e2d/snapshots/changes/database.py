@@ -1,0 +1,115 @@
+"""Reads changes from the database of a member that has stopped, or has no quorum."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import partial
+from itertools import groupby
+from typing import TypeVar
+
+from attrs import frozen
+
+from zope.interface import implementer
+
+from e2d.archive.bbolt.reader import BboltError, Database, open_database
+from e2d.archive.database import AuthState
+from e2d.archive.replay import REVISION_KEY
+from e2d.archive.rows import compacted_revision, read_varint, split_row
+from e2d.archive.segments import PIECE_BYTES
+from e2d.interfaces import EtcdRefused, IChangeSource
+from e2d.model import LeaseID
+from e2d.model.changes import Change, Changes, TakeChanges
+from e2d.support.files import RunInPool
+
+_T = TypeVar("_T")
+
+
+@implementer(IChangeSource)
+@frozen
+class DatabaseChanges:
+    """The history in a database file. Calls may raise `BboltError` and ``OSError``."""
+
+    path: str
+    _run_in_pool: RunInPool
+
+    async def revision(self) -> int:
+        """The last revision that this member has applied."""
+        key = await self._read(lambda database: database.last_key(b"key"))
+        return max(_revision(key or b""), await self._read(compacted_revision))
+
+    async def changes(self, first: int, last: int, take: TakeChanges) -> int:
+        """See `IChangeSource.changes`."""
+        key: bytes | None = first.to_bytes(8)
+        while key is not None:
+            piece, key = await self._read(partial(_piece, key, last))
+            # The last revision may go on in the next piece, so it is passed on alone.
+            for _, part in groupby(piece, partial(_is_in_last_revision, piece)):
+                changes = list(part)
+                rows = (split_row(change.row) for change in changes)
+                await take(Changes(changes, frozenset(id_ for *_, id_ in rows if id_)))
+        return last
+
+    async def has_history(self, revision: int) -> bool:
+        """See `IChangeSource.has_history`."""
+        return revision >= await self._read(compacted_revision)
+
+    async def granted_ttl(self, lease: LeaseID) -> int:
+        """A row begins with the ID and the TTL: etcd's ``server/lease/leasepb``."""
+        wanted = lease.to_bytes(8, signed=True)
+        key, row = await self._read(
+            lambda database: next(database.pairs_from(b"lease", wanted), (b"", b""))
+        )
+        if key != wanted:
+            return 0
+        _, after_id = read_varint(row, 1)
+        ttl, _ = read_varint(row, after_id + 1)
+        return ttl
+
+    async def auth(self) -> AuthState:
+        """The state of users and roles."""
+        pairs = await self._read(lambda database: dict(database.pairs(b"auth")))
+        return AuthState.of_bucket(pairs)
+
+    async def _read(self, question: Callable[[Database], _T]) -> _T:
+        return await self._run_in_pool(partial(self._ask, question))
+
+    def _ask(self, question: Callable[[Database], _T]) -> _T:
+        """See Note [Locked database] in `e2d.etcd.data.database`."""
+        with open(self.path, "rb") as file:
+
+            def read(at: int, size: int) -> bytes:
+                return os.pread(file.fileno(), size, at)
+
+            database = open_database(read, whole=True)
+            found = question(database)
+            if open_database(read).meta != database.meta:
+                raise BboltError("etcd is still writing to its database")
+            return found
+
+
+def _piece(
+    first: bytes, last: int, database: Database
+) -> tuple[list[Change], bytes | None]:
+    """Some changes from a key up to a revision, and the key of the next one."""
+    if _revision(first) < compacted_revision(database):
+        raise EtcdRefused("OUT_OF_RANGE", "etcd has compacted some of the changes")
+    changes: list[Change] = []
+    size = 0
+    for key, row in database.pairs_from(b"key", first):
+        if _revision(key) > last:
+            break
+        if size >= PIECE_BYTES:
+            return changes, key
+        if row:  # not that of `e2d.archive.bump`
+            changes.append(Change(_revision(key), len(key) > REVISION_KEY.size, row))
+            size += len(row)
+    return changes, None
+
+
+def _is_in_last_revision(piece: list[Change], change: Change) -> bool:
+    return change.revision == piece[-1].revision
+
+
+def _revision(key: bytes) -> int:
+    return int.from_bytes(key[:8])

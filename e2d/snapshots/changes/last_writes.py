@@ -1,0 +1,330 @@
+"""
+Completes the change log at an orderly stop, or says which revisions it lacks.
+
+Note [The last writes]
+----------------------
+A member acknowledges a write only after it has applied it. So the store has all
+acknowledged writes once each node has added what its own database has beyond the log.
+That needs no quorum and no agreement on a writer: segments may overlap. A node does so
+after its etcd has exited, and when the others have left it without quorum.
+
+An agent's etcd goes on, so an agent asks it for the changes up to its own stop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from math import inf
+
+from attrs import astuple, define, evolve, field
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import TimeoutError as TimedOut
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from e2d.archive.bbolt.reader import BboltError
+from e2d.archive.change_log import LogName, chain_from
+from e2d.archive.histories import Histories
+from e2d.archive.manifest import Manifest
+from e2d.archive.names import ClusterFolder
+from e2d.archive.rows import key_in
+from e2d.archive.segments import Mark, Position
+from e2d.cluster.etcd_keys import PREFIX
+from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
+from e2d.model.changes import MAX_BACKLOG, Changes
+from e2d.snapshots.changes.database import DatabaseChanges
+from e2d.snapshots.changes.recording import Diverged, Gap, Recorder
+from e2d.snapshots.changes.service import FAILURES, ChangeLogService
+from e2d.snapshots.changes.spool import Spool, Spooled, Uploader
+from e2d.snapshots.changes.upkeep import LogUpkeep
+from e2d.snapshots.contents import answer, contents_of
+from e2d.snapshots.duties import SnapshotDuties
+from e2d.snapshots.log_reading import list_log
+from e2d.snapshots.service import SnapshotService, stop_within
+from e2d.snapshots.stores.listing import catalogue_in
+from e2d.snapshots.taking import SnapshotTaker
+from e2d.support.files import RunInPool
+from e2d.support.services import RepeatingService
+
+STOP_SECONDS = 75.0
+"""From the start of a stop until the store is given up. The units allow 90 seconds."""
+
+BRIEF_SECONDS = 4.0
+"""The wait if others go on with the log. By then the ring tells if they stop, too."""
+
+SNAPSHOT_SECONDS = 20.0
+"""For a last snapshot, before etcd stops."""
+
+UPLOAD_SECONDS = 30.0
+"""For the first attempt of an upload. Many short ones would use up the time."""
+
+_ATTEMPTS = 5
+"""With a store that refuses. A restart that fixes its settings should not take long."""
+
+_MAX_OWN_WRITES = 100
+"""So many missing revisions are examined: e2d's own records deserve no warning."""
+
+_PROBLEMS = (*FAILURES, BboltError, Gap, Diverged)
+
+
+@define(eq=False)
+class _Progress:
+    """
+    How far the store is behind a member.
+
+    :ivar reached: the member's revision; None until it is read.
+    :ivar stored: up to which revision the store is known to have all.
+    :ivar is_listed: whether the store has told that it has no more.
+    """
+
+    stored: int
+    lacks_users: bool
+    reached: Mark | None = None
+    is_listed: bool = False
+    problem: str = "no answer in time"
+
+    def missing(self) -> str:
+        """What the store lacks and why, in words; empty if it has all."""
+        last = None if self.reached is None else self.reached.revision
+        parts = []
+        if last is None or self.stored < last or not self.is_listed:
+            verb = "lacks" if self.is_listed else "may lack"
+            is_behind = 0 < self.stored < (last or inf)
+            since = f" from {self.stored + 1}" if is_behind else ""
+            until = f" up to {last}" if last else ""
+            parts.append(f"{verb} the last revisions{since}{until} ({self.problem})")
+        if self.lacks_users:
+            parts.append("lacks the last changes of users and roles")
+        return " and ".join(parts)
+
+
+@define(eq=False, repr=False, kw_only=True)
+class LastWrites(RepeatingService):
+    """
+    See Note [The last writes]. It is stopped before etcd, and `finish` follows etcd.
+
+    :param source: the member's database, or the etcd of an agent.
+    :param recorder: from that source into ``spool``, which is not the change log's.
+    :param changes: None if the change log is switched off.
+    """
+
+    _store: ISnapshotStore
+    _source: IChangeSource
+    _recorder: Recorder
+    _spool: Spool
+    _uploader: Uploader
+    _upkeep: LogUpkeep
+    _run_in_pool: RunInPool
+    _taker: SnapshotTaker
+    _snapshots: SnapshotService
+    _changes: ChangeLogService | None
+    _duties: SnapshotDuties
+    _log: Logger = field(factory=Logger)
+    _folder: ClusterFolder | None = field(default=None, init=False)
+    _logged: ClusterFolder | None = field(default=None, init=False)
+    _has_served: bool = field(default=False, init=False)
+    _needs_snapshot: bool = field(default=False, init=False)
+    _deadline: float = field(default=0.0, init=False)
+
+    def stopService(self) -> Deferred[None]:
+        """Do what needs a running etcd."""
+        super().stopService()  # type: ignore[unused-awaitable]
+        self._deadline = self._clock.seconds() + STOP_SECONDS
+        return Deferred.fromCoroutine(self._prepare())
+
+    async def finish(self) -> bool:
+        """Store the last writes and log the result. True if the store has them all."""
+        if self._folder is None:
+            return False
+        stored = self._changes.stored_revision(self._folder) if self._changes else None
+        users = self._taker.unlogged.users_unsaved_seconds
+        was_running = self.running
+        progress = _Progress(stored or 0, lacks_users=users is not None)
+        work = Deferred.fromCoroutine(self._keep_trying(self._folder, progress))
+
+        def reconsider() -> None:
+            if self._duties.others_go_on() or not (
+                self._changes and self._is_checked()
+            ):
+                work.cancel()
+            else:  # a container's runtime may not wait for the result
+                self._tell(self._log.info, progress, "e2d keeps trying")
+
+        seconds = max(BRIEF_SECONDS, self._deadline - self._clock.seconds())
+        timer = self._clock.callLater(BRIEF_SECONDS, reconsider)
+        with suppress(CancelledError, TimedOut):
+            await work.addTimeout(seconds, self._clock)
+        if timer.active():
+            timer.cancel()
+        # A stop that has interrupted this will call it again.
+        return self.running == was_running and self._report(progress)
+
+    async def _turn(self) -> float:
+        if (
+            not self._note_cluster()
+            and self._has_served
+            and self._duties.is_left_alone()
+        ):
+            self._has_served = False
+            self._deadline = self._clock.seconds() + STOP_SECONDS
+            await self.finish()
+        return 1.0
+
+    def _note_cluster(self) -> bool:
+        """Remember what etcd tells only with a quorum. Returns whether it has one."""
+        if (folder := self._duties.served_folder()) is not None:
+            self._folder = folder
+            self._logged = self._duties.logged_folder() or self._logged
+            self._has_served = True
+        elif self._folder is not None and self._duties.has_left(self._folder):
+            self._folder = None
+        return folder is not None
+
+    def _is_checked(self) -> bool:
+        """Whether a writer has found that the folder holds this cluster's history."""
+        return self._folder in {self._logged, self._taker.generations.checked}
+
+    async def _prepare(self) -> None:
+        has_quorum = self._note_cluster()
+        if self._folder is None:
+            self._log.info(
+                "e2d has not seen this member serve, so it does not check whether the"
+                " snapshot store has its last writes"
+            )
+        if not has_quorum or (self._is_checked() and self._duties.others_go_on()):
+            return
+        with suppress(*FAILURES):
+            await stop_within(self._clock, BRIEF_SECONDS, self._look())
+            if self._needs_snapshot and not self._duties.others_go_on():
+                await stop_within(self._clock, SNAPSHOT_SECONDS, self._snapshots.save())
+
+    async def _look(self) -> None:
+        """Check the folder, and look for changes that the log cannot hold."""
+        state = await self._taker.observe()
+        self._folder = state.folder
+        await self._taker.unlogged.look()
+        self._needs_snapshot = self._taker.unlogged.needs_snapshot or bool(
+            self._changes and (self._changes.has_gap or state.last_snapshot is None)
+        )
+
+    async def _keep_trying(self, folder: ClusterFolder, progress: _Progress) -> None:
+        for attempt in range(_ATTEMPTS):
+            try:
+                return await self._complete(folder, progress)
+            except _PROBLEMS as error:
+                progress.problem = str(error) or "it has another history of the cluster"
+                may_pass = isinstance(error, StoreError | BboltError)
+            # The spool may have changes that etcd has compacted, or cannot tell now.
+            if not may_pass and self._changes and await self._changes.upload_rest():
+                continue
+            if not may_pass or not self._is_checked():
+                break
+            await deferLater(self._clock, attempt)
+        return None
+
+    async def _complete(self, folder: ClusterFolder, progress: _Progress) -> None:
+        mark = progress.reached = progress.reached or await self._recorder.mark()
+        snapshot = await self._last_snapshot(folder)
+        if isinstance(self._source, DatabaseChanges):
+            auth = await self._source.auth()  # it may also be older than the snapshot's
+            progress.lacks_users = astuple(auth) > astuple(snapshot.auth or auth)
+        listed = await list_log(
+            self._store, folder, max(0, snapshot.revision - MAX_BACKLOG)
+        )
+        chain = chain_from(listed, snapshot.revision)
+        progress.stored = chain[-1].name.last if chain else snapshot.revision
+        progress.is_listed = True
+        if progress.stored >= mark.revision:
+            return
+        if self._changes is None:
+            if await self._has_client_writes(progress.stored, mark.revision):
+                raise Gap("the change log is switched off")
+            progress.stored = mark.revision
+            return
+        keys = evolve(self._taker.unlogged)
+        await keys.compare_keys(snapshot.name)
+        if keys.keys_differ:  # see Note [Other keys]
+            raise Gap("the keys for backups have changed since the last snapshot")
+        names = (found.name for found in listed if found.name.last <= progress.stored)
+        start = await self._end(snapshot, max(names, default=None))
+        await self._append(folder, start, mark, progress)
+
+    async def _end(self, snapshot: Manifest, last: LogName | None) -> Position:
+        """Where to go on: at the log's end even before the snapshot, to avoid a gap."""
+        end = None if last is None else await self._upkeep.end_of_object(last)
+        if end is not None and await self._source.has_history(end.revision):
+            return end
+        ended_at = snapshot.ended_at or (await self._recorder.mark()).ended_at
+        mark = Mark(snapshot.taken_at, ended_at, snapshot.revision)
+        return Position(revision=snapshot.revision, hash=None, mark=mark)
+
+    async def _last_snapshot(self, folder: ClusterFolder) -> Manifest:
+        catalogue = await catalogue_in(self._store)
+        histories = Histories(contents_of(self._store, catalogue))
+        if await answer(partial(histories.is_replaced, folder)):
+            raise Gap("a later generation has replaced this cluster")
+        if (name := catalogue.newest_in(folder)) is None:
+            raise Gap("it has no snapshot of this cluster")
+        if not self._is_checked():
+            raise Gap("e2d could not check that it has this cluster's history")
+        if self._duties.is_corrupt():
+            raise Gap("etcd has raised the alarm CORRUPT")
+        return await answer(partial(histories.of(folder).manifest, name))
+
+    async def _append(
+        self, folder: ClusterFolder, start: Position, mark: Mark, progress: _Progress
+    ) -> None:
+        async def upload(segment: Spooled) -> None:
+            nonlocal start
+            try:
+                await self._uploader.write([segment])
+            finally:
+                await self._run_in_pool(partial(self._spool.remove, [segment]))
+            start = segment.header.end
+            progress.stored = max(start.revision, progress.stored)
+
+        if isinstance(self._source, DatabaseChanges):
+            # Other members may have acknowledged more since the last linearizable read.
+            mark = evolve(mark, began_at=min(start.mark.began_at, mark.began_at))
+        while start.revision < mark.revision:
+            await self._recorder.record(folder, start, mark, upload)
+
+    async def _has_client_writes(self, after: int, last: int) -> bool:
+        if last - after > _MAX_OWN_WRITES or not await self._source.has_history(after):
+            return True
+        are_own: set[bool] = set()
+
+        async def take(found: Changes) -> None:
+            are_own.update(key_in(row).startswith(PREFIX) for *_, row in found.changes)
+
+        await self._source.changes(after + 1, last, take)
+        return not all(are_own)
+
+    def _report(self, progress: _Progress) -> bool:
+        missing = progress.missing()
+        if not missing:
+            self._log.info(
+                "The snapshot store has this member's writes, up to revision {last}",
+                last=progress.reached and progress.reached.revision,
+            )
+        elif self._duties.others_go_on():
+            self._tell(
+                self._log.info, progress, "the other nodes go on with the backups"
+            )
+        else:
+            self._tell(self._log.warn, progress, "keep that data until it is backed up")
+        return not missing
+
+    def _tell(
+        self, log: Callable[..., None], progress: _Progress, outlook: str
+    ) -> None:
+        source = self._source
+        log(
+            "The snapshot store {missing}. They are in {place}; {outlook}",
+            missing=progress.missing(),
+            place=source.path if isinstance(source, DatabaseChanges) else "etcd",
+            outlook=outlook,
+        )
