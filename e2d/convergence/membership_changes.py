@@ -77,6 +77,7 @@ from e2d.interfaces import (
     KeyValue,
     Put,
 )
+from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import (
     Alarm,
     EtcdMember,
@@ -415,3 +416,15 @@ def _check_members(step: MembershipChange, members: Sequence[EtcdMember]) -> Non
         role = EtcdRole.LEARNER if isinstance(step, PromoteLearner) else EtcdRole.VOTER
         if not any(e.member_id == member_id and e.role is role for e in members):
             raise StepRefused(f"member {format_id(member_id)} is not a {role.value}")
+
+
+def key_absent(key: bytes) -> Compare:
+    """The condition that a key is missing. Deprecated."""
+    warn_deprecated("key_absent", "use Compare.holds(key, None)")
+    return Compare.holds(key, None)
+
+
+def key_equal(key: bytes, value: bytes) -> Compare:
+    """The condition that a key has a value. Deprecated."""
+    warn_deprecated("key_equal", "use Compare.holds")
+    return Compare.holds(key, value)

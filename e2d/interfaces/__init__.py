@@ -8,6 +8,9 @@ None of them blocks the reactor.
 
 from __future__ import annotations
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from e2d.interfaces.daemon import (
     ClusterChangeRefused,
     Command,
@@ -26,6 +29,7 @@ from e2d.interfaces.daemon import (
 )
 from e2d.interfaces.data_directory import DataDirectoryError, IEtcdDataDirectory
 from e2d.interfaces.defrag import IDefragmenter
+from e2d.interfaces.deprecation import warn_deprecated
 from e2d.interfaces.discovery import (
     DiscoveryFailed,
     DiscoveryRefused,
@@ -71,6 +75,17 @@ from e2d.interfaces.snapshot_store import (
     StoreError,
 )
 
+if TYPE_CHECKING:
+    from e2d.interfaces.deprecated import CompareResult, Event, IWatch
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        warn_deprecated(f"{__name__}.{name}", "e2d no longer uses it")
+        return getattr(import_module("e2d.interfaces.deprecated"), name)
+
+
 __all__ = [
     "ORIGINAL",
     "SCRATCH_MEMBER",
@@ -78,6 +93,7 @@ __all__ = [
     "ClusterChangeRefused",
     "Command",
     "Compare",
+    "CompareResult",
     "CompareTarget",
     "ConfigurationRefused",
     "DataDirectoryError",
@@ -88,6 +104,7 @@ __all__ = [
     "EtcdError",
     "EtcdRefused",
     "EtcdUnavailable",
+    "Event",
     "FirstMember",
     "IByteSource",
     "IChangeSource",
@@ -116,6 +133,7 @@ __all__ = [
     "ISnapshotControl",
     "ISnapshotStore",
     "IUpload",
+    "IWatch",
     "JobFailed",
     "KeyChangeRefused",
     "KeyValue",

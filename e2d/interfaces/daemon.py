@@ -10,6 +10,7 @@ from zope.interface import Attribute, Interface
 from e2d.cluster.etcd_keys import LastSnapshot
 from e2d.cluster.restarts.orders import DefragPreview
 from e2d.cluster.situation import Situation
+from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import EtcdMember, Pause
 from e2d.model.trust import Stage
 from e2d.status.report import Decision, PlanReport, Report, RotationReport
@@ -21,7 +22,18 @@ if TYPE_CHECKING:
     from e2d.status.timeline import Timeline
 
 
-class ClusterChangeRefused(Exception):
+class _Refused(Exception):
+    def __init__(self, reason: object = "", *details: object) -> None:
+        super().__init__(reason, *details)
+
+    @property
+    def reason(self) -> str:
+        """The message. Deprecated."""
+        warn_deprecated(f"{type(self).__name__}.reason", "use str(error)")
+        return str(self)
+
+
+class ClusterChangeRefused(_Refused):
     """
     An operator's request to change the cluster was refused. Nothing was changed.
 
@@ -29,7 +41,7 @@ class ClusterChangeRefused(Exception):
     """
 
 
-class ConfigurationRefused(Exception):
+class ConfigurationRefused(_Refused):
     """
     The changed configuration has errors, so it is not used.
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import NamedTuple
+from typing import Any, NamedTuple, overload
 
-from attrs import frozen
+from attrs import field, frozen
 
 from zope.interface import Attribute, Interface
 
+from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import EtcdMember, EtcdStatus, LeaseID, MemberID, Revision
 from e2d.model.changes import TakeChanges
 
@@ -89,7 +90,12 @@ class Page:
     items: tuple[KeyValue, ...]
     revision: Revision
     next_key: bytes | None
-    count: int
+    count: int = field()
+
+    @count.default
+    def _count_items(self) -> int:
+        warn_deprecated("Page without count", "pass count", stacklevel=4)
+        return len(self.items)
 
 
 @frozen
@@ -118,22 +124,56 @@ class CompareTarget(Enum):
 
     VALUE = "value"
     VERSION = "version"
+    CREATE_REVISION = "create-revision"
     MOD_REVISION = "mod-revision"
 
 
-@frozen
+class CompareResult(Enum):
+    """The result that a comparison must have."""
+
+    EQUAL = "=="
+    NOT_EQUAL = "!="
+    LESS = "<"
+    GREATER = ">"
+
+
+@frozen(init=False)
 class Compare:
     """
     A condition of a transaction: a property of a key equals the operand.
 
     A missing key has version 0 and revision 0. No comparison of its value succeeds.
 
+    :param result: deprecated; another relation than equality.
     :param operand: bytes for VALUE, int for the others.
     """
 
     key: bytes
     target: CompareTarget
     operand: bytes | int
+    result: CompareResult = field(default=CompareResult.EQUAL, kw_only=True)
+
+    @overload
+    def __init__(
+        self, key: bytes, target: CompareTarget, operand: bytes | int
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        key: bytes,
+        target: CompareTarget,
+        result: CompareResult,
+        operand: bytes | int,
+    ) -> None: ...
+    def __init__(
+        self, key: bytes, target: CompareTarget, *rest: Any, **named: Any
+    ) -> None:
+        if rest and isinstance(rest[0], CompareResult):
+            named["result"] = rest[0]
+            rest = rest[1:]
+        self.__attrs_init__(key, target, *rest, **named)
+        if "result" in named:
+            warn_deprecated("Compare with a result", "compare for equality")
 
     @classmethod
     def holds(cls, key: bytes, value: bytes | None) -> Compare:
@@ -231,13 +271,13 @@ class IEtcdClient(Interface):
         """
         The revision of users and roles, which increases with each change of them.
 
-        The call writes nothing, not even into the log.
+        The call adds nothing to the log of a cluster that may still run etcd 3.4.
 
         :return: None if it is not known.
         """
 
     async def auth_enabled() -> bool:
-        """Whether clients must log in. If so, etcd logs the call as a failed login."""
+        """Whether clients must log in. Only then does etcd count a refused request."""
 
     async def hash_kv(revision: Revision | None) -> tuple[int, Revision]:
         """

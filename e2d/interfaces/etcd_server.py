@@ -34,7 +34,7 @@ class IEtcdServer(Interface):
         """Warnings for the operator about the binary or the process, one line each."""
 
     def standing_warnings() -> Sequence[str]:
-        """Those of `warnings` about the chosen settings and version."""
+        """Warnings about the chosen settings and version, apart from `warnings`."""
 
     def subscribe(listener: Callable[[], None]) -> None:
         """Call ``listener`` after each change of `state`."""

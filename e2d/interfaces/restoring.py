@@ -22,7 +22,9 @@ ReportProgress = Callable[[JobProgress], None]
 class JobFailed(Exception):
     """A job failed. The message says where, what is wrong and what to do, in a line."""
 
-    def __init__(self, message: str, failure: RestoreFailure | None = None) -> None:
+    def __init__(
+        self, message: str = "", failure: RestoreFailure | None = None
+    ) -> None:
         super().__init__(message)
         self.failure = failure
 

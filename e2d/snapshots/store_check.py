@@ -6,12 +6,14 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from attrs import define, evolve, field
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.interfaces import ISnapshotStore, StoreError
+from e2d.interfaces.deprecation import warn_deprecated
 from e2d.model import RestoreClaim, StoreAnswer, StoreState
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.survey import Heartbeats, StoreSurvey, unverified
@@ -29,6 +31,11 @@ EMPTY_VALID_SECONDS = 30.0
 
 _STALLED_SECONDS = 5.0
 """The most that one check adds to the time for which a heartbeat has stood still."""
+
+
+def _without_keys() -> Callable[[], Awaitable[SnapshotKeys]]:
+    warn_deprecated("StoreCheck without keys", "pass keys", stacklevel=4)
+    return lambda: succeed(SnapshotKeys())
 
 
 @define(eq=False, repr=False)
@@ -85,7 +92,7 @@ class StoreCheck:
     _clock: IReactorTime
     _store: ISnapshotStore
     _on_change: Callable[[], None]
-    _keys: Callable[[], Awaitable[SnapshotKeys]]
+    _keys: Callable[[], Awaitable[SnapshotKeys]] = field(factory=_without_keys)
     _log: Logger = field(factory=Logger)
     _watch: _Watch = field(factory=_Watch, init=False)
     _answer: StoreAnswer | None = field(default=None, init=False)

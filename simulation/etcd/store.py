@@ -11,6 +11,7 @@ import hashlib
 import json
 import zlib
 from collections.abc import Callable, Mapping, Sequence
+from operator import eq, gt, lt, ne
 from typing import Any
 
 from attrs import define, field, frozen
@@ -329,6 +330,7 @@ class Store:
             return _compare(0, condition)
         numbers = {
             CompareTarget.VERSION: held.version,
+            CompareTarget.CREATE_REVISION: held.create_revision,
             CompareTarget.MOD_REVISION: held.mod_revision,
         }
         return _compare(numbers[condition.target], condition)
@@ -398,7 +400,8 @@ def _check_key(key: bytes) -> None:
 
 def _compare(held: bytes | int, condition: Compare) -> bool:
     assert type(held) is type(condition.operand)
-    return held == condition.operand
+    relation = {"==": eq, "!=": ne, "<": lt, ">": gt}[condition.result.value]
+    return bool(relation(held, condition.operand))
 
 
 def row_of(item: KeyValue) -> Sequence[object]:
