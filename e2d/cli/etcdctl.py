@@ -6,7 +6,8 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
+from itertools import chain, takewhile
 from typing import TYPE_CHECKING
 
 import click
@@ -24,6 +25,10 @@ if TYPE_CHECKING:
 
 _REFUSED = b"authentication failed"
 """From ``ErrGRPCAuthFailed`` in etcd's ``api/v3rpc/rpctypes/error.go``."""
+
+_FLAGS_WITH_VALUE = {"endpoints", "cacert", "cert", "key", "user", "dial-timeout"}
+_SWITCHES = {"insecure-transport", "insecure-skip-tls-verify"}
+"""Both sets are from the global options in ``etcdctl --help``."""
 
 
 @click.command(context_settings={"allow_interspersed_args": False})
@@ -52,7 +57,7 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         path, urls = agent.config, member_url(load_for_client(agent.config))
     flags, program = {"endpoints": urls}, None
     logins: list[str] = []
-    given = {each.partition("=")[0] for each in words}
+    given = _connection_flags(words)
     if where.config or os.path.isfile(path):
         configuration = load_for_client(where.config or path)
         flags |= _tls_files(configuration)
@@ -61,28 +66,47 @@ def etcdctl(where: DaemonLocation, words: Sequence[str]) -> None:
         beside = os.path.dirname(configuration.etcd.binary or "")
         program = shutil.which("etcdctl", path=beside)
     program = program or _default_program(version)
-    if len(logins) > 1 and "--user" not in given and _is_refused(program, flags):
+    if len(logins) > 1 and "user" not in given and _is_refused(program, flags, given):
         flags["user"] = logins[1]
-    ours = {
-        f"ETCDCTL_{name.upper()}": value
-        for name, value in flags.items()
-        if f"--{name}" not in given
-    }
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it
     try:
-        os.execvpe(program, ["etcdctl", *words], ours | os.environ)  # noqa: S606 - no shell
+        os.execvpe(program, ["etcdctl", *words], _environment(flags, given))  # noqa: S606 - no shell
     except OSError as error:
         advice = "install it beside etcd.binary or in a directory on PATH"
         raise Failed(f"could not run etcdctl: {error.strerror}; {advice}") from None
 
 
-def _is_refused(program: str, flags: dict[str, str]) -> bool:
+def _connection_flags(words: Sequence[str]) -> dict[str, list[str]]:
+    """The user's flags that say how to reach etcd: the words of each, by its name."""
+    given: dict[str, list[str]] = {}
+    remaining = takewhile(lambda word: word != "--", words)
+    for word in remaining:
+        name, equals, _ = word.removeprefix("--").partition("=")
+        if word.startswith("--") and name in _FLAGS_WITH_VALUE | _SWITCHES:
+            given.setdefault(name, []).append(word)
+            if name in _FLAGS_WITH_VALUE and not equals:
+                given[name].append(next(remaining, ""))
+    return given
+
+
+def _environment(flags: dict[str, str], given: Container[str]) -> dict[str, str]:
+    """Pass e2d's flags as variables. etcdctl refuses one that a flag also sets."""
+    ours = {
+        f"ETCDCTL_{name.upper()}": value
+        for name, value in flags.items()
+        if name not in given
+    }
+    return ours | os.environ
+
+
+def _is_refused(
+    program: str, flags: dict[str, str], given: dict[str, list[str]]
+) -> bool:
     """Whether etcd refuses the password. Other failures are left to the real run."""
-    ours = {f"ETCDCTL_{name.upper()}": value for name, value in flags.items()}
     try:
         done = subprocess.run(  # noqa: S603 - no shell
-            [program, "member", "list"],
-            env=ours | os.environ,
+            [program, "member", "list", *chain(*given.values())],
+            env=_environment(flags, given),
             input=b"",
             capture_output=True,
             timeout=30,

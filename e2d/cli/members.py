@@ -16,6 +16,7 @@ from e2d.cli.daemon.access import (
     socket_candidates,
 )
 from e2d.cli.terminal import (
+    Failed,
     WrongUsage,
     confirm,
     confirm_with_reactor,
@@ -27,6 +28,7 @@ from e2d.status.text import format_count, printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
+    from e2d.status.document import Status
     from e2d.status.json_form import Document
 
 
@@ -158,6 +160,19 @@ def _check_size(size: int) -> None:
         raise WrongUsage(problem)
 
 
+def _require_member(status: Status, name: str) -> None:
+    """Refuse as the daemon would, before a snapshot is saved in vain."""
+    from e2d.cli.endpoints import members_of
+    from e2d.cluster.membership.requests import Refusal, find_member
+
+    for listed in status.cluster.members or ():
+        if listed.node == name and listed.name != name:
+            return  # the name of a node whose member has another, or none yet
+    found = find_member(name, members_of(status) or None)
+    if isinstance(found, Refusal):
+        raise Failed(printable(found.reason))
+
+
 def _change_member(
     where: DaemonLocation, route: str, name: str, reason: str, question: str, yes: bool
 ) -> Document:
@@ -167,7 +182,9 @@ def _change_member(
         confirm(reason, question)
 
     async def change(daemon: DaemonClient) -> Document:
-        await save_snapshot_first(daemon)
+        if (status := await daemon.status()).snapshots:
+            _require_member(status, name)
+            await save_snapshot_first(daemon)
         return await daemon.change(route, body)
 
     return ask_at(sockets, change)

@@ -70,9 +70,12 @@ class NotForAgent(click.ClickException):
 
     def __init__(self, command: str, config: str) -> None:
         self.config = config
+        advice = "use the tools that run your etcd"
+        if command == "reexec":
+            advice = "restart the agent instead, which does not affect etcd"
         super().__init__(
             f"`e2d {command}` needs a cluster that e2d runs, but {printable(config)}"
-            " configures a backup agent; use the tools that run your etcd"
+            f" configures a backup agent; {advice}"
         )
 
 

@@ -30,7 +30,7 @@ from e2d.status.report import ChildReport, Report
 from e2d.status.ring_report import RingReport
 from e2d.status.ring_status import ring_report, ring_warnings
 from e2d.status.summary import SteadySummary, other_nodes
-from e2d.status.warnings import StatusWarning, coded
+from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.reporting import BaseReporter
 
 
@@ -90,9 +90,8 @@ class Reporter(BaseReporter):
         )
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
-        standing = self._server.standing_warnings()
-        for text in self._server.warnings():
-            yield StatusWarning(WarningCode.ETCD, text, is_choice=text in standing)
+        yield from choices(WarningCode.ETCD, *self._server.standing_warnings())
+        yield from coded(WarningCode.ETCD, *self._server.warnings())
         yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:

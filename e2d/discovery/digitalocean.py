@@ -50,7 +50,7 @@ TOKEN_VARIABLES = (
     "E2D_DO_ACCESS_TOKEN",
     "ACCESS_TOKEN",
 )
-"""Those of doctl, of Terraform, and of both lines of the original e2d."""
+"""The variables of doctl, of Terraform, and of both lines of the original e2d."""
 
 _MALFORMED = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
 

@@ -36,7 +36,7 @@ _EXTENSIONS_OF_0_1 = (
     (x509.AuthorityKeyIdentifier, False),
     (x509.SubjectAlternativeName, False),
 )
-"""Those of a member's certificate by e2d 0.1, in order, and which are critical."""
+"""Extensions of e2d 0.1's member certificates, in order, and which are critical."""
 
 _DNS_NAME = re.compile(r"(\*\.)?([a-z0-9_-]{1,63}\.)*(?![0-9]+$)[a-z0-9_-]{1,63}")
 _MAX_DNS_LENGTH = 253  # RFC 1035, 2.3.4

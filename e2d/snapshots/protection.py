@@ -46,16 +46,22 @@ def log_weakness(subject: str, weakness: Weakness) -> None:
 
 
 def examine(
-    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
+    document: Mapping[str, object],
+    wrapped: Sequence[WrappedKey],
+    keys: SnapshotKeys,
+    *,
+    signed: bool = False,
 ) -> tuple[bool, list[Weakness]]:
     """
     Examine a manifest or the header of a segment. Blocks.
 
     :param wrapped: its data key; empty if it is not encrypted.
+    :param signed: whether a trusted key is already known to have signed it.
     :return: whether one of our keys or passphrases signed it, and its weaknesses.
     :raises ArchiveError: it was changed after it was signed.
     """
-    signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
+    signed = signed or _is_signed(document, keys.trusted_keys)
+    signed = signed or is_signed_by_passphrase(
         document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
     )
     found = []
@@ -65,7 +71,7 @@ def examine(
         found.append(Weakness.UNSIGNED)
     if _is_misread(wrapped, keys):
         found.append(Weakness.MISREAD)
-    if _is_signed(document, keys.misread_keys):
+    if keys.misread_keys and _is_signed(document, keys.misread_keys):
         found.append(Weakness.MISREAD_SIGNER)
     return signed, found
 

@@ -89,7 +89,7 @@ class EtcdParts(Feature):
         if self.renewer is not None:
             yield from coded(WarningCode.CERTIFICATE, *self.renewer.warnings)
         if self.peer_port is not None:
-            yield from self.peer_port.warnings(self.peer_access())
+            yield from self.peer_port.warnings(self.peer_access(), self.server.state())
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Change etcd's settings from its next start on, and e2d's login at once."""

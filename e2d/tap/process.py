@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
+from math import inf
 from sys import byteorder
 from typing import TYPE_CHECKING
 
 from attrs import define, field, frozen
 
 from twisted.application.service import IService
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
 from e2d import __version__
@@ -31,10 +34,14 @@ from e2d.tap.clock import wall_clock
 from e2d.tap.events import EventParts
 from e2d.tap.feature import Feature
 from e2d.tap.reexec import Reexec
+from e2d.tap.threads import SnapshotThreads
 
 if TYPE_CHECKING:
     from e2d.convergence.restarts import TrialReload
     from e2d.tap.backups.parts import BackupParts
+
+_CHECK_SECONDS = 10.0
+"""A few small files take this long only if their disk hangs."""
 
 
 class CompositionError(Exception):
@@ -116,6 +123,8 @@ class BaseComposition:
     _reexec: Reexec | None = None
     not_applied: Sequence[str] = field(default=(), init=False)
     _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
+    _check: Deferred[None] = field(factory=lambda: succeed(None), init=False)
+    _checking_since: float = field(default=inf, init=False)
     _jobs: JobRunner = field(init=False)
 
     @_jobs.default
@@ -153,7 +162,21 @@ class BaseComposition:
 
     def use_configuration(self, loaded: Loaded) -> None:
         """Use another configuration for the warnings and the status from now on."""
-        self._loaded, self._warnings = loaded, None
+        self._loaded = loaded
+        self._checking_since = self._reactor.seconds()
+        self._check.cancel()
+        self._check = Deferred.fromCoroutine(self._check_again())
+
+    async def _check_again(self) -> None:
+        """Find the warnings in a thread, since a secret may be on a disk that hangs."""
+        pool = SnapshotThreads(self._reactor)
+        pool.threads.start()
+        with suppress(CancelledError):  # by a newer reload
+            try:
+                self._warnings = await pool.run(lambda: tuple(self._find_warnings()))
+                self._checking_since = inf
+            finally:
+                pool.stop()
 
     def shows(self, warning: StatusWarning) -> bool:
         """Whether a warning is not acknowledged."""
@@ -168,11 +191,12 @@ class BaseComposition:
         """
         if self._warnings is None:
             self._warnings = tuple(self._find_warnings())
-        if not self.not_applied:
-            return self._warnings
-        keys = ", ".join(self.not_applied)
-        waiting = f"the change of {keys} applies once you restart e2d"
-        return (*self._warnings, StatusWarning(WarningCode.CONFIGURATION, waiting))
+        pending = []
+        if keys := ", ".join(self.not_applied):
+            pending.append(f"the change of {keys} applies once you restart e2d")
+        if self._reactor.seconds() > self._checking_since + _CHECK_SECONDS:
+            pending.append("cannot check the secret files: look for a disk that hangs")
+        return (*self._warnings, *coded(WarningCode.CONFIGURATION, *pending))
 
     def _find_warnings(self) -> Iterator[StatusWarning]:
         loaded = self._loaded

@@ -113,7 +113,7 @@ class RingParts(Feature):
             yield StatusWarning(WarningCode.DISCOVERY, f"discovery fails: {problem}")
 
     def commands(self) -> Mapping[str, Command]:
-        """Those about gossip keys."""
+        """The commands about gossip keys."""
         from e2d.api.control_commands import key_commands
 
         return key_commands(self.keys)

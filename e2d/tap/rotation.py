@@ -51,7 +51,7 @@ class RotationParts(Feature):
         return self.rotator.warnings()
 
     def commands(self) -> Mapping[str, Command]:
-        """Those of ``e2d certs rotate``."""
+        """The commands of ``e2d certs rotate``."""
         from e2d.api.control_commands import rotation_commands
 
         return rotation_commands(self.rotator)

@@ -31,6 +31,7 @@ class RefusalTests(SynchronousTestCase):
             done = CliRunner().invoke(program, [*words.split(), "-c", str(path)])
             self.assertRegex(done.output, "^Error: .*a backup agent; .*\n$", words)
             self.assertEqual(done.exit_code, 2)
+            self.assertEqual("restart the agent" in done.output, words == "reexec")
 
     def test_all_errors(self) -> None:
         """A snapshot command names each error of the file, also of a daemon's."""

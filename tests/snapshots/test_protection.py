@@ -2,7 +2,9 @@
 
 import hashlib
 import json
+from contextlib import redirect_stderr
 from datetime import UTC, datetime
+from io import StringIO
 from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -19,7 +21,10 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.packing import OpenedSnapshot
 from e2d.archive.recipients import Passphrase, _scrypt, parse_key
 from e2d.archive.replay import Replay
+from e2d.archive.segments import Segment
+from e2d.cli.backups.access import _with_its_log
 from e2d.cli.backups.commands import _warn_of_log
+from e2d.cli.backups.options import Wanted
 from e2d.config import HostFacts, load
 from e2d.config.sections.certificates import NEXT_DIRECTORY
 from e2d.interfaces import ISnapshotStore, StoreError
@@ -230,8 +235,30 @@ class MisreadTests(StoreCase):
         self.assertEqual(found, [Weakness.UNSIGNED, Weakness.MISREAD])
         found.clear()
         self.patch(Replay, "apply", None)
-        result(_warn_of_log(fetcher, self.backup, unsigned=False))
+        with redirect_stderr(StringIO()) as said:
+            result(_warn_of_log(fetcher, self.backup, unsigned=False))
+        self.assertIn("first and last", said.getvalue())
         self.assertEqual(set(found), {Weakness.UNSIGNED, Weakness.MISREAD})
+
+    def test_header_is_checked_once(self) -> None:
+        """A signed header is not parsed again to find its weaknesses."""
+        self.use("signed-mark")
+        self.patch(Segment, "document", None)
+        self.assertEqual(self.verify(), [Weakness.MISREAD_SIGNER] * 2)
+
+    def test_log_is_not_listed(self) -> None:
+        """A named snapshot is used alone then, with a warning."""
+
+        async def refuse(*_arguments):
+            raise StoreError("denied")
+
+        self.use("plain")
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        backup = result(fetcher.choose(None))
+        self.patch(DirectoryStore, "objects_after", refuse)
+        with redirect_stderr(StringIO()) as said:
+            result(_with_its_log(fetcher, backup, Wanted(None, None)))
+        self.assertIn("denied", said.getvalue())
 
     def test_signs_as_before(self) -> None:
         """Nodes of e2d 1.1 trust the key that signs."""

@@ -79,6 +79,7 @@ class SecretTests(LogCase):
             ("keys", "restore", "logged", f"--revision={revision}", "--dry-run"),
         ):
             self.assertEqual(command(node, *words).err.count("neither"), 2, words)
+        self.assertNotIn("signed", command(node, "snapshot", "verify").out)
         self.assertIn("neither", command(node, "keys", "history", "logged").err)
         lose(node)
         node.serve(180 + FORMING)
@@ -99,6 +100,22 @@ class SecretTests(LogCase):
             self.assertIn("root", node.run(*etcdctl, "user", "list").out)
             node.ctl(f"--user=root:{password}", "auth", "disable")
             node.ctl("user", "delete", "root")
+
+    @long
+    def test_password_at_other_endpoints(self) -> None:
+        """The password is tried at the etcd that ``--endpoints`` names."""
+        auth = {"user": "root", "passwordFile": self.file(b"one\ntwo\n")}
+        _, node = self.one(newest(), auth=auth)
+        _, other = self.one(newest())
+        other.ctl("user", "add", "root:one\ntwo")
+        other.ctl("user", "grant-role", "root", "root")
+        other.ctl("auth", "enable")
+        users = (*node.program, "etcdctl", "-c", str(node.config), "user", "list")
+        for flag in (
+            ["--endpoints", other.endpoint],
+            [f"--endpoints={other.endpoint}"],
+        ):
+            self.assertIn("root", node.run(*users, *flag).out)
 
     def upgrade(self, snapshot, *, old_reads_new):
         """Backups go on with writers of both releases, and a rekey mends them all."""

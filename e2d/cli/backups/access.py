@@ -103,9 +103,11 @@ async def _with_its_log(
     history = History(name.folder, fetcher.contents(catalogue_of(())))
     try:
         point = await answer(partial(history.from_snapshot, name))
-    except StoreError:
+    except StoreError as error:
         if wanted.at:
             raise
+        unknown = f"cannot check whether a change log continues {backup.title}: {error}"
+        click.echo(f"warning: {printable(unknown)}", err=True)
         return backup
     end = point.revision
     if isinstance(wanted.at, int):

@@ -199,6 +199,8 @@ def verify(
     async def check(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
     ) -> Revision:
+        nonlocal has_warned
+        has_warned = fetcher.keys.encrypts  # of a missing signature, when it chose
         if files := opening[0]:
             given = partial(load_keys, configuration, files, alone=True)
             fetcher = evolve(fetcher, keys=await pool.run(given))
@@ -213,6 +215,7 @@ def verify(
     needed = needs.DRILL if drill else needs.OPEN
     configuration, opening = settings_to_open(config, needed, version, opening)
     drilled: dict[str, object] = {}
+    has_warned = False
     backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
@@ -224,7 +227,7 @@ def verify(
         text += "; the test restore passed, "
         text += f"keys not compared: {why}" if why else "with the same keys"
         text += _NOT_DRILLED if configuration.is_agent else ""
-    if not backup.signed:
+    if not backup.signed and not has_warned:
         text += (
             "; it is not signed by a key of this node, so tampering would not be "
             "noticed"
@@ -403,8 +406,8 @@ def rekey(config: str | None, *, as_json: bool, opening: KeyOptions) -> None:
     Let the keys that are configured now decrypt all snapshots.
 
     Give the old keys or passphrases with --key. The manifests and the change log are
-    signed and uploaded again. A snapshot itself is only if e2d 1.1 or older encrypted
-    it with a passphrase that is not UTF-8.
+    signed and uploaded again. A snapshot is uploaded again only if e2d 1.1 or older
+    encrypted it with a passphrase that is not UTF-8.
     """
     configuration = load_or_refuse(config, needs.REKEY).configuration
     found: set[Weakness] = set()
@@ -456,9 +459,17 @@ async def _warn_of_log(
     """Read both ends of a log that may be unsigned, to warn before the confirmation."""
     may_lack = fetcher.keys.encrypts and (unsigned or not fetcher.keys.signing_keys)
     if may_lack and backup.manifest and backup.folder and backup.up_to:
+        note = "only the first and last parts of the change log were checked"
         for revision in {backup.manifest.revision + 1, backup.up_to}:
-            with suppress(ArchiveError, ObjectMissing):  # the restore deals with these
+            try:
                 await fetcher.log.examine_at(backup.folder, revision)
+            except (ArchiveError, ObjectMissing):  # the restore deals with these
+                note = "the change log could not be checked"
+        click.echo(
+            f"note: {note} for signatures and encryption; `e2d snapshot verify` reads"
+            " all of it",
+            err=True,
+        )
 
 
 async def _forked_lineages(store: ISnapshotStore, catalogue: Catalogue) -> list[str]:

@@ -74,14 +74,15 @@ def init(
     files.refuse_existing(directory)
     snapshot = {} if url is None else store.settings_for(url, directory)
     if agent:
-        text, secrets = run_with_reactor(partial(_configure_agent, name, snapshot))
+        configure = partial(_configure_agent, name, snapshot)
+        text, configuration, secrets = run_with_reactor(configure)
     else:
         members = settings.members(peers, discovery, size)
         text = settings.cluster_text(name, members, snapshot)
+        configuration = settings.checked(text)
         secrets = files.cluster_secrets()
         if url is not None:
-            run_with_reactor(partial(_try_store, settings.checked(text)))
-    configuration = settings.checked(text)
+            run_with_reactor(partial(_try_store, configuration))
     files.write(directory, text, secrets)
     notes = [*settings.peer_notes(configuration), *store.prepare(configuration)]
     _print(*(f"Note: {note}." for note in notes), "")
@@ -90,7 +91,7 @@ def init(
 
 async def _configure_agent(
     name: str | None, snapshot: settings.Keys, reactor: IDaemonReactor
-) -> tuple[str, dict[str, bytes]]:
+) -> tuple[str, Configuration, dict[str, bytes]]:
     """Try both etcd and the store, since a reactor runs only once."""
     from e2d.cli.init.local_etcd import agent_settings
 
@@ -98,13 +99,15 @@ async def _configure_agent(
     _print(*found)
     secrets = files.agent_secrets(etcd)
     text = settings.agent_text(name, etcd, snapshot)
-    await _try_store(settings.checked(text), reactor)
-    return text, secrets
+    configuration = settings.checked(text)
+    await _try_store(configuration, reactor)
+    return text, configuration, secrets
 
 
 async def _try_store(configuration: Configuration, reactor: IDaemonReactor) -> None:
     await store.try_store(reactor, configuration)
     _print(f"The store {configuration.snapshot.file} is empty, and accepts uploads.")
+    _print("Reading and deleting were not tested: a restore and pruning need them.")
 
 
 def _print(*lines: str) -> None:

@@ -34,7 +34,7 @@ _MAX_BYTES = 256 * 1024
 
 _DEFAULTS = {"listen-client-urls": "http://localhost:2379"}
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
-"""Those of etcd's file, with the prefix of their flags: see its ``embed/config.go``."""
+"""Sections of etcd's file, with the prefix of their flags: see ``embed/config.go``."""
 
 
 @frozen(kw_only=True)

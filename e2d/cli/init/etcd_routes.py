@@ -136,7 +136,7 @@ def _named_member(members: list[LocalEtcd], urls: list[_URL]) -> tuple[LocalEtcd
 
 
 def _urls(text: str) -> list[_URL]:
-    """Those of TCP in a list with commas."""
+    """The TCP URLs in a comma-separated list."""
     urls = []
     for url in map(str.strip, text.split(",")[:_MAX_LISTED]):
         with suppress(ValueError):

@@ -12,8 +12,10 @@ import yaml
 from twisted.internet import defer
 
 from e2d.agent.client import AgentClient
+from e2d.cli.backups.access import store_threads
 from e2d.cli.init.etcd_processes import LocalEtcd
 from e2d.cli.init.etcd_routes import SET_ADDRESS, SET_FILES, Refusal, Route, find_routes
+from e2d.cli.init.store import HIDDEN_FROM_SERVICE
 from e2d.cli.terminal import Failed
 from e2d.config.building import HostFacts
 from e2d.config.endpoints import is_loopback
@@ -33,9 +35,6 @@ _T = TypeVar("_T")
 
 _READ_SECONDS = 60
 
-_HIDDEN = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
-"""By ``ProtectHome`` and ``PrivateTmp`` in the agent's unit."""
-
 _SET_USER = (
     "an agent needs the role root: set ETCDCTL_USER and ETCDCTL_PASSWORD, or"
     " ETCDCTL_CERT and ETCDCTL_KEY, to those of such a user"
@@ -52,13 +51,9 @@ async def agent_settings(
     :raises Failed: with what was found, and what to do.
     """
     login = _given_login()
-    pool = SnapshotThreads(reactor)
-    pool.threads.start()
-    try:
+    with store_threads(reactor) as pool:
         member, routes = await _read(pool, find_routes)
         return await _first_working(pool, member, routes, login)
-    finally:
-        pool.stop()
 
 
 async def _read(pool: SnapshotThreads, blocking: Callable[[], _T]) -> _T:
@@ -173,5 +168,5 @@ def _limits(route: Route) -> Iterator[str]:
     if not is_loopback(route.address.host):
         yield "on each other machine, set clientAddr to the address of its own member"
     for path in (route.tls.ca, route.tls.cert, route.tls.key) if route.tls else ():
-        if path and path.startswith(_HIDDEN):
+        if path and path.startswith(HIDDEN_FROM_SERVICE):
             yield f"e2d-agent.service cannot see {path}: use a file below /etc instead"

@@ -6,6 +6,8 @@ import os
 from collections.abc import Iterator, Mapping
 from textwrap import indent
 
+from attrs import frozen
+
 from e2d.cli.init.files import BACKUP_KEY, CA_CERT, CA_KEY, ESCROW
 from e2d.cli.terminal import WrongUsage
 from e2d.config import Configuration, ConfigurationError, load
@@ -52,8 +54,21 @@ _ANY_MACHINE = "192.0.2.1"
 """The nodes may be other machines than this one. The address is from RFC 5737."""
 
 
-def members(peers: str | None, discovery: str | None, size: int | None) -> Keys:
-    """The keys with which the nodes find each other."""
+@frozen
+class Members:
+    """
+    The machines of a new cluster.
+
+    :param keys: the keys with which the nodes find each other.
+    :param host_names: clients connect by these, but a node only knows its addresses.
+    """
+
+    keys: Keys
+    host_names: frozenset[str] = frozenset()
+
+
+def members(peers: str | None, discovery: str | None, size: int | None) -> Members:
+    """Read the options that describe the machines."""
     if peers is not None and discovery is not None:
         raise WrongUsage("give either --peers or --discovery, not both")
     if peers is not None:
@@ -61,10 +76,10 @@ def members(peers: str | None, discovery: str | None, size: int | None) -> Keys:
     if discovery is not None:
         if size is None:
             raise WrongUsage("--discovery needs --size, such as --size 3")
-        return {"requiredClusterSize": size, "discovery": _provider(discovery)}
+        return Members({"requiredClusterSize": size, "discovery": _provider(discovery)})
     if size not in {None, 1}:
         raise WrongUsage("--size needs --peers or --discovery")
-    return {"requiredClusterSize": 1}
+    return Members({"requiredClusterSize": 1})
 
 
 def _addresses(peers: str) -> list[Address]:
@@ -91,7 +106,7 @@ def _addresses(peers: str) -> list[Address]:
     return addresses
 
 
-def _listed(peers: list[Address], size: int | None) -> Keys:
+def _listed(peers: list[Address], size: int | None) -> Members:
     if size is None and len(peers) not in range(1, 10, 2):
         raise WrongUsage(
             f"--peers has {len(peers)} machines, but a cluster has 1, 3, 5, 7 or 9"
@@ -104,9 +119,7 @@ def _listed(peers: list[Address], size: int | None) -> Keys:
     port, *other_ports = {peer.port for peer in peers}
     if port != GOSSIP_PORT and not other_ports:
         keys["gossipAddr"] = f":{port}"
-    # Clients connect by these names. A node only knows its addresses.
-    keys["altNames"] = sorted({peer.host for peer in peers if not is_ip(peer.host)})
-    return keys
+    return Members(keys, frozenset(peer.host for peer in peers if not is_ip(peer.host)))
 
 
 def _provider(option: str) -> Keys:
@@ -143,17 +156,16 @@ def peer_notes(configuration: Configuration) -> Iterator[str]:
     )
 
 
-def cluster_text(name: str | None, members: Keys, snapshot: Keys) -> str:
+def cluster_text(name: str | None, members: Members, snapshot: Keys) -> str:
     """The file of a cluster's nodes. ``snapshot`` is empty without a store."""
-    finding = dict(members)
     certs: dict[str, object] = {"clientCommonName": "e2d"}
-    if names := finding.pop("altNames", None):
-        certs["altNames"] = names
+    if members.host_names:
+        certs["altNames"] = sorted(members.host_names)
     backups = _backups(snapshot or {"file": "s3://bucket/path/"}, ESCROW)
     return f"""\
 {_head(KIND, name)}
 # How many members the cluster has, and how they find each other.
-{as_yaml(finding)}
+{as_yaml(members.keys)}
 # Each node issues its own certificates, and clients need one too. The CA's key
 # also encrypts gossip and backups, and signs the backups.
 {as_yaml({"caCert": CA_CERT, "caKey": CA_KEY, "certs": certs})}

@@ -25,8 +25,11 @@ The service does not have this shell's variables, and would turn to another serv
 https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html
 """
 
-_CLOSED_TO_SERVICE = re.compile(r"/(boot|etc|home|root|run/user|tmp|usr|var/tmp)/")
-"""The units hide these, or make them read-only."""
+HIDDEN_FROM_SERVICE = ("/home/", "/root/", "/run/user/", "/tmp/", "/var/tmp/")  # noqa: S108 - compared
+"""The directories that ``ProtectHome`` and ``PrivateTmp`` hide in both units."""
+
+_CLOSED_TO_SERVICE = (*HIDDEN_FROM_SERVICE, "/boot/", "/etc/", "/usr/")
+"""The hidden directories, and the ones that ``ProtectSystem`` makes read-only."""
 
 
 def settings_for(url: str, out_dir: Path) -> dict[str, object]:
@@ -93,7 +96,7 @@ def prepare(configuration: Configuration) -> Iterator[str]:
         return
     path = url.removeprefix("file://")
     yield f"all machines must share {path}, and it must survive their loss"
-    if _CLOSED_TO_SERVICE.match(f"{os.path.realpath(path)}/"):
+    if f"{os.path.realpath(path)}/".startswith(_CLOSED_TO_SERVICE):
         yield (
             f"the service CANNOT write to {path}, only `e2d run` can; for the service,"
             " begin again with a store below /mnt or /srv"

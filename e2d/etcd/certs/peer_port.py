@@ -18,7 +18,7 @@ from e2d.etcd.certs.ca_directory import CADirectory
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.command_line import PeerAccess
 from e2d.interfaces import DataDirectoryError, ILoop
-from e2d.model import EtcdStart, InitialState, Serving
+from e2d.model import ChildState, EtcdStart, InitialState, Serving
 from e2d.model.trust import PEER_NAME
 from e2d.model.warning_codes import WarningCode
 from e2d.status.warnings import StatusWarning
@@ -86,13 +86,26 @@ class PeerPort(PeriodicService):
         if self.all_named is not None and situation.observation.ca_file is not None:
             self.all_named = self._why_open_now(situation) is None
 
-    def warnings(self, access: PeerAccess | None) -> Iterator[StatusWarning]:
+    def warnings(
+        self, access: PeerAccess | None, child: ChildState | None = None
+    ) -> Iterator[StatusWarning]:
         """Why the port of the running etcd is open. A switch to TLS warns by itself."""
         situation = self._loop.last_situation()
         if situation is None or self._files.configuration.tls_stage.is_mixed:
             return
+        if access is None and isinstance(child, Serving) and child.adopted:
+            yield StatusWarning(
+                WarningCode.OPEN_PEER_PORT,
+                "cannot check whether clients can use etcd's peer port, because the"
+                " flags of the running etcd are not known",
+                remedy="run `e2d restart`",
+                is_choice=True,
+            )
         if access is PeerAccess.OPEN_BY_OPERATOR:
-            why: str | None = "etcd.extraArgs gave it no name to require"
+            why: str | None = (
+                "etcd.extraArgs has an empty peer-cert-allowed-cn or"
+                " peer-cert-allowed-hostname"
+            )
         elif access is PeerAccess.OPEN and situation.observation.ca_file is not None:
             why = self._why_open_now(situation)
         else:

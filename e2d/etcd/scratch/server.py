@@ -84,10 +84,10 @@ _FIXED_FLAGS = {
 }
 
 _DROPPED_FLAGS = re.compile(r"tracing|memory-mlock|peer-cert-allowed-")
-"""Those of ``etcd.extraArgs`` that need a connection or peers, or lock memory."""
+"""Flags in ``etcd.extraArgs`` that need a connection or peers, or lock memory."""
 
 _CA_FLAGS = re.compile(r"crl-file|cert-allowed-")
-"""Those that choose among the certificates of the configured CA."""
+"""Flags that choose among the certificates of the configured CA."""
 
 _KEY_FILE = re.compile(r"(?<=-key=)[^,]+")
 """In ``--auth-token``, as in ``jwt,pub-key=FILE,priv-key=FILE``."""

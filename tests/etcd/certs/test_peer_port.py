@@ -122,10 +122,10 @@ class PeerPortTests(SynchronousTestCase):
 
     def test_unknown_flags(self) -> None:
         """An etcd that was adopted without its record may have an open port."""
-        adopted = seeing(NAMED, NAMED, child=evolve(SERVING, adopted=True))
-        (warning,) = self.boot(adopted).warnings(None)
+        port = self.boot(seeing(NAMED, NAMED))
+        (warning,) = port.warnings(None, evolve(SERVING, adopted=True))
         self.assertIn("cannot check", warning.text)
-        self.assertEqual(list(self.boot(seeing(NAMED, NAMED)).warnings(None)), [])
+        self.assertEqual(list(port.warnings(None)), [])
 
     def test_joining(self) -> None:
         """A new member believes the cluster, and not its record of an earlier one."""

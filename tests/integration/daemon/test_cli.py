@@ -329,14 +329,20 @@ class CommandTests(TestCase):
 
     async def test_saves_first(self) -> None:
         """Before a member goes, or etcd is restarted, what changed is saved."""
+        cluster = self.daemon.current.cluster
+        second = evolve(cluster.members[0], name="n2", member_id=2)
         self.daemon.current = evolve(
             self.daemon.current,
+            cluster=evolve(cluster, members=(*cluster.members, second)),
             snapshots=SnapshotReport(store="file:///b/", interval=60.0),
         )
         saving = (
             "saving the changes since the last snapshot first; this takes 30 s at"
             " most\n"
         )
+        ended = await self.change("member", "remove", "n9")
+        self.assertEqual((ended.code, self.snapshots.asked), (1, 0))
+        self.assertIn("no member is called", ended.err)
         ended = await self.change("member", "remove", "n2")
         self.assertEqual((ended.code, ended.err), (0, saving))
         self.snapshots.refusal = "the disk is full"

@@ -33,6 +33,7 @@ class StoreTests(SynchronousTestCase):
         )
         self.assertEqual(done.returncode, code, done)
         self.assertEqual((self.root / "keep").exists(), code == 0)
+        self.assertEqual("not tested" in done.stdout, code == 0)
         return done.stderr
 
     def test_directory(self):

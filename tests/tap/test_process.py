@@ -1,0 +1,50 @@
+"""The warnings about a configuration, across reloads."""
+
+from queue import SimpleQueue
+from threading import Event
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.config import HostFacts, load
+from e2d.model.warning_codes import WarningCode
+from e2d.tap import process
+from tests.options import scaled
+
+HOST = HostFacts(host_ip="127.0.0.1")
+
+
+class ReloadTests(SynchronousTestCase):
+    """The disk with the secrets hangs."""
+
+    def test_hanging_file(self) -> None:
+        """The status still answers, says what it waits for, and then catches up."""
+        calls = SimpleQueue()
+        clock = Clock()
+        clock.callFromThread = lambda *call: calls.put(call)
+        composition = process.BaseComposition(
+            reactor=clock,
+            loaded=load("{}", source="", host=HOST),
+            skipped_seconds=float,
+            stop_with_failure=self.fail,
+            reload_configuration=None,
+        )
+        before = composition.warnings()
+        answers = Event()
+
+        def hang(_configuration):
+            self.assertTrue(answers.wait(scaled(10)), "the reactor was blocked")
+            return ()
+
+        self.patch(process, "password_file_warnings", hang)
+        plain = load("snapshot: {file: 'file:///b/'}", source="", host=HOST)
+        composition.use_configuration(plain)
+        self.assertEqual(composition.warnings(), before)
+        clock.advance(60)
+        self.assertIn("hangs", composition.warnings()[-1].text)
+        answers.set()
+        function, result = calls.get(timeout=scaled(10))
+        function(result)
+        codes = [warning.code for warning in composition.warnings()]
+        self.assertIn(WarningCode.NOT_ENCRYPTED, codes)
+        self.assertNotIn("hangs", str(composition.warnings()))
