@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from attrs import evolve, frozen
 
@@ -10,10 +10,10 @@ from zope.interface import implementer
 
 from e2d import shell
 from e2d.cluster.codes import Code
-from e2d.cluster.wording import duration_text
 from e2d.interfaces import IDaemonView
 from e2d.model import Alarm
 from e2d.model.warning_codes import WarningCode
+from e2d.status.health import backup_risk
 from e2d.status.report import (
     AgentReport,
     ChildReport,
@@ -24,17 +24,11 @@ from e2d.status.report import (
 from e2d.status.warnings import StatusWarning
 from e2d.support.reporting import BaseReporter
 
-_LATE_SECONDS = 30.0
-"""A log may be so far behind, and three ticks: a standby's estimate is that coarse."""
-
 
 @implementer(IDaemonView)
 @frozen(eq=False, repr=False, kw_only=True)
 class AgentReporter(BaseReporter):
-    """:param tick: seconds between two segments of the change log."""
-
-    _problem: Callable[[], str | None]
-    _tick: float
+    """Reports the other agents, and the member that this one asks."""
 
     def report(self) -> Report:
         """See `IDaemonView.report`."""
@@ -66,11 +60,9 @@ class AgentReporter(BaseReporter):
         yield None if report.plan.kind == "content" else report.plan.reason
         if report.cluster.raised(Alarm.CORRUPT):
             yield "etcd has the alarm CORRUPT, so backups may hold damaged data"
-        yield from (self._problem(), backups.no_promise)
-        if (loss := backups.loss_seconds) is None:
+        yield backup_risk(backups)
+        if backups.loss_seconds is None:
             yield "the age of the newest backup is not known: check the clocks"
-        elif backups.changes and loss > _LATE_SECONDS + 3 * self._tick:
-            yield f"the change log may be {duration_text(loss)} behind"
         if backups.drill and backups.drill.record and backups.drill.record.problem:
             yield "the last restore drill failed"
 

@@ -198,6 +198,7 @@ class ClusterKeys:
     :param overruled: the lineage and generation in etcd, if the key is to be rewritten.
     :param put_back: the value of `PUT_BACK`.
     :param restored: the cluster whose volatile keys were last cleared; None if none.
+    :param restored_as_of: of the backup that this generation began with, if known.
     :param size: None if nobody has written it yet.
     :param change: the change under way and the node that makes it, in a line; None if
         there is none.
@@ -215,6 +216,7 @@ class ClusterKeys:
     overruled: tuple[str | None, int] | None = None
     put_back: bytes | None = None
     restored: ClusterID | None = None
+    restored_as_of: datetime | None = None
     size: SizeInForce | None = None
     change: str | None = None
     joining: JoiningRecord | None = None
@@ -280,7 +282,13 @@ def encode_restored(proposal: RestoreProposal) -> bytes:
     """The value of `RESTORED`: the new cluster, and what it was made from."""
     source = proposal.source
     origin = source.name if isinstance(source, SnapshotSource) else "survivors"
-    return _encode({"cluster": format_id(proposal.cluster_id), "from": origin})
+    record: dict[str, object] = {
+        "cluster": format_id(proposal.cluster_id),
+        "from": origin,
+    }
+    if proposal.as_of is not None:
+        record.update(as_of=proposal.as_of.isoformat(), generation=proposal.generation)
+    return _encode(record)
 
 
 def encode_size(size: SizeInForce) -> bytes:
@@ -360,6 +368,7 @@ def read_keys(pairs: Iterable[tuple[bytes, bytes]]) -> ClusterKeys:
         generation=generation,
         put_back=found.get(PUT_BACK),
         restored=_restored(found.get(RESTORED)),
+        restored_as_of=_restored_as_of(found.get(RESTORED), generation),
         size=size,
         change=_change(found.get(CHANGE)),
         joining=_joining(found.get(JOINING)),
@@ -394,6 +403,13 @@ def _generation(value: bytes | None) -> int:
 def _restored(value: bytes | None) -> ClusterID | None:
     number = fields_in(value).if_valid("cluster", check.etcd_id)
     return None if number is None else ClusterID(number)
+
+
+def _restored_as_of(value: bytes | None, generation: int) -> datetime | None:
+    """A restore with etcd's own tools inherits the record of an earlier one."""
+    record = fields_in(value)
+    is_own = record.if_valid("generation", check.integer) == generation
+    return record.if_valid("as_of", _time) if is_own else None
 
 
 def read_size(value: bytes | None) -> SizeInForce | None:

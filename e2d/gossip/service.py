@@ -51,7 +51,7 @@ from e2d.model import Address, Announcement, NodeName, RingView
 from e2d.support.files import RunInPool
 from e2d.support.services import Backoff, start_logged
 from e2d.swim.encryption import Keyring
-from e2d.swim.messages import Message, PeerAddress
+from e2d.swim.messages import Ack, Message, PeerAddress, Ping
 from e2d.swim.packets import Framing
 
 _BACKOFF = Backoff(initial=1.0, maximum=15.0)
@@ -108,6 +108,7 @@ class GossipService(Service):
     _session: RingSession | None = field(default=None, init=False)
     _leaving: Deferred[None] | None = field(default=None, init=False)
     _stopping: Deferred[None] | None = field(default=None, init=False)
+    _ack_payload: Callable[[], bytes] = field(default=bytes, init=False)
     _listeners: list[Callable[[], None]] = field(factory=list, init=False)
     _message_listeners: list[Callable[[NodeName | None, bytes], None]] = field(
         factory=list, init=False
@@ -287,6 +288,16 @@ class GossipService(Service):
         """See `IGossipRing.subscribe_to_messages`."""
         self._message_listeners.append(listener)
 
+    # -- pings by stream, which carry a few bytes back -----------------------------
+
+    async def ping(self, to: NodeName) -> bytes:
+        """The payload of a node's answer; empty if it does not answer."""
+        return b"" if self._session is None else await self._session.ping(to)
+
+    def answer_pings_with(self, payload: Callable[[], bytes]) -> None:
+        """Name the source of this node's payload."""
+        self._ack_payload = payload
+
     # -- for RejoinService and RingKeysService ------------------------------------
 
     def join(self, addresses: Iterable[PeerAddress]) -> None:
@@ -377,11 +388,12 @@ class GossipService(Service):
             self._session.driver.handle_packet(packet, source)
 
     def _handle_message(self, message: Message, source: PeerAddress) -> Message | None:
-        return (
-            None
-            if self._session is None
-            else self._session.handle_message(message, source)
-        )
+        if self._session is None:
+            return None
+        reply = self._session.handle_message(message, source)
+        if isinstance(message, Ping) and isinstance(reply, Ack):
+            return evolve(reply, payload=self._ack_payload())
+        return reply
 
     def _notify_listeners(self) -> None:
         for listener in tuple(self._listeners):

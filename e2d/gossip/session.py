@@ -58,7 +58,7 @@ from e2d.swim.effects import (
     UserMessageReceived,
 )
 from e2d.swim.identity import Identity
-from e2d.swim.messages import Ack, MemberState, Message, PeerAddress, UserMessage
+from e2d.swim.messages import Ack, MemberState, Message, PeerAddress, Ping, UserMessage
 from e2d.swim.protocol import Swim
 
 
@@ -97,6 +97,9 @@ LEAVE_SECONDS = 5.0
 The time limit for leaving. The broadcast takes some rounds of gossip; users of
 memberlist wait as long.
 """
+
+PING_SECONDS = 2.0
+"""The time limit of `RingSession.ping`."""
 
 SENT_MESSAGES_KEPT = 256
 """
@@ -251,6 +254,19 @@ class RingSession:
             await self.driver.stream_client.send(peer.address, message)
         except StreamFailed as error:
             raise MessageUndelivered(to, error.reason) from None
+
+    async def ping(self, to: NodeName) -> bytes:
+        """See `e2d.gossip.service.GossipService.ping`."""
+        if (peer := self._find_peer(to)) is None:
+            return b""
+        ping = Ping(sequence=0, node=peer.name)
+        try:
+            reply = await self.driver.stream_client.request(
+                peer.address, ping, PING_SECONDS
+            )
+        except StreamFailed:
+            return b""
+        return reply.payload if isinstance(reply, Ack) else b""
 
     async def leave(self) -> None:
         """Leave the ring and stop. It takes at most `LEAVE_SECONDS`."""

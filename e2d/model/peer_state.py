@@ -87,7 +87,8 @@ class ChangeLogState:
 
     :param lag_seconds: at most how far the log is behind, rounded up so that it changes
         rarely; None unless this node writes it.
-    :param users_seconds: as in `e2d.model.summary.LossCost`; likewise ``unrestorable``.
+    :param users_seconds: as in `e2d.model.summary.LossCost`; likewise ``unrestorable``
+        and ``users_unknown``.
     :param is_on: False if the log is switched off. An older e2d ignores such a state.
     """
 
@@ -95,10 +96,13 @@ class ChangeLogState:
     users_seconds: int | None = None
     unrestorable: str | None = None
     is_on: bool = True
+    users_unknown: bool = False
 
     def values(self) -> list[object]:
         """The state as it is sent."""
         lacks = [self.users_seconds, self.unrestorable and self.unrestorable[:200]]
+        if self.users_unknown:
+            lacks.append(True)
         first = self.lag_seconds if self.is_on else "off"
         return [first, *(lacks if any(lacks) else ())]
 
@@ -107,13 +111,14 @@ class ChangeLogState:
         """None if they are not understood: such a node counts as an older one."""
         if not isinstance(values, list) or not values:
             return None
-        first, users, why = [*values, None, None][:3]
+        first, users, why, unknown = [*values, None, None, None][:4]
         lag, users = (
             each if isinstance(each, int) and 0 <= each <= 2**32 else None
             for each in (first, users)
         )
         why = why if isinstance(why, str) and why.isprintable() else None
-        return cls(lag, users, why, first != "off") if first in (lag, "off") else None
+        state = cls(lag, users, why, first != "off", unknown is True)
+        return state if first in (lag, "off") else None
 
 
 @frozen(kw_only=True)

@@ -21,7 +21,7 @@ GIVEN_PATTERNS = (
     "given-snapshot.db.signatures",
     ".given-snapshot.db.*.tmp",
 )
-"""Its files in ``e2d/``, with the part that a killed command of e2d 1.1 has left."""
+"""The given files in ``e2d/``, with the part that a killed e2d 1.1 has left."""
 
 CANCELLING = "cancelling the recovery"
 """Begins the step that gives up an order. Commands look for it in the status."""
@@ -114,6 +114,7 @@ class RestoredData:
     :param old_members: the members that a snapshot lists; none for a survivor's data.
     :param too_large: why it would take no writes here, in a line; None if it fits.
     :param database_bytes: the size of its database file.
+    :param as_of: up to when the source has all writes; None if that is not known.
     """
 
     cluster_id: ClusterID
@@ -123,6 +124,7 @@ class RestoredData:
     old_members: tuple[EtcdMember, ...] = ()
     too_large: str | None = None
     database_bytes: int = 0
+    as_of: datetime | None = None
 
 
 @frozen
@@ -184,6 +186,7 @@ class RestoreProposal:
         silence or the word of a person or of discovery: it could come back.
     :param instances: the instance ids of its nodes. They are not compared, since an
         older e2d leaves them out of its promise.
+    :param as_of: see `RestoredData`. It is not compared either.
     """
 
     proposal_id: str
@@ -198,6 +201,7 @@ class RestoreProposal:
     ordered: bool = False
     assumed: bool = False
     instances: tuple[tuple[NodeID, str], ...] = field(default=(), eq=False)
+    as_of: datetime | None = field(default=None, eq=False)
 
     @property
     def restorer(self) -> InitialMember:

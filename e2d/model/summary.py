@@ -253,6 +253,7 @@ class LossCost:
     :param restore_elsewhere_seconds: the same if the new machines have other addresses.
     :param unrestorable: why the configured keys do not open the newest backup.
     :param no_promise: why there would be no automatic restore of the newest state.
+    :param users_unknown: whether etcd does not tell if users or roles have changed.
     """
 
     loss_seconds: float | None = None
@@ -261,6 +262,7 @@ class LossCost:
     restore_elsewhere_seconds: float | None = None
     unrestorable: str | None = None
     no_promise: str | None = None
+    users_unknown: bool = False
 
 
 @frozen(kw_only=True)

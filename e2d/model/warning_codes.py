@@ -28,6 +28,7 @@ class WarningCode(Enum):
     NOT_ENCRYPTED = "E2D-W54"
     READABLE_SECRET = "E2D-W55"  # noqa: S105 - a code
     OPEN_PEER_PORT = "E2D-W56"
+    PUBLIC_KEYS = "E2D-W59"
 
 
 STANDING = {
@@ -37,5 +38,6 @@ STANDING = {
     WarningCode.NOT_ENCRYPTED.value,
     WarningCode.READABLE_SECRET.value,
     WarningCode.OPEN_PEER_PORT.value,
+    WarningCode.PUBLIC_KEYS.value,
 }
 """Warnings about settings and versions, which may stand for months."""

@@ -20,7 +20,6 @@ from attrs import asdict, evolve, field, fields_dict, frozen
 
 from e2d.model import EtcdStatus, format_id
 from e2d.model.summary import NodeSummary, NodeWarning, Paused
-from e2d.model.warning_codes import WarningCode
 from e2d.status.json_form import Document
 from e2d.status.report import (
     AgentReport,
@@ -222,13 +221,6 @@ class Status:
     def _from_older_daemon(self) -> tuple[NodeWarning, ...]:
         found = (NodeWarning.from_older(e, self.node.name) for e in self.warnings)
         return tuple(sorted(found, key=display_order))
-
-    @property
-    def printed_warnings(self) -> list[NodeWarning]:
-        """This node's, and those of others that slow the whole cluster down."""
-        shared = (WarningCode.SLOW_DISK.value, WarningCode.SLOW_LINK.value)
-        name = self.node.name
-        return [e for e in self.warning_details if e.node == name or e.code in shared]
 
     def summary_from(self, node: str | None) -> NodeSummary | None:
         """What another node says of itself, if it is reachable."""

@@ -31,6 +31,7 @@ def recovery_report(situation: Situation, restores: int) -> RecoveryReport:
     order, awaits = view.order, what_recovery_awaits(situation)
     return RecoveryReport(
         generation=None if keys is None else keys.generation,
+        as_of=None if keys is None else keys.restored_as_of,
         committed=view.committed_generation or None,
         restores=restores,
         two_clusters=two_clusters(situation) is not None

@@ -232,6 +232,8 @@ class SnapshotReport(LossCost):
     :param changes: None: the change log is switched off.
     :param stored_age_seconds: of the newest change that the store had at the last look.
     :param drill: None: drills are switched off.
+    :param failure: why any part of the backups fails on this node.
+    :param late: that the change log is far behind, whichever node writes it.
     """
 
     store: str
@@ -246,6 +248,8 @@ class SnapshotReport(LossCost):
     changes: ChangeLogReport | None = None
     stored_age_seconds: float | None = None
     drill: DrillReport | None = None
+    failure: str | None = None
+    late: str | None = None
 
 
 @frozen(kw_only=True)
@@ -309,6 +313,7 @@ class RecoveryReport:
     :param by: who gave it; None: e2d itself, or there is none.
     :param problem: why the last order was given up.
     :param waits_for: what a restore waits for; None: none does.
+    :param as_of: up to when the restored backup had all writes; None: not known.
     """
 
     generation: int | None = None
@@ -321,6 +326,7 @@ class RecoveryReport:
     problem: str | None = None
     waits_for: str | None = None
     remedy: str | None = None
+    as_of: datetime | None = None
 
 
 @frozen(kw_only=True)

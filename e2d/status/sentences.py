@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from math import ceil
 
 from e2d.cluster.wording import duration_text, list_names
@@ -11,10 +12,10 @@ from e2d.model.summary import Paused
 from e2d.model.warning_codes import WarningCode
 from e2d.shell import with_config
 from e2d.status.document import Cluster, Snapshots, Status
-from e2d.status.headline import lacks_voters, voters_down
+from e2d.status.health import lacks_voters, voters_down
 from e2d.status.json_form import to_json
 from e2d.status.report import AgentReport, JobReport, RestartReport, SpaceReport
-from e2d.status.text import format_size
+from e2d.status.text import format_size, format_time
 
 NO_END = "9999-12-31T23:59:59Z"
 """The end of a pause that lasts until an operator resumes."""
@@ -51,6 +52,8 @@ def remedies_of(status: Status) -> list[str]:
 
 def outlook(status: Status) -> Iterator[str]:
     """What happens next on a node that waits or halts."""
+    if status.loop.problem is not None:
+        return
     if (wait := status.etcd.retry_in_seconds) is not None:
         yield f"e2d tries to start etcd again in {duration_text(wait)}"
     elif status.plan.kind == "halt":
@@ -186,11 +189,31 @@ def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
     return lost, takes
 
 
-def recovery_rows(status: Status) -> list[str]:
-    """Nothing for a cluster that was never restored."""
-    generation = status.recovery.generation or 1
-    restored = f"the cluster was restored; this is generation {generation}"
-    return [*([restored] if generation > 1 else []), *order_rows(status)]
+def users_rows(status: Status) -> Iterator[str]:
+    """That changes of users may be missing from the backups, if e2d cannot tell."""
+    if status.snapshots is not None and status.snapshots.users_unknown:
+        yield (
+            "etcd does not tell whether users or roles have changed since the last"
+            " snapshot: run `e2d snapshot save` after you change them"
+        )
+
+
+def restored_rows(status: Status) -> Iterator[str]:
+    """What the last restore has cost; nothing for a cluster that never had one."""
+    recovery = status.recovery
+    if (recovery.generation or 1) > 1:
+        restored = f"the cluster was restored; this is generation {recovery.generation}"
+        yield f"{restored}. {restore_loss(recovery.as_of)}"
+
+
+def restore_loss(as_of: datetime | None) -> str:
+    """A sentence that says which writes a restored cluster may lack."""
+    if as_of is None:
+        return "Writes after the backup, or that no surviving member had, may be lost"
+    return (
+        f"It began with the data as of {format_time(as_of)}; later writes to the old"
+        " cluster may be lost"
+    )
 
 
 def order_rows(status: Status) -> list[str]:

@@ -53,13 +53,13 @@ def choices(code: WarningCode, *texts: str) -> list[StatusWarning]:
 
 
 CONCERNS = {
-    Code.NO_SPACE.value: "its database is full",
-    WarningCode.NEARLY_FULL.value: "its database may run out of room",
+    Code.NO_SPACE.value: "the database is full",
+    WarningCode.NEARLY_FULL.value: "the database may run out of room",
     WarningCode.SLOW_DISK.value: "a disk is slow",
     WarningCode.SLOW_LINK.value: "a link is slow",
     WarningCode.LEADER_CHANGES.value: "the leader changes often",
-    WarningCode.BACKUP.value: "its backups need attention",
-    WarningCode.DRILL.value: "the last drill of its backups did not pass",
+    WarningCode.BACKUP.value: "the backups need attention",
+    WarningCode.DRILL.value: "the last drill of the backups did not pass",
     WarningCode.CERTIFICATE.value: "a certificate needs attention",
 }
 """What puts the cluster or its data at risk, the most urgent first."""

@@ -58,7 +58,12 @@ class _Checks(Feature):
     _keys: KeyCheck
 
     def report(self, report: Report) -> Report:
-        return evolve(report, certificates=self._certificates.expiries)
+        backups = report.snapshots
+        assert backups is not None
+        backups = evolve(backups, failure=backups.failure or self._keys.problem)
+        return evolve(
+            report, snapshots=backups, certificates=self._certificates.expiries
+        )
 
     def warnings(self) -> Iterator[StatusWarning]:
         findings = self._certificates.findings()
@@ -116,14 +121,10 @@ class AgentComposition(BaseComposition):
             check_certificates=files.findings,
             load_keys=partial(pool.run, partial(load_keys, configuration)),
         )
-
-        def problem() -> str | None:
-            return backups.problem() or keys.problem
-
-        events = event_parts(reactor, configuration, loop, problem)
+        events = event_parts(reactor, configuration, loop, lambda: view)
         features: list[IFeature] = [self._process(), Feature(services), events, backups]
         features.append(_Checks([keys], files, keys))
-        view = AgentReporter(
+        view: AgentReporter = AgentReporter(
             clock=reactor,
             wall_clock=wall_clock,
             loop=loop,
@@ -133,8 +134,6 @@ class AgentComposition(BaseComposition):
             shows=self.shows,
             timeline=backups.timeline.current,
             jobs=self._jobs.jobs,
-            problem=problem,
-            tick=configuration.snapshot.continuous.interval,
         )
         features.append(api_parts(reactor, configuration, view, features))
         return AgentParts(self._services_of(features, view), events, backups, client)

@@ -22,11 +22,13 @@ from e2d.config.configuration import Configuration
 from e2d.config.sections.hooks import MAX_HOOKS, Hook
 from e2d.hooks.delivery import Send
 from e2d.hooks.service import HookService
-from e2d.interfaces import IDaemonReactor, ILoop
+from e2d.interfaces import IDaemonReactor, IDaemonView, ILoop
 from e2d.model.events import EventKind
+from e2d.status.document import status_of
 from e2d.status.events.facts import summarize
 from e2d.status.events.log import EventLog
 from e2d.status.report import PlanReport, Report
+from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import StatusWarning
 from e2d.support.files import RunInPool
 from e2d.support.services import ResourceService, shielded
@@ -42,7 +44,7 @@ class EventParts(Feature):
 
     _log: EventLog
     _hooks: HookService
-    _backups: Callable[[], str | None]
+    _backups: Callable[[], BackupVerdict]
     _slowness: Callable[[], Sequence[StatusWarning] | None]
     _marker: Path
     _failed_at: datetime | None
@@ -77,10 +79,14 @@ def event_parts(
     reactor: IDaemonReactor,
     configuration: Configuration,
     loop: ILoop,
-    backups: Callable[[], str | None],
+    view: Callable[[], IDaemonView],
     slowness: Callable[[], Sequence[StatusWarning] | None] = lambda: None,
 ) -> EventParts:
-    """:param backups: returns why they fail on this node, or None."""
+    """:param view: returns the source of the status, which is made last."""
+
+    def backups() -> BackupVerdict:
+        return verdict_of(status_of(view().report())).backups
+
     # Its own, so that a file on a dead mount holds up neither the loop nor a stop.
     pool = DaemonThreadPool(minthreads=0, maxthreads=MAX_HOOKS, name="hooks")
     sender = partial(sender_for, reactor, partial(deferToThreadPool, reactor, pool))
@@ -97,7 +103,7 @@ def event_parts(
         [ResourceService(pool.start, pool.stop_without_waiting), hooks],
         EventLog(configuration.cluster_name, secrets.token_hex(6)),
         hooks,
-        backups,
+        BackupVerdict if configuration.snapshot.file is None else backups,
         slowness,
         marker.absolute(),
         failed_at,

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cache
+from statistics import median
+
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.cluster.backups import change_log
 from e2d.model.summary import LossCost
+from e2d.tap.backups.lag import WriterLag
 from simulation.cluster.backups import TICK_SECONDS
 from simulation.cluster.gossip_ring import gossip_ring
 from simulation.cluster.simulation import WALL_ERROR
@@ -18,7 +23,25 @@ from tests.options import long, thorough
 from tests.simulation.trying import some_seeds
 
 
-def check_promises(run: RecoveryRun, said: list[LossCost]) -> None:
+def pinging() -> Callable:
+    """Return a function that gives a daemon's `WriterLag`, and starts it at first."""
+
+    @cache
+    def writer_lag(daemon) -> WriterLag:
+        lag = WriterLag(
+            clock=daemon.clock,
+            loop=daemon.loop,
+            ring=daemon.membership,
+            own_lag=lambda: daemon.change_log.report().lag_seconds,
+            skipped_seconds=lambda: daemon.unseen,
+        )
+        lag.startService()
+        return lag
+
+    return writer_lag
+
+
+def check_promises(run: RecoveryRun, said: list[LossCost], pings=None) -> None:
     """Compare what each node says now with what the store holds."""
     assert run.log is not None
     for host in run.hosts:
@@ -27,6 +50,9 @@ def check_promises(run: RecoveryRun, said: list[LossCost]) -> None:
         if not situation or daemon.paused_at is not None or data is None:
             continue
         own = LossCost(loss_seconds=daemon.change_log.report().lag_seconds)
+        if pings and (heard := pings(daemon).seconds()) is not None:
+            lag = own.loss_seconds
+            own = LossCost(loss_seconds=heard if lag is None else min(lag, heard))
         cost = change_log.total_loss(
             situation, own, now_at=daemon.wall_clock(), tick=TICK_SECONDS
         )
@@ -40,13 +66,13 @@ def check_promises(run: RecoveryRun, said: list[LossCost]) -> None:
             run.checks.violated("promise", f"{host.name}: {loss:.2f} s of {truth:.2f}")
 
 
-def promises_in(name: str, seed: int) -> list[LossCost]:
+def promises_in(name: str, seed: int, pings=None) -> list[LossCost]:
     """Run a scenario on real gossip, and return all that was promised."""
     scenario, said = SCENARIOS[name], list[LossCost]()
 
     def story(run: RecoveryRun) -> None:
         def look() -> None:
-            check_promises(run, said)
+            check_promises(run, said, pings)
             run.simulation.after(0.25, look)
 
         look()
@@ -72,6 +98,25 @@ class PromiseTests(SynchronousTestCase):
         """The store fails too, and history is compacted."""
         for seed in some_seeds(1, 4):
             promises_in("log_troubled", seed)
+            promises_in("log_troubled", seed, pinging())
+
+    @thorough
+    def test_pings(self) -> None:
+        """The writer's answers give a bound that is true, and mostly close."""
+        for seed in some_seeds(1, 4):
+            said = promises_in("log_handovers", seed, pinging())
+            self.assertLess(
+                median(filter(None, (cost.loss_seconds for cost in said))), 4
+            )
+
+    @thorough
+    def test_answer_does_not_age(self) -> None:
+        """The check notices a node that takes the last answer for current."""
+        self.patch(WriterLag, "_now", lambda _self: 0.0)
+        with self.assertRaises(PropertyViolated) as caught:
+            for seed in range(30):
+                promises_in("log_handovers", seed, pinging())
+        self.assertEqual(caught.exception.property, "promise")
 
     @thorough
     def test_news_is_late(self) -> None:

@@ -17,11 +17,15 @@ from e2d.model.events import EventKind
 from e2d.model.maintenance import DefragRequest
 from e2d.model.summary import NodeSummary, NodeWarning
 from e2d.model.warning_codes import WarningCode
+from e2d.status.document import status_of
 from e2d.status.events import Event, event_document
 from e2d.status.events.facts import summarize
 from e2d.status.events.log import EventLog
 from e2d.status.report import PlanReport
+from e2d.status.summary import other_nodes
+from e2d.status.verdict import BackupVerdict, verdict_of
 from e2d.status.warnings import coded
+from simulation.fake_daemon import serving_report
 from tests.cluster.builders import (
     NOON,
     PAUSE,
@@ -39,6 +43,7 @@ from tests.cluster.builders import (
 )
 from tests.cluster.restores import ordered
 from tests.docs.pages import DOCS
+from tests.tap.backups.test_parts import parts
 
 WELL = cluster()
 BLIND = evolve(WELL, members=None, keys=None, alarms=None)
@@ -88,6 +93,10 @@ class EventCase(SynchronousTestCase):
         """Its e2d has just started."""
         self.log, self.now = EventLog("prod", "r"), 0
 
+    def verdict(self, _seen, problem):
+        """The verdict about the backups."""
+        return BackupVerdict(problem)
+
     def turn(self, seen=WELL, decided=CONTENT, backups=None, seconds=5) -> list[str]:
         """Take a turn after some seconds; the kinds that its hooks get."""
         self.now += seconds
@@ -99,7 +108,9 @@ class EventCase(SynchronousTestCase):
             for each in seen.reports
         )
         seen = evolve(seen, now=self.now, now_at=at, reports=reports)
-        summary = summarize(Situation(seen, self.policy), decided, backups)
+        summary = summarize(
+            Situation(seen, self.policy), decided, self.verdict(seen, backups)
+        )
         self.sent = self.log.record(evolve(summary, failed_at=self.failed_at))
         return [each.event for each in self.sent]
 
@@ -109,7 +120,7 @@ class SlownessTests(EventCase):
 
     def texts(self, slowness):
         """Those of the events of a turn."""
-        summary = summarize(Situation(BLIND, THREE), CONTENT, None)
+        summary = summarize(Situation(BLIND, THREE), CONTENT, BackupVerdict())
         return [e.text for e in self.log.record(evolve(summary, slowness=slowness))]
 
     def test_restart_is_no_end(self) -> None:
@@ -461,6 +472,15 @@ class BackupTests(EventCase):
         ready=True, details=(NodeWarning(WarningCode.BACKUP.value, FAILING),)
     )
 
+    def verdict(self, seen, problem):
+        """The real one, of a status with what was seen."""
+        situation = Situation(seen, self.policy)
+        others = other_nodes(situation.peers, seen.gossip)
+        report = evolve(serving_report(), at=seen.now_at, other_nodes=others)
+        if self.policy.store:
+            report = parts(situation=situation, problem=problem).report(report)
+        return verdict_of(status_of(report)).backups
+
     def lasts(self, problem=None, *, taken_at=NOON, changes=0, store=policy.store):
         """
         The events after 30 seconds in one state.
@@ -495,12 +515,15 @@ class BackupTests(EventCase):
         self.said = self.warning
         self.assertEqual(self.lasts(), [])
         at = NOON + timedelta(seconds=self.now)
-        self.assertEqual(self.lasts(taken_at=at), ["backup-recovered"])
+        self.assertEqual(self.lasts(taken_at=at), [])
+        self.said = EventCase.said
+        self.assertEqual(self.lasts(taken_at=at, changes=5), ["backup-recovered"])
 
     def test_own_duty(self) -> None:
-        """The node that writes them does not go by the others."""
+        """The node that writes them needs a proof too, not just no warning."""
         self.lasts(FAILING)
-        self.said = self.warning
+        self.assertEqual(self.lasts(store=None, changes=5), [])
+        self.assertEqual(self.lasts(FAILING), [])
         self.assertEqual(self.lasts(store=None), ["backup-recovered"])
 
     def test_older_node(self) -> None:

@@ -50,9 +50,10 @@ class HealthTests(SynchronousTestCase):
     """`headline`."""
 
     def test_healthy(self) -> None:
-        """The leader is named. A member without e2d is as good as any."""
+        """The leader is named. A member without e2d is up, but needs attention."""
+        self.assertRegex(line(three("well", "unmanaged")), "e2d .* n3;.* 3 of 3 ")
         self.assertEqual(
-            line(three("well", "unmanaged")),
+            line(three("well", "well")),
             "serving: healthy; n2 is the leader; 3 of 3 voters up",
         )
 

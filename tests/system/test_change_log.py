@@ -2,7 +2,7 @@
 
 import json
 import os
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from random import Random
 
 from tests.harness.clusters import FORMING
@@ -39,8 +39,14 @@ class ReplayCase(LogCase):
         revision = self.fetch(node, f"--time={moment}")[1]
         self.assertTrue(middle <= revision < middle + 5, (middle, revision))
         before = self.lasting_keys(node)
+        lost_at = datetime.now(UTC)  # noqa: TID251 - for real processes
         self.recover(node)
         self.assertEqual(self.lasting_keys(node), before)
+        as_of = until("it names the time", lambda: node.view()["recovery"]["as_of"])
+        self.assertGreaterEqual(as_of[:19], moment[:19])
+        self.assertLessEqual(
+            datetime.fromisoformat(as_of), lost_at + timedelta(seconds=2)
+        )
 
     def lasting_keys(self, node):
         """The keys whose leases do not end by themselves soon, each with the TTL."""

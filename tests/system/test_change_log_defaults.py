@@ -137,18 +137,16 @@ class DefaultTests(DrillCase):
         writer = self.stored(self.put(cluster, nodes[0]), *nodes)
 
         def agree():
-            # The others hear of 2 s, and add a tick, 10 s for news and a turn of 5 s.
+            # The others add the time since they have pinged the writer.
             told = [backups(each) for each in nodes]
             return all(
                 (each["changes"]["writer"], each["interval"]) == (writer.name, 3600)
-                and 0 < (each["loss_seconds"] or 0) <= (2 if node is writer else 18)
+                and 0 < (each["loss_seconds"] or 0) <= (2 if node is writer else 4)
                 and each["restore_seconds"]
                 for node, each in zip(nodes, told, strict=True)
             )
 
         until("all agree", agree, FORMING, POLL)
-        for each in nodes:  # just after a turn, any other lag than 2 s shows
-            until("it is close", lambda n=each: backups(n)["loss_seconds"] < 15)
         for each in nodes:
             self.assertIn("a total loss would cost", each.e2d("status").out)
             self.assertIn("e2d_restore_estimate_seconds", each.get("/metrics")[1])

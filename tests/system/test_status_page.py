@@ -164,7 +164,7 @@ class StateTests(PageCase):
         self.sees("#backups", "every revision from", "until now")
         self.proxy.otherwise = refuse(403, "AccessDenied", "Access Denied")
         cluster.write(leader)
-        self.sees("h1", "its backups need attention")
+        self.sees("h1", "the backups need attention")
         self.sees("#warnings", "E2D-W38", "Access Denied")
         self.sees("#backups", "nothing has been stored since", "Cannot list the store")
         self.examine("store-failing")
@@ -180,7 +180,7 @@ class StateTests(PageCase):
         self.look_at(nodes[0])
         while self.sizes()[1] < 0.85 * 16 * 2**20:
             self.add_keys("secret-prefix/")
-        self.sees("h1", "its database may run out of room", seconds=RESEATING)
+        self.sees("h1", "the database may run out of room", seconds=RESEATING)
         self.sees("#warnings", "E2D-W47", "e2d keys top")
         self.examine("nearly-full")
         numbers = itertools.count()

@@ -9,7 +9,6 @@ from twisted.web.template import Tag
 
 from e2d.api.page.elements import (
     Content,
-    Tone,
     ago,
     element,
     facts,
@@ -25,6 +24,7 @@ from e2d.status import sentences
 from e2d.status.document import Status
 from e2d.status.events import Event
 from e2d.status.text import format_days_left
+from e2d.status.verdict import Tone
 
 EVENTS_SHOWN = 6
 

@@ -11,7 +11,6 @@ from twisted.web.template import Tag
 
 from e2d.api.page.elements import (
     Content,
-    Tone,
     age_text,
     ago,
     element,
@@ -24,16 +23,17 @@ from e2d.api.page.elements import (
 from e2d.api.page.timeline import LATE_SECONDS, Hole, current_spans, draw, holes_of
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Drill, Snapshots, Status
-from e2d.status.sentences import loss_phrases
+from e2d.status.sentences import loss_phrases, users_rows
 from e2d.status.text import format_size, format_time
 from e2d.status.timeline import RestorableSpan, Timeline
+from e2d.status.verdict import Tone
 
 _HOLES_NAMED = 3
 _OLD_LISTING = timedelta(minutes=1)
 
 
 def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) -> Tag:
-    """:param warned: whether any node has a warning about backups."""
+    """:param warned: whether the verdict doubts the backups."""
     snapshots, now = status.snapshots, status.at
     if snapshots is None or timeline is None:
         words = "This node takes no backups: snapshot.file is not set."
@@ -47,6 +47,7 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
     drill, agent = snapshots.drill, status.agent
     is_cut_off = status.cluster.denied or (agent and agent.others is None)
     remarks = [element("li", each) for each in _remarks(timeline, holes, now)]
+    remarks += [element("li", marked(row)) for row in users_rows(status)]
     return section(
         "Backups",
         draw(timeline, spans, holes, list(_drill_marks(drill)), now),
@@ -76,9 +77,8 @@ def _total_loss(status: Status, snapshots: Snapshots, *, warned: bool) -> Tag:
             Tone.UNKNOWN, "The cost of a total loss is not known on this node."
         )
     wait: Content = [", and wait ", element("b", phrases[1]), " for the restore"]
-    is_at_risk = status.agent and status.agent.risk
     return state(
-        Tone.CAUTION if warned or why or is_at_risk else Tone.GOOD,
+        Tone.CAUTION if warned or why else Tone.GOOD,
         "If all machines failed now, you would lose ",
         element("b", phrases[0]),
         None if status.agent else wait,

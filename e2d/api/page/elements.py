@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from enum import Enum
 from typing import TypeAlias
 
 from twisted.web.template import Tag
@@ -12,19 +11,11 @@ from twisted.web.template import Tag
 from e2d import shell
 from e2d.cluster.wording import duration_text
 from e2d.status.text import format_time, printable
+from e2d.status.verdict import Tone
 
 Content: TypeAlias = "Tag | str | Iterable[Content] | None"
 
 NOT_KNOWN = "not known"
-
-
-class Tone(Enum):
-    """How good a piece of news is. Each has a shape of its own, and a colour."""
-
-    GOOD = "good"
-    CAUTION = "caution"
-    BAD = "bad"
-    UNKNOWN = "unknown"
 
 
 _OUTLINES = {

@@ -8,30 +8,23 @@ from twisted.web.template import Tag
 
 from e2d.api.page import activity
 from e2d.api.page.backups import backups_section
-from e2d.api.page.elements import Content, Tone, element, icon, marked, quiet, state
+from e2d.api.page.elements import Content, element, icon, marked, quiet, state
 from e2d.api.page.graphs import graphs_section
 from e2d.api.page.members import members_section
-from e2d.api.page.verdict import Notice, Verdict, notices_of, verdict_of
 from e2d.api.runbook import Block, blocks_of, title_of
-from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
-from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.model.warning_codes import STANDING
 from e2d.status.document import Status, status_of
 from e2d.status.report import Report
-from e2d.status.sentences import pause_rows
+from e2d.status.sentences import outlook, pause_rows, restored_rows
 from e2d.status.text import format_count, format_time
 from e2d.status.timeline import Timeline
+from e2d.status.verdict import Notice, Tone, Verdict, notices_of, verdict_of
 
 MAX_UNFOLDED = 3
 MAX_NOTICES = 8
 MAX_TEXTS = 20
 """How many codes are unfolded, how many are folded, and how many texts each has."""
-
-_ABOUT_BACKUPS = {
-    WarningCode.BACKUP.value,
-    WarningCode.DRILL.value,
-    Code.TWO_IN_STORE.value,
-}
 
 
 def page_of(
@@ -44,8 +37,7 @@ def page_of(
     """
     status = status_of(report)
     notices = notices_of(status)
-    verdict = verdict_of(status, notices)
-    warned = any(each.code in _ABOUT_BACKUPS for each in notices)
+    verdict = verdict_of(status)
     head = element(
         "head",
         element("meta", charset="utf-8"),
@@ -58,7 +50,7 @@ def page_of(
         "main",
         _verdict(status, verdict, notices, runbook),
         activity.agent_section(status) or members_section(status),
-        backups_section(status, timeline, warned=warned),
+        backups_section(status, timeline, warned=verdict.backups.in_doubt),
         None if status.agent else graphs_section(report.samples, status.at),
         element(
             "div",
@@ -124,7 +116,7 @@ def _verdict(
     notices: Sequence[Notice],
     runbook: Mapping[str, str],
 ) -> Tag:
-    remedies = "; ".join(verdict.remedies)
+    remedies = "; ".join([*verdict.remedies, *outlook(status)])
     pauses = [_labelled("Paused", row) for row in pause_rows(status)]
     is_explained = bool(verdict.reason or remedies or pauses)
     # Some warnings last for months, and would push the members off the screen.
@@ -156,6 +148,7 @@ def _verdict(
             id="warnings",
             hidden=None if notices else "hidden",
         ),
+        (_labelled("Data", row) for row in restored_rows(status)),
         id="verdict",
         class_=verdict.tone.value,
         aria_label="Verdict",

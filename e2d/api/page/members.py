@@ -11,7 +11,6 @@ from twisted.web.template import Tag
 from e2d.api.page.elements import (
     NOT_KNOWN,
     Content,
-    Tone,
     element,
     facts,
     marked,
@@ -25,11 +24,12 @@ from e2d.cluster.wording import duration_text
 from e2d.config.endpoints import is_loopback, is_unspecified
 from e2d.model import GossipState, NodeStatus
 from e2d.status.document import Member, Status
-from e2d.status.headline import CHILD_WORDS, is_up
+from e2d.status.health import CHILD_WORDS, is_up
 from e2d.status.report import MemberSpace
 from e2d.status.ring_report import RingMemberReport
 from e2d.status.sentences import STANDING_WORDS, space_outlook, uptime_text
 from e2d.status.text import format_count, format_size
+from e2d.status.verdict import Tone
 
 MAX_CARDS = 18
 """Twice the largest cluster. Any node in the ring can claim to belong to it."""

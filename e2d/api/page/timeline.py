@@ -16,9 +16,10 @@ from attrs import evolve, frozen
 
 from twisted.web.template import Tag
 
-from e2d.api.page.elements import Tone, element, icon
+from e2d.api.page.elements import element, icon
 from e2d.status.document import Snapshots
 from e2d.status.timeline import RestorableSpan, Timeline
+from e2d.status.verdict import Tone
 
 _DAY = 86400
 _TICKS = {

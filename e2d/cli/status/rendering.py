@@ -14,7 +14,8 @@ from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
 from e2d.shell import with_config
 from e2d.status.document import Cluster, Drill, Member, Snapshots, Status
-from e2d.status.headline import CHILD_WORDS, headline, health, voters_text
+from e2d.status.headline import headline
+from e2d.status.health import CHILD_WORDS, voters_text
 from e2d.status.report import (
     EMPTY_DATA,
     ChangeLogReport,
@@ -28,14 +29,16 @@ from e2d.status.sentences import (
     agent_facts,
     job_row,
     loss_phrases,
+    order_rows,
     outlook,
     pause_rows,
-    recovery_rows,
-    remedies_of,
     restart_rows,
+    restored_rows,
     space_outlook,
+    users_rows,
 )
 from e2d.status.text import format_count, format_days_left, format_size, printable
+from e2d.status.verdict import printed_warnings, verdict_of
 
 STALE_SECONDS = 30.0
 """The status mentions the loop's last success if it was longer ago than this."""
@@ -44,6 +47,8 @@ NAME_WIDTH = 24
 """Longer names are cut; ``--json`` has them whole."""
 
 PLAN_WORDS = {"content": "idle", "wait": "waiting", "halt": "halted"}
+
+_TONES = {tone.value: tone for tone in Tone}
 
 
 def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
@@ -56,8 +61,8 @@ def status_lines(status: Status, *, verbose: bool = False) -> list[Line]:
         *_verdict(status),
         *[
             line
-            for warning in status.printed_warnings
-            for line in section("warning", [str(warning)], Tone.CAUTION)
+            for warning in printed_warnings(status)
+            for line in section("warning", [warning], Tone.CAUTION)
         ],
         *section("paused", pause_rows(status), Tone.CAUTION),
         Line(""),
@@ -74,6 +79,7 @@ def _agent(status: Status) -> Iterator[Line]:
     for label, text in agent_facts(status, status.agent):
         yield from section(label, [text])
     yield from section("certs", _certificates(status))
+    yield from section("recovery", restored_rows(status))
     yield from section("jobs", map(job_row, status.jobs))
 
 
@@ -82,7 +88,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
     return [
         *section("members", member_rows(cluster, verbose=verbose)),
         *section("alarms", _alarms(cluster), Tone.BAD),
-        *section("recovery", recovery_rows(status)),
+        *section("recovery", [*restored_rows(status), *order_rows(status)]),
         *section(
             status.restart.task if status.restart else "",
             restart_rows(status.restart),
@@ -113,9 +119,12 @@ def steps_of(plan: PlanReport) -> tuple[str, ...]:
 
 
 def _verdict(status: Status) -> Iterator[Line]:
+    verdict = verdict_of(status)
+    unknown = Tone.CAUTION if status.ready else Tone.BAD
     text = with_config(headline(status), status.node.config)
-    yield from section("", [text], _tone(status), indent=0)
-    code, remedies = status.plan.code, remedies_of(status)
+    yield from section("", [text], _TONES.get(verdict.tone.value, unknown), indent=0)
+    code = verdict.code
+    remedies = verdict.remedies
     is_well = status.ready and code is None
     yield from section("do:", remedies, Tone.CAUTION if is_well else Tone.BAD)
     if is_well or status.loop.problem is not None:
@@ -124,16 +133,6 @@ def _verdict(status: Status) -> Iterator[Line]:
     ends_soon = status.etcd.state in TRANSIENT_STATES and not remedies
     if code is not None and not ends_soon:
         yield from section("see:", [f"e2d explain {code}"])
-
-
-def _tone(status: Status) -> Tone:
-    if not status.ready:
-        soon = status.etcd.state in TRANSIENT_STATES and status.loop.problem is None
-        return Tone.CAUTION if soon else Tone.BAD
-    if status.plan.code is not None:
-        return Tone.BAD
-    well = status.agent or health(status.cluster) == "healthy"
-    return Tone.GOOD if well and not status.printed_warnings else Tone.CAUTION
 
 
 # -- the sections -----------------------------------------------------------------
@@ -157,12 +156,14 @@ def _snapshots(status: Status) -> list[str]:
     if snapshots.taking:
         words += "; this node is taking one now"
     failing = (
-        ["backups are FAILING: see the warning above"] if snapshots.problem else []
+        ["backups are FAILING on this node: see the warning above"]
+        if snapshots.problem
+        else []
     )
     return [
         *failing,
         words,
-        *_changes(snapshots.changes),
+        *_changes(snapshots.changes, snapshots.loss_seconds),
         *_drill(snapshots.drill),
         *_total_loss(status, snapshots),
     ]
@@ -174,9 +175,10 @@ def _total_loss(status: Status, snapshots: Snapshots) -> Iterator[str]:
         yield f"a total loss would cost {phrases[0]}{takes}"
     if snapshots.no_promise:
         yield snapshots.no_promise
+    yield from users_rows(status)
 
 
-def _changes(changes: ChangeLogReport | None) -> list[str]:
+def _changes(changes: ChangeLogReport | None, loss: float | None) -> list[str]:
     if changes is None:
         return []
     if changes.lag_seconds is None:
@@ -185,6 +187,11 @@ def _changes(changes: ChangeLogReport | None) -> list[str]:
         return [f"change log: written by {changes.writer}"]
     if changes.revision is None:
         return ["change log: waiting for the snapshot store, or for the first snapshot"]
+    if loss is not None and loss < changes.lag_seconds:
+        # A snapshot or another writer has got further, or etcd has not changed.
+        return [
+            f"change log: this node has stored it up to revision {changes.revision}"
+        ]
     lag = duration_text(changes.lag_seconds)
     return [f"change log: stored up to revision {changes.revision}, {lag} behind"]
 

@@ -120,23 +120,29 @@ def total_loss(
     """
     What the loss of all machines would cost. All forms of the status show this.
 
-    :param own: what this node knows at first hand. Its loss is the lag of its log.
+    :param own: what this node knows at first hand. Its loss is the lag of the log.
     :param tick: seconds between two segments. The lag of an idle log leaves one out.
     """
     seen = situation.observation
     delay = NEWS_SECONDS + max(0.0, (now_at - seen.now_at).total_seconds())
     lags, users = [own.loss_seconds], [own.users_unsaved_seconds]
     reasons = [own.unrestorable]
+    unknown = own.users_unknown
     peers = situation.peers
     suspects = {e.name for e in peers if e.gossip_state is not GossipState.ALIVE}
     for name, log in _other_logs(situation):
         users.append(log.users_seconds and log.users_seconds + delay)
         reasons.append(log.unrestorable)
+        unknown |= log.users_unknown
         if name not in suspects:  # such a node may have died
             lags.append(log.lag_seconds and log.lag_seconds + delay)
     users_seconds = max((each for each in users if each is not None), default=None)
     unrestorable = next(filter(None, reasons), None)
-    cost = LossCost(users_unsaved_seconds=users_seconds, unrestorable=unrestorable)
+    cost = LossCost(
+        users_unsaved_seconds=users_seconds,
+        unrestorable=unrestorable,
+        users_unknown=unknown,
+    )
     no_promise = _no_promise(situation, unrestorable)
     if no_promise or own_snapshot(seen) is None:
         return evolve(cost, no_promise=no_promise)
@@ -146,7 +152,7 @@ def total_loss(
     loss = max(min(bounds), users_seconds or 0) if bounds else None
     cost = evolve(cost, loss_seconds=loss)
     if why := _store_problem(seen):  # it only cannot be read, so the loss is known
-        return evolve(cost, no_promise=_not_restored(seen, why))
+        return evolve(cost, no_promise=why)
     if seen.agents is not None:  # an operator restores, so there is no time to promise
         return cost
     return _with_wait(evolve(cost, no_promise=_needs_operator(situation)), situation)
@@ -174,7 +180,7 @@ def backup_conditions(seen: Observation) -> Sequence[Condition]:
 def lasting_doubt(seen: Observation) -> str | None:
     """A warning of that, once a second look at the store has confirmed it."""
     lasts = (seen.lasted(BackupInDoubt()) or 0.0) >= 2 * RESTING_SECONDS
-    return _not_restored(seen, _store_problem(seen)) if lasts else None
+    return _store_problem(seen) if lasts else None
 
 
 def lost_backup(situation: Situation) -> str | None:
@@ -199,8 +205,10 @@ def _is_listed_before(seen: Observation, last: LastSnapshot) -> bool:
 def _store_problem(seen: Observation) -> str | None:
     store = seen.store
     if store is not None and store.state is StoreState.UNCLEAR:
-        return f"cannot read the snapshot store: {store.words}"
-    return _doubt(seen)
+        # Other nodes, and new machines, may well reach it.
+        return f"this node cannot read the snapshot store to check it: {store.words}"
+    doubt = _doubt(seen)
+    return doubt and _not_restored(seen, doubt)
 
 
 def _doubt(seen: Observation) -> str | None:

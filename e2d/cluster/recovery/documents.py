@@ -72,6 +72,7 @@ def as_text(message: str) -> str:
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
     """A proposal as a JSON object."""
     instances = {node: {"instance_id": each} for node, each in proposal.instances}
+    as_of = {"as_of": proposal.as_of.isoformat()} if proposal.as_of else {}
     return {
         "id": proposal.proposal_id,
         "lineage": proposal.lineage,
@@ -88,6 +89,7 @@ def proposal_to_json(proposal: RestoreProposal) -> _Document:
         "first_revision": proposal.first_revision,
         "ordered": proposal.ordered,
         "assumed": proposal.assumed,
+        **as_of,
     }
 
 
@@ -110,6 +112,7 @@ def proposal_from_json(value: object) -> RestoreProposal:
         first_revision=fields.required("first_revision", _number),
         ordered=fields.required("ordered", check.boolean),
         assumed=fields.required("assumed", check.boolean),
+        as_of=fields.if_valid("as_of", _time),
         instances=tuple(
             (_node(each.document).node_id, instance_id)
             for each in fields.required("nodes", check.list_of(Fields))

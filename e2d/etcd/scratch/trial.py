@@ -25,6 +25,7 @@ _LARGEST = RestoreProposal(
     replaces=(),
     source=SnapshotSource("0" * 128),
     first_revision=0,
+    as_of=datetime.max.replace(tzinfo=UTC),
 )
 """No real restore writes longer values."""
 

@@ -23,6 +23,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 
 from attrs import evolve, field, frozen
@@ -33,6 +34,7 @@ from zope.interface import implementer
 
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Alternative
+from e2d.archive.segments import Segment
 from e2d.interfaces import (
     FirstMember,
     IEtcdClient,
@@ -55,7 +57,8 @@ from e2d.model import (
 )
 from e2d.operations.compacting import shrink
 from e2d.snapshots.encryption_keys import SnapshotKeys
-from e2d.snapshots.fetching import SnapshotFetcher, create_private_file
+from e2d.snapshots.fetching import Backup, SnapshotFetcher, create_private_file
+from e2d.snapshots.log_reading import list_log, reaching
 from e2d.snapshots.restore.page_checking import check_pages
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.support.files import remove_file
@@ -150,8 +153,9 @@ class Restorer:
         fetched = source.name != GIVEN_FILE
         path = self._snapshot if fetched else self._work.given_snapshot
         written_by = ""
+        as_of = None
         if fetched:
-            written_by = await self._fetch(source, progress)
+            written_by, as_of = await self._fetch(source, progress)
         elif not os.path.isfile(path):
             raise JobFailed(f"{path} is missing: run `e2d snapshot restore` again")
         if request.old_serves:
@@ -160,9 +164,10 @@ class Restorer:
         may_be_replayed = not fetched or source.revision is not None
         shrinks = may_be_replayed and size > _ROOMY * self._quota_bytes
         if not shrinks and not await self._tools.has_alarms(path):
-            return await self._restore(
+            data = await self._restore(
                 path, request, progress, written_by, verified=fetched
             )
+            return evolve(data, as_of=as_of)
         progress(JobProgress("compacting" if shrinks else "clearing old alarms"))
         await self._require_space_for(path)
         old = await self._tools.restore(
@@ -177,7 +182,7 @@ class Restorer:
                 await shrink(client)
             written_by = await self._save(client, progress)
         data = await self._restore_saved(request, progress, written_by)
-        return evolve(data, old_members=old.old_members)
+        return evolve(data, old_members=old.old_members, as_of=as_of)
 
     async def _from_survivor(
         self, source: SurvivorSource, request: RestoreRequest, progress: ReportProgress
@@ -232,8 +237,10 @@ class Restorer:
         await self._threads.run(partial(shutil.rmtree, self._scratch))
         return too_large
 
-    async def _fetch(self, source: SnapshotSource, progress: ReportProgress) -> str:
-        """Fetch a backup, and return the version of the etcd that wrote it."""
+    async def _fetch(
+        self, source: SnapshotSource, progress: ReportProgress
+    ) -> tuple[str, datetime | None]:
+        """Fetch a backup, and return the version of its etcd, and its time."""
         if self._store is None:
             raise JobFailed(
                 f"cannot fetch snapshot {source.version}: this node has no snapshot"
@@ -266,7 +273,7 @@ class Restorer:
         except StoreError as error:
             raise JobFailed(str(error)) from None
         self._log.info("Fetched {what}", what=source.title)
-        return backup.etcd_version
+        return backup.etcd_version, await _as_of(backup, fetcher)
 
     async def _disarm(self, client: IEtcdClient) -> None:
         """See Note [Old alarms]."""
@@ -327,6 +334,29 @@ class Restorer:
 
     async def _require_space_for(self, path: str) -> None:
         await self._threads.run(lambda: self._work.require_space(os.path.getsize(path)))
+
+
+async def _as_of(backup: Backup, fetcher: SnapshotFetcher) -> datetime | None:
+    """Up to when a backup has all writes; None if the store does not tell."""
+    if backup.manifest is None or backup.folder is None:
+        return None
+    times = [backup.manifest.taken_at]
+    if (revision := backup.up_to) is None:
+        return times[-1]
+
+    def take(segment: Segment) -> None:
+        marks = (segment.header.start.mark, segment.header.end.mark)
+        times.extend(mark.began_at for mark in marks if mark.revision <= revision)
+
+    try:
+        found = await list_log(
+            fetcher.store, backup.folder, revision - 1, reaching(revision)
+        )
+        if found:
+            await fetcher.log.read(found[0].name, take)
+    except (ArchiveError, StoreError):
+        return None
+    return times[-1]
 
 
 def _needed_for(member: str) -> int:

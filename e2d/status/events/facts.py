@@ -7,8 +7,6 @@ from datetime import datetime
 
 from attrs import evolve, frozen
 
-from e2d.cluster.backups.change_log import log_is_written, should_write_log
-from e2d.cluster.backups.snapshots import unsaved_for
 from e2d.cluster.codes import Code
 from e2d.cluster.etcd_keys import ClusterKeys
 from e2d.cluster.observation import Observation
@@ -28,8 +26,8 @@ from e2d.model import (
 )
 from e2d.model.etcd import endpoints_of
 from e2d.model.maintenance import DefragRequest
-from e2d.model.warning_codes import WarningCode
 from e2d.status.report import PlanReport
+from e2d.status.verdict import BackupVerdict
 from e2d.status.warnings import StatusWarning
 
 _RESTORING = {Code.RESTORE_DUE.value, Code.RESTORING.value, Code.QUARANTINED.value}
@@ -79,8 +77,6 @@ class Summary:
         quorum, unless a restore is the reason.
     :param to_replace: the clusters that a restore would replace; None unless one is due
         or under way.
-    :param backup_problem: why backups fail or are late, if this node knows of that.
-    :param backups_watched: whether it would know of a problem, on whichever node.
     :param failed_at: when an earlier e2d sent a ``backup-failed`` that it left open.
     :param defrag: the last defragmentation of this member that no operator ordered.
     :param agent: what a backup agent has seen. It never has a ``cluster``.
@@ -96,8 +92,7 @@ class Summary:
     elsewhere: ClusterID | None = None
     without_quorum: ClusterID | None = None
     to_replace: frozenset[ClusterID] | None = None
-    backup_problem: str | None = None
-    backups_watched: bool = False
+    backups: BackupVerdict = BackupVerdict()
     failed_at: datetime | None = None
     pause: Pause | None = None
     defrag: Job | None = None
@@ -111,8 +106,10 @@ class Summary:
         return None if seen is None else seen.keys
 
 
-def summarize(situation: Situation, plan: PlanReport, problem: str | None) -> Summary:
-    """Sum up a turn, with the problem of this node's backups."""
+def summarize(
+    situation: Situation, plan: PlanReport, backups: BackupVerdict
+) -> Summary:
+    """Sum up a turn, with the verdict about the backups."""
     seen = situation.observation
     job = seen.jobs.get(JobKind.DEFRAG)
     request = None if job is None else job.request
@@ -130,15 +127,12 @@ def summarize(situation: Situation, plan: PlanReport, problem: str | None) -> Su
             if each.alive and each.member_id and each.state and each.state.summary
         ),
         cluster=None if quarantined or seen.agents else _cluster(situation),
-        backup_problem=problem,
-        backups_watched=bool(situation.policy.store) and _backups_watched(situation),
+        backups=backups,
         pause=situation.pause,
         defrag=job if automatic else None,
     )
     if seen.agents is not None:
-        # A standby would notice a failure too, because it takes over then.
-        problem = plan.reason if plan.kind == "wait" else problem
-        return evolve(summary, agent=seen, backup_problem=problem, backups_watched=True)
+        return evolve(summary, agent=seen)
     if quarantined or (plan.code in _RESTORING and not seen.quorum):
         return evolve(summary, to_replace=_to_replace(situation))
     if seen.quorum:
@@ -149,16 +143,6 @@ def summarize(situation: Situation, plan: PlanReport, problem: str | None) -> Su
     if own is None or own.role is not EtcdRole.VOTER or situation.recovery.has_work:
         return summary
     return evolve(summary, without_quorum=own.cluster_id)
-
-
-def _backups_watched(situation: Situation) -> bool:
-    """Whether this node writes them, or they keep up and no other node warns."""
-    if should_write_log(situation):
-        return True
-    for said in (e.state and e.state.summary for e in situation.peers if e.alive):
-        if not said or said.has_warning(WarningCode.BACKUP.value):
-            return False
-    return log_is_written(situation) or not unsaved_for(situation.observation)
 
 
 def _cluster(situation: Situation) -> ClusterSummary | None:

@@ -23,6 +23,7 @@ from e2d.model.warning_codes import WarningCode
 from e2d.status.events import Event
 from e2d.status.events.facts import ClusterSummary, Summary
 from e2d.status.json_form import to_json
+from e2d.status.sentences import restore_loss
 from e2d.status.text import format_count
 from e2d.status.warnings import CONCERNS
 
@@ -249,8 +250,8 @@ def _restore(before: Summary | None, now: Summary) -> Change | None:
     if is_new and cluster.keys.restored == cluster.cluster_id:
         generation = cluster.keys.generation
         text = (
-            f"The cluster was restored, and serves as generation {generation}. Writes"
-            " after the backup, or that no surviving member had, may be lost"
+            f"The cluster was restored, and serves as generation {generation}."
+            f" {restore_loss(cluster.keys.restored_as_of)}"
         )
         event = _event(now, EventKind.RESTORE_DONE, text, generation=generation)
         sender = Sender.THIS_NODE if cluster.restored_here else Sender.ANOTHER_NODE
@@ -281,8 +282,8 @@ def _backups(before: Summary | None, now: Summary) -> Change | None:
     waits = now.plan.code if now.agent and now.plan.kind == "wait" else None
     if now.keys is None and not waits:
         return None
-    failed = before if before and before.backup_problem else None
-    if (problem := now.backup_problem) is not None:
+    failed = before if before and before.backups.failure else None
+    if (problem := now.backups.failure) is not None:
         if failed:
             return None
         text = f"Backups fail on {now.node}: {problem}"
@@ -293,11 +294,10 @@ def _backups(before: Summary | None, now: Summary) -> Change | None:
     if not since:
         return None
     # A node also loses its problem when the duty passes to another one.
-    last = now.keys.snapshot if now.keys else None
-    if not now.backups_watched and (last is None or last.taken_at <= since):
+    if (saved_until := now.backups.saved_until) is None:
         return None
     event = _event(now, EventKind.BACKUP_RECOVERED, "Backups work again")
-    return Change((event,), settle=BACKUP_SECONDS)
+    return Change((event,), settle=BACKUP_SECONDS if saved_until > since else inf)
 
 
 def _drill(before: Summary | None, now: Summary) -> Change | None:

@@ -6,9 +6,10 @@ from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from attrs import asdict, evolve, frozen
+from attrs import asdict, define, evolve, frozen
 
 from e2d.cluster.backups.change_log import (
+    backup_conditions,
     lasting_doubt,
     lost_backup,
     other_writers,
@@ -18,6 +19,7 @@ from e2d.cluster.backups.change_log import (
 from e2d.cluster.backups.drills import drill_warnings
 from e2d.cluster.backups.snapshots import own_snapshot, snapshots_are_late, unsaved_for
 from e2d.cluster.situation import Situation
+from e2d.cluster.wording import duration_text
 from e2d.interfaces import Command, ILoop
 from e2d.model import ChangeLogState
 from e2d.model.warning_codes import WarningCode
@@ -29,12 +31,15 @@ from e2d.snapshots.service import SnapshotService
 from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
-from e2d.status.report import ChangeLogReport, Report, SnapshotReport
+from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
 from e2d.status.warnings import StatusWarning, coded
 from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
     from e2d.snapshots.changes.service import ChangeLogService
+
+_LATE_SECONDS = 30.0
+"""A log may be so far behind, and three ticks: a standby's estimate is that coarse."""
 
 _CANNOT_RESTORE = (
     "snapshots are encrypted to public keys only, so this node cannot read them: a"
@@ -57,6 +62,7 @@ class BackupParts(Feature):
 
     :param reconnect: has the store read its credentials again.
     :param tick: seconds between two segments of the change log.
+    :param heard_lag: as `e2d.tap.backups.lag.WriterLag.seconds`.
     """
 
     store_check: StoreCheck
@@ -71,6 +77,7 @@ class BackupParts(Feature):
     _drills: DrillService
     _changes: ChangeLogService | None = None
     _tick: float = 1.0
+    _heard_lag: Callable[[], float | None] = lambda: None
 
     def store_fails(self) -> bool:
         """Whether the last heartbeat could not be written."""
@@ -91,14 +98,24 @@ class BackupParts(Feature):
             off if self._changes is None else self._changes.state(),
             users_seconds=None if users is None else 2 ** int(users).bit_length(),
             unrestorable=own.unrestorable,
+            users_unknown=own.users_unknown,
         )
         return None if state == off else state
+
+    def own_lag(self) -> float | None:
+        """For how long keys or users may be unsaved, if this node writes the log."""
+        lag = None if self._changes is None else self._changes.report().lag_seconds
+        users = self.snapshots.report().users_unsaved_seconds
+        return None if lag is None else max(lag, users or 0.0)
 
     def report(self, report: Report) -> Report:
         """Add snapshots and drills."""
         changes = None if self._changes is None else self._changes.report()
         own = evolve(
-            self.snapshots.report(), changes=changes, drill=self._drills.report()
+            self.snapshots.report(),
+            changes=changes,
+            drill=self._drills.report(),
+            failure=self.problem(),
         )
         if (situation := self._loop.last_situation()) is not None:
             own = self._with_cluster(own, situation, report.at)
@@ -123,7 +140,9 @@ class BackupParts(Feature):
         elif changes is not None:
             writer = min(other_writers(situation), default=None)
             changes = evolve(changes, writer=writer)
-        known = evolve(own, loss_seconds=lag)
+        lags = [known for known in (lag, self._heard_lag()) if known is not None]
+        known = evolve(own, loss_seconds=min(lags, default=None))
+        cost = total_loss(situation, known, now_at=now_at, tick=self._tick)
         store = situation.recovery.store
         times = filter(None, (each.backup_at for each in store.clusters))
         at = store.newest.taken_at if store.newest else max(times, default=None)
@@ -132,8 +151,14 @@ class BackupParts(Feature):
             changes=changes,
             interval=snapshot_interval(situation),
             stored_age_seconds=None if at is None else (now_at - at).total_seconds(),
-            **asdict(total_loss(situation, known, now_at=now_at, tick=self._tick)),
+            late=self._lateness(cost.loss_seconds or 0.0),
+            **asdict(cost),
         )
+
+    def _lateness(self, loss: float) -> str | None:
+        if self._changes is None or loss <= _LATE_SECONDS + 3 * self._tick:
+            return None
+        return f"the change log may be {duration_text(loss)} behind"
 
     def warnings(self) -> Iterator[StatusWarning]:
         """What is lost, fails, or is late."""
@@ -142,6 +167,8 @@ class BackupParts(Feature):
         if lost is not None:
             yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
         yield from (each for each in self._failures() if each.text != lost)
+        if self.snapshots.report().blind:
+            yield StatusWarning(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
 
     def _failures(self) -> Iterator[StatusWarning]:
         own, drill = self.snapshots.report(), self._drills.report()
@@ -164,9 +191,7 @@ class BackupParts(Feature):
     def problem(self) -> str | None:
         """Why backups fail or are late; None if this node knows of no problem."""
         problems = (
-            each.text
-            for each in self._failures()
-            if each.code is WarningCode.BACKUP and each.text != _CANNOT_RESTORE
+            each.text for each in self._failures() if each.code is WarningCode.BACKUP
         )
         return next(problems, None)
 
@@ -180,9 +205,7 @@ class BackupParts(Feature):
             yield snapshots_are_late(
                 situation.observation, snapshot_interval(situation)
             )
-        if own.blind:
-            yield _CANNOT_RESTORE
-        elif situation is not None:
+        if situation is not None and not own.blind:
             yield lasting_doubt(situation.observation)
         if (why := self._heartbeats.problem) is not None:
             yield f"no heartbeat was written to the snapshot store: {why}"
@@ -192,3 +215,24 @@ class BackupParts(Feature):
         from e2d.api.control_commands import snapshot_commands
 
         return snapshot_commands(self.snapshots)
+
+
+@define(eq=False, repr=False)
+class Rechecks:
+    """Repeats a failed check at a sign of success, so that its warning ends in time."""
+
+    _heartbeats: HeartbeatService
+    _snapshots: SnapshotService
+    _store_check: StoreCheck
+    _signs: object = None
+
+    def follow(self, situation: Situation, _plan: PlanReport) -> None:
+        """A sign is a new snapshot by any node, or a heartbeat after a failed one."""
+        seen = situation.observation
+        works = self._heartbeats.problem is None
+        signs = (own_snapshot(seen), works)
+        if works and signs != self._signs:
+            self._snapshots.retry()
+            if backup_conditions(seen):
+                self._store_check.current_answer(max_age=0.0)
+        self._signs = signs

@@ -192,7 +192,7 @@ class BackupTests(SynchronousTestCase):
         report = evolve(backed_up(loss_seconds=None), warnings=warnings)
         page = Shown(report, listed(snapshots=[(600, 7)]))
         self.assertEqual(
-            page["h1"], "The cluster serves, but its backups need attention."
+            page["h1"], "The cluster serves, but the backups need attention."
         )
         self.assertIn("objects are gone", page["warnings"])
         self.assertNotIn("you would lose", page["backups"])

@@ -171,7 +171,7 @@ class SentenceTests(SynchronousTestCase):
         """It passes on what the members say, and guesses nothing."""
         self.says(
             beside(waiting("E2D-W21"), n2={"warnings": (BACKUP,)}),
-            "This node is a spare, and the cluster serves on n2, but its backups need"
+            "This node is a spare, and the cluster serves on n2, but the backups need"
             " attention.",
         )
         self.says(
@@ -195,7 +195,7 @@ class SentenceTests(SynchronousTestCase):
     def test_backups_fail_elsewhere(self):
         """Only the nodes that write to the store know."""
         report = beside(HEALTHY, n3={"warnings": (BACKUP,)}, n2={"warnings": (BACKUP,)})
-        page = self.says(report, "The cluster serves, but its backups need attention.")
+        page = self.says(report, "The cluster serves, but the backups need attention.")
         self.assertIn(
             "On n2, n3: no snapshot was taken: the disk is full.", page["warnings"]
         )

@@ -26,6 +26,7 @@ from simulation.fake_daemon import (
     serving_report,
     starting_report,
 )
+from tests.api.page.test_verdict import HEALTHY
 from tests.cluster.builders import THREE, cluster, holder, member_ref, says, with_node
 from tests.status.test_document import full_report, sent
 from tests.status.test_headline import three
@@ -343,9 +344,9 @@ class StatusTests(SynchronousTestCase):
         self.assertNotIn("\x1b", shown(evolve(report, node=node)))
 
     def test_tones(self) -> None:
-        """Serving is good, failing bad, and starting neither."""
+        """Serving with backups is good, failing bad, and starting neither."""
         verdicts = [
             status_lines(received(report))[0].tone
-            for report in (serving_report(), failed_report(), starting_report())
+            for report in (HEALTHY, failed_report(), starting_report())
         ]
         self.assertEqual(verdicts, [Tone.GOOD, Tone.BAD, Tone.CAUTION])

@@ -246,7 +246,7 @@ class NoPromiseTests(SynchronousTestCase):
     def test_unreadable(self) -> None:
         """The loss stays known, and the time is not."""
         seen = evolve(OLD, store=StoreAnswer(StoreState.UNCLEAR, "403"))
-        why = f"{NOT_RESTORED}cannot read the snapshot store: 403"
+        why = "this node cannot read the snapshot store to check it: 403"
         self.assertEqual(
             cost(seeing(seen, WRITES), loss_seconds=4),
             LossCost(loss_seconds=5, no_promise=why),

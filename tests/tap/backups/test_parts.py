@@ -113,6 +113,11 @@ class BackupPartsTests(SynchronousTestCase):
         names = [each.name for each in _snapshots(said) if each]
         self.assertIn("e2d_snapshot_last_success_timestamp_seconds", names)
 
+    def test_users_unknown(self) -> None:
+        """The other nodes hear of it."""
+        state = parts(users_unknown=True).change_log()
+        self.assertTrue(ChangeLogState.from_values(state.values()).users_unknown)
+
     def test_told(self) -> None:
         """The others hear what the backups lack, also from a node without a log."""
         lacks = {"users_unsaved_seconds": 0.0, "unrestorable": "why"}

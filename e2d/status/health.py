@@ -1,0 +1,72 @@
+"""The facts about members and backups that `e2d.status.verdict` weighs. Pure."""
+
+from __future__ import annotations
+
+from e2d.status.document import Cluster, Member
+from e2d.status.report import SnapshotReport
+from e2d.status.text import format_count
+
+CHILD_WORDS = {
+    "absent": "not running",
+    "starting": "starting",
+    "serving": "serving",
+    "not-answering": "running but not answering",
+    "stopping": "stopping",
+    "failed": "not running",
+}
+
+_UP = ("well", "unmanaged")
+"""The standings of a voter whose etcd answers."""
+
+
+def is_degraded(cluster: Cluster) -> bool:
+    """Whether the cluster has an alarm, or lacks its leader or a voter."""
+    leaderless = cluster.member is not None and cluster.member.leader is None
+    return (
+        leaderless
+        or lacks_voters(cluster)
+        or bool(cluster.alarms or voters_down(cluster))
+    )
+
+
+def is_known(cluster: Cluster) -> bool:
+    """Whether etcd has answered all questions, and so have all voters."""
+    answers = (cluster.member, cluster.members, cluster.alarms)
+    return None not in answers and all(
+        is_up(voter, cluster) for voter in _voters(cluster)
+    )
+
+
+def voters_down(cluster: Cluster) -> list[Member]:
+    """The voters whose etcd is known not to answer."""
+    return [each for each in _voters(cluster) if each.standing not in (None, *_UP)]
+
+
+def lacks_voters(cluster: Cluster) -> bool:
+    """Whether the cluster is known to have fewer voters than its target size."""
+    return cluster.members is not None and len(_voters(cluster)) < (cluster.size or 0)
+
+
+def voters_text(cluster: Cluster) -> str:
+    """``2 of 3 voters up``. Voters that are still to be added count as not up."""
+    voters = _voters(cluster)
+    up = sum(is_up(each, cluster) for each in voters)
+    wanted = max(len(voters), cluster.size or 0)
+    return f"{up} of {format_count(wanted, 'voter')} up"
+
+
+def _voters(cluster: Cluster) -> list[Member]:
+    return [each for each in cluster.members or () if each.role != "learner"]
+
+
+def is_up(member: Member, cluster: Cluster) -> bool:
+    """Whether a voter's etcd is known to answer."""
+    local = cluster.member is not None and cluster.member.member_id == member.member_id
+    return local or member.standing in _UP
+
+
+def backup_risk(backups: SnapshotReport) -> str | None:
+    """Why this node doubts the backups, causes before their effects."""
+    # If the time of a restore is known, the settings merely leave it to an operator.
+    doubt = backups.no_promise if backups.restore_seconds is None else None
+    return backups.failure or backups.problem or doubt or backups.late

@@ -1,0 +1,335 @@
+"""
+The one verdict about the cluster and its backups. Pure.
+
+``e2d status``, the page, systemd's status and the hooks all take it from `verdict_of`.
+
+Note [Healthy]
+--------------
+A cluster is healthy if it has a leader, as many voters as its target size, all of them
+answer, there is no alarm, the backups are not in doubt, and no node reports a failure.
+Warnings about settings don't change this word, since some last for months.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from enum import Enum
+
+from attrs import evolve, frozen
+
+from e2d.cluster.codes import Code
+from e2d.cluster.wording import list_names
+from e2d.model import Alarm, JobKind
+from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.status.document import Status
+from e2d.status.health import (
+    CHILD_WORDS,
+    backup_risk,
+    is_degraded,
+    is_known,
+    lacks_voters,
+    voters_down,
+)
+from e2d.status.node_status import plan_in_force
+from e2d.status.sentences import TRANSIENT_STATES, remedies_of, without_e2d
+from e2d.status.text import format_count
+from e2d.status.warnings import CONCERNS, urgency
+
+_NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
+_RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
+_SETTINGS = {*STANDING, WarningCode.SIZE.value, WarningCode.API.value}
+_BACKUP = WarningCode.BACKUP.value
+_ABOUT_BACKUPS = {_BACKUP, WarningCode.DRILL.value, Code.TWO_IN_STORE.value}
+
+
+class Tone(Enum):
+    """How good a piece of news is. Each has a shape of its own, and a colour."""
+
+    GOOD = "good"
+    CAUTION = "caution"
+    BAD = "bad"
+    UNKNOWN = "unknown"
+
+
+@frozen
+class BackupVerdict:
+    """
+    The state of the backups.
+
+    :param failure: why they fail on this node.
+    :param in_doubt: whether any node knows a reason not to rely on them.
+    :param saved_until: up to when the store is known to have all writes; None if that
+        is not known, or while backups fail on any node.
+    """
+
+    failure: str | None = None
+    in_doubt: bool = False
+    saved_until: datetime | None = None
+
+
+@frozen(kw_only=True)
+class Verdict:
+    """
+    The state of the cluster.
+
+    :param state: of a node that is ready, such as ``healthy`` or ``degraded``; None if
+        only the concern is to be named.
+    :param concern: the most urgent trouble, apart from etcd's members and the plan.
+    :param reason: the daemon's own words.
+    :param code: names a page of the runbook.
+    """
+
+    tone: Tone
+    sentence: str
+    state: str | None = None
+    concern: str | None = None
+    backups: BackupVerdict = BackupVerdict()
+    reason: str | None = None
+    remedies: tuple[str, ...] = ()
+    code: str | None = None
+
+
+@frozen
+class Notice:
+    """
+    The warnings of all nodes that have one code.
+
+    :param texts: each with the nodes that give it.
+    """
+
+    code: str
+    texts: dict[str, list[str]]
+
+
+def notices_of(status: Status) -> list[Notice]:
+    """The warnings of this node and of the others, but for plans like its own."""
+    found: dict[str, Notice] = {}
+    for each in status.warning_details:
+        if each.code and not (each.is_plan and each.code == status.plan.code):
+            notice = found.setdefault(each.code, Notice(each.code, {}))
+            notice.texts.setdefault(each.message, []).append(each.node or "this node")
+    return list(found.values())
+
+
+def printed_warnings(status: Status) -> list[str]:
+    """This node's warnings, and the failures of other nodes, a line each."""
+    own = status.node.name or "this node"
+    lines = [str(warning) for warning in status.warning_details if not warning.code]
+    for notice in notices_of(status):
+        for text, nodes in notice.texts.items():
+            if own in nodes:
+                lines.append(f"{notice.code}: {text}")
+            elif notice.code not in STANDING:
+                lines.append(f"{notice.code}: on {list_names(sorted(nodes))}: {text}")
+    return lines
+
+
+def verdict_of(status: Status) -> Verdict:
+    """Judge the whole cluster and its backups, as far as this node knows them."""
+    plan = status.plan
+    remedies = tuple(remedies_of(status))
+    if status.loop.problem is not None:
+        return Verdict(
+            tone=Tone.UNKNOWN,
+            sentence="The cluster's state is not known: e2d is stuck on this node.",
+            reason=status.loop.problem,
+            remedies=remedies,
+            code=plan_in_force(plan, status.loop).code,
+        )
+    notices = notices_of(status)
+    verdict = evolve(_judge(status, notices), backups=_backups(status, notices))
+    if status.recovery.two_clusters:
+        sentence = "There are two clusters with this name."
+        verdict = evolve(verdict, tone=Tone.BAD, sentence=sentence)
+    elif plan.kind == "halt":
+        verdict = evolve(verdict, tone=Tone.BAD)
+    if not status.ready or plan.code is not None:
+        return evolve(
+            verdict, reason=_reason(status), remedies=remedies, code=plan.code
+        )
+    # A node that is down and says why has better advice.
+    if status.warning_details and status.warning_details[0].is_plan:
+        return verdict
+    return evolve(verdict, remedies=remedies)
+
+
+def _judge(status: Status, notices: Sequence[Notice]) -> Verdict:
+    if status.agent is not None:
+        return _agent(status, notices)
+    if not status.ready:
+        tone, sentence = _not_serving(status, notices)
+        return Verdict(tone=tone, sentence=sentence)
+    concern = _concern(status, notices)
+    state = None if concern else "healthy"
+    if is_degraded(status.cluster):
+        state = "degraded"
+    elif not is_known(status.cluster) or status.cluster.denied:
+        state = "health not known"
+    tone, sentence = _serving(status, notices, concern)
+    return Verdict(tone=tone, sentence=sentence, state=state, concern=concern)
+
+
+def _reason(status: Status) -> str:
+    """The state of etcd's process is newer than the plan, and than etcd's answers."""
+    etcd = status.etcd
+    if status.agent or status.plan.code:
+        return (status.agent and status.agent.risk) or status.plan.reason
+    if etcd.state != "serving":
+        return etcd.problem or f"etcd is {CHILD_WORDS.get(etcd.state, etcd.state)}"
+    if etcd.quarantined:
+        return "etcd keeps clients out until the restore is complete"
+    if status.cluster.quorum:
+        return f"etcd has the alarm {Alarm.CORRUPT}"
+    return "etcd answers, but has not confirmed a quorum yet"
+
+
+def _backups(status: Status, notices: Sequence[Notice]) -> BackupVerdict:
+    backups = status.snapshots
+    if backups is None:
+        return BackupVerdict()
+    if status.agent and status.plan.kind == "wait":
+        return BackupVerdict(status.plan.reason, in_doubt=True)
+    codes = {notice.code for notice in notices}
+    # The next agent takes over from one that fails, and an agent's risk covers that.
+    if backup_risk(backups) or (_BACKUP in codes and not status.agent):
+        return BackupVerdict(backups.failure, in_doubt=True)
+    saved_until = backups.newest.taken_at if backups.newest else None
+    all_would_warn = all(node.summary for node in status.other_nodes)
+    if backups.loss_seconds is not None and all_would_warn:
+        saved_until = status.at - timedelta(seconds=backups.loss_seconds)
+    in_doubt = bool(codes & _ABOUT_BACKUPS or (status.agent and status.agent.risk))
+    return BackupVerdict(None, in_doubt, saved_until)
+
+
+def _agent(status: Status, notices: Sequence[Notice]) -> Verdict:
+    if not status.ready:
+        return Verdict(tone=Tone.BAD, sentence="The backups are at risk.")
+    state = "current"
+    if status.snapshots and status.snapshots.users_unknown:
+        state += ", except perhaps for users and roles"
+    is_well = all(notice.code in STANDING for notice in notices)
+    return Verdict(
+        tone=Tone.GOOD if is_well else Tone.CAUTION,
+        sentence=f"The backups are {state}.",
+        state=state,
+        # Any warning about backups is of another agent, or this one would not be ready.
+        concern=_failure([notice for notice in notices if notice.code != _BACKUP]),
+    )
+
+
+def _serving(
+    status: Status, notices: Sequence[Notice], concern: str | None
+) -> tuple[Tone, str]:
+    if status.writable is False:
+        return Tone.BAD, "The database is full, and the cluster refuses writes."
+    halted = "e2d has halted on this node" if status.plan.kind == "halt" else None
+    waiting = "e2d is waiting on this node" if status.plan.code else None
+    if trouble := _member_concern(status) or halted or concern or waiting:
+        return Tone.CAUTION, f"The cluster serves, but {trouble}."
+    if not is_known(status.cluster):
+        return Tone.UNKNOWN, "The cluster serves, but its health is not known."
+    if status.snapshots is None:
+        return Tone.CAUTION, "The cluster is healthy, but this node takes no backups."
+    if notices:
+        warnings = format_count(sum(len(each.texts) for each in notices), "warning")
+        # A page that is always amber would warn nobody.
+        tone = Tone.GOOD if {e.code for e in notices} <= STANDING else Tone.CAUTION
+        return tone, f"The cluster is healthy, with {warnings}."
+    return Tone.GOOD, "The cluster is healthy."
+
+
+def _member_concern(status: Status) -> str | None:
+    cluster = status.cluster
+    if cluster.denied is not None:
+        return "etcd refuses e2d's requests"
+    if down := [each.name or each.member_id for each in voters_down(cluster)]:
+        return f"{list_names(down)} {'is' if len(down) == 1 else 'are'} down"
+    if cluster.member is not None and cluster.member.leader is None:
+        return "it has no leader"
+    if cluster.alarms:
+        return f"etcd has raised the alarm {cluster.alarms[0].alarm}"
+    return "it has too few voters" if lacks_voters(cluster) else None
+
+
+def _concern(status: Status, notices: Sequence[Notice]) -> str | None:
+    if status.recovery.two_clusters and status.plan.code is None:
+        return "there are two clusters with this name"
+    if notices and urgency(notices[0].code) <= urgency(_BACKUP):
+        return _failure(notices)
+    if status.snapshots and backup_risk(status.snapshots):
+        is_new = status.snapshots.newest is None and is_known(status.cluster)
+        return "backups have not begun yet" if is_new else CONCERNS[_BACKUP]
+    if names := without_e2d(status.cluster):
+        return f"e2d does not answer on {names}"
+    is_paused = (status.pause or status.cluster.paused_nodes) and not status.plan.code
+    return _failure(notices) or ("e2d is paused" if is_paused else None)
+
+
+def _failure(notices: Sequence[Notice]) -> str | None:
+    """The most urgent warning that is not about a setting, in a few words."""
+    notice = next((notice for notice in notices if notice.code not in _SETTINGS), None)
+    if notice is None:
+        return None
+    names = sorted({name for nodes in notice.texts.values() for name in nodes})
+    what = (
+        "a hook fails"
+        if notice.code == WarningCode.HOOK.value
+        else "e2d needs attention"
+    )
+    return CONCERNS.get(notice.code, f"{what} on {list_names(names)}")
+
+
+def _not_serving(status: Status, notices: Sequence[Notice]) -> tuple[Tone, str]:
+    if any(each.alarm == Alarm.CORRUPT for each in status.cluster.alarms or ()):
+        return Tone.BAD, "The members' data differs, and the cluster refuses writes."
+    serving = [e.name for e in status.other_nodes if e.summary and e.summary.ready]
+    if status.plan.code == Code.NO_SEAT.value:
+        return _spare(status, serving, notices)
+    if status.plan.code in _NO_QUORUM:
+        where = "The cluster has" if _no_majority_serves(status) else "This node has"
+        return Tone.BAD, f"{where} no quorum, and does not serve."
+    if serving:
+        where = list_names(serving)
+        return Tone.CAUTION, f"The cluster serves on {where}, but not on this node."
+    return _serving_nowhere(status)
+
+
+def _spare(
+    status: Status, serving: Sequence[str], notices: Sequence[Notice]
+) -> tuple[Tone, str]:
+    """It has no etcd to ask, and knows only what the others say."""
+    spare = "This node is a spare"
+    if not serving:
+        return Tone.UNKNOWN, f"{spare}, and no node says that the cluster serves."
+    where = f"{spare}, and the cluster serves on {list_names(serving)}"
+    if failure := _failure(notices):
+        return Tone.CAUTION, f"{where}, but {failure}."
+    ring = (status.gossip and status.gossip.members) or ()
+    holders = {each.name for each in ring if each.own_cluster and each.member_id}
+    return Tone.GOOD if holders <= set(serving) else Tone.CAUTION, f"{where}."
+
+
+def _no_majority_serves(status: Status) -> bool:
+    """Voters that cannot be reached may be cut off, and serve by themselves."""
+    said_so = {e.name for e in status.other_nodes if e.summary and not e.summary.ready}
+    voters = [each.name for each in status.cluster.last_voters]
+    others = [each for each in voters if each not in (status.node.name, *said_so)]
+    return bool(voters) and len(others) <= len(voters) // 2
+
+
+def _serving_nowhere(status: Status) -> tuple[Tone, str]:
+    code, etcd = status.plan.code, status.etcd
+    summaries = [each.summary for each in status.other_nodes if each.summary]
+    jobs = {e.kind for e in status.jobs} | {e.kind for s in summaries for e in s.jobs}
+    if code in _RESTORING or JobKind.RESTORE.value in jobs or etcd.quarantined:
+        if status.plan.kind == "halt" or (etcd.quarantined and status.plan.remedy):
+            return Tone.BAD, "The cluster's restore waits for an operator."
+        return Tone.CAUTION, "The cluster is being restored, and does not serve yet."
+    if code == Code.RESTORE_DUE.value:
+        return Tone.BAD, "The cluster is lost, and a restore is due."
+    if etcd.state in TRANSIENT_STATES and not status.plan.remedy:
+        return Tone.CAUTION, f"etcd is {CHILD_WORDS[etcd.state]} on this node."
+    all_have_told = summaries and len(summaries) == len(status.other_nodes)
+    where = "any reachable node" if all_have_told else "this node"
+    return Tone.BAD, f"etcd does not serve on {where}."

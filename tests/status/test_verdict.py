@@ -1,0 +1,115 @@
+"""Tests of `e2d.status.verdict`: the terminal, the page and systemd say the same."""
+
+from __future__ import annotations
+
+from itertools import product
+
+from attrs import evolve
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.api.systemd import status_line
+from e2d.cli.status.rendering import status_lines
+from e2d.model.warning_codes import STANDING, WarningCode
+from e2d.status.document import Status, status_of
+from e2d.status.json_form import from_json, to_json
+from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
+from e2d.status.warnings import coded
+from tests.api.page.shown import Shown, beside
+from tests.api.page.test_verdict import HEALTHY
+from tests.cluster.builders import NOON
+from tests.tap.backups.test_parts import parts
+
+
+def printed(report) -> str:
+    """What ``e2d status`` makes of the JSON, in one line."""
+    status = from_json(Status, to_json(status_of(report)))
+    return " ".join(" ".join(line.text for line in status_lines(status)).split())
+
+
+def backups(**changes):
+    """A healthy cluster with such backups."""
+    return evolve(HEALTHY, snapshots=evolve(HEALTHY.snapshots, **changes))
+
+
+class VerdictTests(SynchronousTestCase):
+    """The first line, and the heading of the page."""
+
+    def agreed(self, report) -> str:
+        """The line of systemd, after a comparison with the other outputs."""
+        line = status_line(report)
+        self.assertTrue(printed(report).startswith(line), line)
+        self.assertEqual("healthy" in line, "healthy" in Shown(report)["h1"], line)
+        return line
+
+    def test_every_warning(self) -> None:
+        """Only one about settings leaves the cluster healthy, on whichever node."""
+        settings = {*STANDING, "E2D-W37", "E2D-W43"}
+        for code in WarningCode:
+            here = evolve(HEALTHY, warnings=coded(code, "x"))
+            there = beside(HEALTHY, n2={"warnings": (f"{code.value}: x",)})
+            for line in (self.agreed(here), self.agreed(there)):
+                self.assertRegex(line, "^serving: ")
+                self.assertEqual("healthy" in line, code.value in settings, code)
+
+    def test_backups_fail(self) -> None:
+        """The first line says so, with or without a warning."""
+        for state in ({"problem": "full"}, {"no_promise": "a hole"}, {"late": "5 m"}):
+            self.assertIn("backups", self.agreed(backups(**state)))
+
+    def test_hook_elsewhere(self) -> None:
+        """The node is named, and its warning is printed."""
+        report = beside(HEALTHY, n3={"warnings": ("E2D-W48: hook 1 fails",)})
+        self.assertIn("a hook fails on n3", self.agreed(report))
+        self.assertIn("E2D-W48: on n3: hook 1 fails", printed(report))
+
+    def test_not_hidden(self) -> None:
+        """Neither a missing voter nor a wait hides the backups."""
+        report = backups(problem="full")
+        small = evolve(report, cluster=evolve(report.cluster, size=5))
+        waits = evolve(report, plan=evolve(report.plan, kind="wait", code="E2D-W12"))
+        self.assertRegex(self.agreed(small), "^serving: degraded; .*backups")
+        self.assertRegex(self.agreed(waits), "^serving, but .*backups")
+
+    def test_public_keys(self) -> None:
+        """They are a choice, and no failure."""
+        report = evolve(HEALTHY, warnings=tuple(parts(blind=True).warnings()))
+        self.assertIn("healthy, with 1 warning", self.agreed(report))
+
+    def test_start(self) -> None:
+        """The process may be ahead of the loop's last turn."""
+        for quarantined, alarms in product((False, True), (None, (("1", "CORRUPT"),))):
+            report = evolve(
+                HEALTHY,
+                child=evolve(HEALTHY.child, quarantined=quarantined),
+                cluster=evolve(HEALTHY.cluster, members=None, alarms=alarms),
+            )
+            word, _, why = self.agreed(report).partition(": ")
+            self.assertEqual(word, "NOT serving")
+            self.assertNotIn("serving", why)
+            self.assertIn(why, Shown(report)["remedy"])
+
+    def test_users_not_known(self) -> None:
+        """An agent's backups are not simply current then."""
+        report = evolve(backups(users_unknown=True), agent=AgentReport(others=()))
+        self.assertRegex(self.agreed(report), "^backups current, .*users")
+        self.assertIn("users", Shown(report)["h1"])
+        self.assertIn("snapshot save", printed(backups(users_unknown=True)))
+
+
+class FigureTests(SynchronousTestCase):
+    """The lines below the verdict."""
+
+    def test_lag_above_loss(self) -> None:
+        """A later snapshot or another writer outdates the lag of this node's log."""
+        log = ChangeLogReport(revision=7, lag_seconds=160, writer="n1")
+        self.assertNotIn("2 m 40 s", printed(backups(changes=log, loss_seconds=145)))
+        self.assertIn("2 m 40 s", printed(backups(changes=log, loss_seconds=161)))
+
+    def test_restored(self) -> None:
+        """The status says as of when the data is, or that this is not known."""
+        report = evolve(HEALTHY, recovery=RecoveryReport(generation=2))
+        self.assertIn("may be lost", printed(report))
+        report = evolve(report, recovery=RecoveryReport(generation=2, as_of=NOON))
+        for text in (printed(report), Shown(report)["verdict"]):
+            self.assertIn(f"as of {NOON:%Y-%m-%d %H:%M:%S} UTC", text)
