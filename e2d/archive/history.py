@@ -30,6 +30,7 @@ from typing import Any, TypeVar
 
 from attrs import evolve, frozen
 
+from e2d.archive import clock_steps
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName, LogObject, chain_from, spans_of
 from e2d.archive.database import AuthState
@@ -133,7 +134,7 @@ class Point:
     def after_hole(self) -> Mark | None:
         """``following``, if the times of the changes up to it are not known."""
         mark, at = self.following, self.reached_at
-        return mark if mark and at and mark.began_at - at > EXACT else None
+        return mark if mark and at and mark.ended_at - at > EXACT else None
 
     def may_be_early(self, moment: datetime) -> bool:
         """Whether it may lack writes from well before the time that was asked for."""
@@ -333,56 +334,92 @@ class History:
         """
         The last state that is proved to have been reached by then, if there is any.
 
-        See Note [Times are bounds].
+        See Note [Times are bounds], and `e2d.archive.clock_steps`.
 
-        :raises NotRestorable: the log shows which revision that is, and lacks it.
+        :raises NotRestorable: the log shows which revision that is, and lacks it; or
+            the times around it contradict each other.
         """
-        begun = [each for each in self.snapshots if each.taken_at <= moment]
-        known = self._marks(begun[-_OVERLAPPING:], moment) if begun else []
+        marks, loose = self._marks(moment)
+        if clock_steps.is_unclear(marks, loose, moment):
+            raise self._unclear(clock_steps.candidates(marks, moment))
+        known = clock_steps.without_leaps(marks, loose)
         before = [each for each in known if each.ended_at <= moment]
         if not before:
             return None
         mark = max(before, key=lambda each: (each.revision, each.ended_at))
-        ended = (each for each in reversed(begun) if self._ended_at(each) <= moment)
+        ignored = set(marks).difference(known)
+        ended = (
+            name
+            for name in reversed(self.snapshots)
+            if self._precedes(name, mark.revision)
+            or (self._has_ended(name, moment) and mark_of(name) not in ignored)
+        )
         point = self._up_to(mark.revision, ended)
         if point is None:
             return None
         if point.revision == mark.revision:
             held_at = max(e.began_at for e in before if e.revision == mark.revision)
             point = evolve(point, reached_at=mark.ended_at, held_at=held_at)
-        elif mark not in map(mark_of, begun):
+        elif mark not in map(mark_of, self.snapshots):
             self.at_revision(mark.revision)  # refuses if that is in a hole of the log
-        if any(e.revision == point.revision and e.began_at >= moment for e in known):
+        since = {later for later in known if later.began_at >= moment} - loose
+        if any(later.revision == point.revision for later in since):
             return evolve(point, was_idle=True)
-        known += map(mark_of, self.snapshots)
+        known += [mark for mark in map(mark_of, self.snapshots) if mark not in ignored]
         later = [each for each in known if each.revision > point.revision]
         following = min(later, key=lambda each: each.revision, default=None)
         return evolve(point, following=following)
 
-    def _marks(self, snapshots: Sequence[SnapshotName], moment: datetime) -> list[Mark]:
-        """Those of the last snapshots before a time, and of the log around it."""
+    def _unclear(self, candidates: Iterable[Mark]) -> NotRestorable:
+        choices = []
+        for mark in candidates:
+            choice = self._choice(mark.revision)
+            what = f"{choice.what} (dated {mark.ended_at:%Y-%m-%d %H:%M:%S} UTC)"
+            choices.append(evolve(choice, what=what))
+        return NotRestorable(
+            "the times in the backups go backwards around that time, because a clock"
+            " was wrong, so you have to name a revision",
+            choices,
+        )
+
+    def _marks(self, moment: datetime) -> tuple[list[Mark], set[Mark]]:
+        """The marks around a time, and the loose ones: see `clock_steps.disputed`."""
+        snapshots = self.snapshots
+        begun = [name for name in snapshots if name.taken_at <= moment]
+        borders = clock_steps.borders(list(map(mark_of, snapshots)), moment)
+        near = sorted({*begun[-_OVERLAPPING:], *(snapshots[at] for at in borders)})
         marks = []
-        for name in snapshots:
+        loose = set()
+        for name in near:
             marks.append(mark_of(name))
             manifest = self._manifest_if_valid(name)
+            if manifest is None or manifest.revision != name.revision:
+                loose.add(mark_of(name))
             if manifest is not None and manifest.ended_at is not None:
                 marks.append(Mark(name.taken_at, manifest.ended_at, manifest.revision))
         # The last one may have begun too late for a mark, but not the one before it.
-        marked = snapshots[-2] if len(snapshots) > 1 else snapshots[0]
-        after = marked.revision - 1
-        for span in spans_of(self._contents.logs[LogPart(self.folder, after, moment)]):
-            for each in span[_last_ended(span, moment) :]:
-                marks += self._contents.marks[each.name]
-                if marks[-1].ended_at > moment:
-                    break
-        return marks
+        in_order = list(takewhile(lambda name: name.taken_at <= moment, snapshots))
+        log: set[LogObject] = set()
+        for name in [*(in_order[-2:] or snapshots)[:1], *begun[-2:][:1]]:
+            log.update(
+                self._contents.logs[LogPart(self.folder, name.revision - 1, moment)]
+            )
+        if begun or any(part.name.ended_at < snapshots[0].taken_at for part in log):
+            for logged in _objects_around(log, moment):
+                marks += self._contents.marks[logged]
+        return marks, loose
 
-    def _ended_at(self, name: SnapshotName) -> datetime:
+    def _precedes(self, name: SnapshotName, revision: int) -> bool:
+        """Whether a snapshot is from before a revision, whatever its clock showed."""
+        manifest = self._manifest_if_valid(name) if name.revision < revision else None
+        return manifest is not None and manifest.revision < revision
+
+    def _has_ended(self, name: SnapshotName, moment: datetime) -> bool:
         """An older manifest does not tell. Then only its revision is held to a time."""
-        manifest = self._manifest_if_valid(name)
+        manifest = self._manifest_if_valid(name) if name.taken_at <= moment else None
         if manifest is None or manifest.ended_at is None:
-            return mark_of(name).ended_at
-        return manifest.ended_at
+            return mark_of(name).ended_at <= moment
+        return manifest.ended_at <= moment
 
     # -- users -----------------------------------------------------------------------
 
@@ -468,14 +505,16 @@ def _around(snapshots: Sequence[SnapshotName], revision: int) -> Sequence[Snapsh
     return snapshots[max(0, earlier - _OVERLAPPING) : earlier + _OVERLAPPING - 1]
 
 
-def _last_ended(span: Sequence[LogObject], moment: datetime) -> int:
-    """The index up to which all objects had ended by a time; 0 if none had."""
-    last = 0
-    for index, each in enumerate(span):
-        if each.name.ended_at + _SECOND > moment:
-            break
-        last = index
-    return last
+def _objects_around(log: Iterable[LogObject], moment: datetime) -> list[LogName]:
+    """The objects that may have the marks next to a time, or to a step of a clock."""
+    names = [part.name for span in spans_of(log) for part in span]
+    ends = [Mark(name.ended_at, name.ended_at + _SECOND, name.last) for name in names]
+    wanted = set(clock_steps.borders(ends, moment))
+    for at, end in enumerate(ends):
+        has_begun = at == 0 or end.began_at <= moment
+        if has_begun and (at == len(ends) - 1 or moment < end.ended_at):
+            wanted.add(at)
+    return [names[at] for at in sorted(wanted)]
 
 
 def _lacks(auth: AuthState, was_on: int) -> bool:

@@ -31,7 +31,7 @@ class RetentionPolicy:
     How many backups are kept. A backup stays if any of these rules keeps it.
 
     Only hours, days and weeks that have backups are counted, and not from now on back.
-    So neither a month of downtime nor a wrong clock removes anything.
+    So a month of downtime, or a step of the clock, counts as one period.
 
     :param last: how many of the newest backups are kept.
     :param hourly: for how many hours the newest backup of the hour is kept.
@@ -69,11 +69,12 @@ def abandoned_uploads(
     finished = [each.name for each in catalogue.snapshots if each.name.folder == folder]
     if not finished:
         return ()
-    before = max(each.taken_at for each in finished) - _MAX_UPLOAD_TIME
+    newest = max(finished)
+    before = newest.taken_at - _MAX_UPLOAD_TIME
     return tuple(
         name
         for name in catalogue.unfinished
-        if name.folder == folder and name.taken_at < before
+        if name.folder == folder and name < newest and name.taken_at < before
     )
 
 
@@ -93,14 +94,23 @@ def needed_by_log(
     return set(bases)
 
 
-def logged_hours(log: Iterable[LogObject]) -> list[datetime]:
+def logged_hours(log: Iterable[LogObject]) -> list[LogName]:
     """
-    The hours that have changes, in their order.
+    The first object of each hour that has changes, in the order of revisions.
 
-    Only they count towards the time that is kept. So neither downtime nor a clock that
-    was wrong for a while removes anything early.
+    Only these hours count towards the time that is kept, so downtime removes nothing.
+    An hour includes all that is between its first object and its last. So objects with
+    wrong times add no hours there, and expire with their neighbours.
     """
-    return sorted({each.name.ended_at.replace(minute=0, second=0) for each in log})
+    names = sorted(part.name for part in log)
+    hours = [_hour(name.ended_at) for name in names]
+    starts = {hour: at for at, hour in reversed(list(enumerate(hours)))}
+    firsts = []
+    end = len(names)
+    while end:
+        end = starts[hours[end - 1]]
+        firsts.append(names[end])
+    return firsts[::-1]
 
 
 def kept_hours(keep: float) -> int:
@@ -109,10 +119,11 @@ def kept_hours(keep: float) -> int:
 
 
 def expired_revision(
-    log: Sequence[LogObject], snapshots: Iterable[SnapshotName], horizon: datetime
+    log: Sequence[LogObject], snapshots: Iterable[SnapshotName], oldest_kept: LogName
 ) -> int:
     """Up to where a log may be removed: to a snapshot before the first kept hour."""
-    first = min(each.name.first for each in log if each.name.ended_at >= horizon)
+    first = min(part.name.first for part in log if part.name >= oldest_kept)
+    horizon = oldest_kept.ended_at.replace(minute=0, second=0)
     old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
     return max((each.revision for each in old), default=0)
 

@@ -23,7 +23,7 @@ from e2d.model import Revision
 from e2d.snapshots.claims import read_restore
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, list_log, reaching
-from e2d.snapshots.stores.listing import heartbeat_in, listed_as, snapshots_in
+from e2d.snapshots.stores.listing import PAGE, heartbeat_in, listed_as, snapshots_in
 from e2d.snapshots.stores.objects import read_document
 
 _T = TypeVar("_T")
@@ -101,12 +101,15 @@ async def _log_part(
         own = (each for each in log if each.name.folder == folder)
         return [each for each in own if each.name.last > after]
     if isinstance(until, datetime):
-        return await list_log(
-            store, folder, after, lambda found: found[-1].name.ended_at > until
-        )
+        return await list_log(store, folder, after, partial(_is_past, until))
     if until is None:
         return await list_log(store, folder, after)
     return await list_log(store, folder, after, reaching(until))
+
+
+def _is_past(moment: datetime, found: Sequence[LogObject]) -> bool:
+    """Whether a listing has passed a time. A few objects may have wrong times."""
+    return all(part.name.ended_at > moment for part in found[-PAGE // 2 :])
 
 
 async def _marks(reader: LogReader, name: LogName) -> list[Mark]:

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
+from itertools import takewhile
 
 from attrs import define, field
 
@@ -20,6 +21,7 @@ from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import mark_of
 from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.refusals import NotRestorable
 from e2d.archive.segments import Mark, Segment
 from e2d.etcd.compaction import oldest_revision
 from e2d.interfaces import EtcdRefused, ObjectMissing, StoreError
@@ -56,6 +58,7 @@ class HistoryReader:
     :ivar span: the revisions that were asked for.
     :ivar sources: the revisions that each source has contributed, from first to last.
     :ivar problems: why some were not read.
+    :ivar clock_step: the first revision at which the times go backwards, if any.
     """
 
     history: KeyHistory
@@ -67,6 +70,7 @@ class HistoryReader:
     span: Revisions = field(default=Revisions(_FIRST, _FIRST), init=False)
     sources: dict[str, Revisions] = field(factory=dict, init=False)
     problems: list[str] = field(factory=list, init=False)
+    clock_step: int | None = field(default=None, init=False)
     _snapshots: list[SnapshotName] = field(factory=list, init=False)
     _logged_bytes: int = field(default=0, init=False)
     _key_missing: KeyMissing | None = field(default=None, init=False)
@@ -94,6 +98,7 @@ class HistoryReader:
             await self._from_cluster(cluster, oldest)
         if not spares_etcd and self._backups is not None:
             await self._unless_it_fails(self._fill(self._backups))
+        self.clock_step = self.history.clock_step(self.span.after)
 
     @property
     def proves_unchanged(self) -> bool:
@@ -138,12 +143,16 @@ class HistoryReader:
         for each in marks:
             self.history.add_mark(each)
         if isinstance(since, datetime):
-            reached = [each.revision for each in marks if each.ended_at < since]
-            after = max(reached, default=_FIRST)
-            # It may be before the oldest snapshot, or in a damaged part.
-            with suppress(ArchiveError):
+            reached = takewhile(lambda mark: mark.ended_at < since, marks)
+            after = max((mark.revision for mark in reached), default=_FIRST)
+            try:
                 point = await backups.ask(lambda h: h.at(since, self.generation))
                 after = point.revision if point.base in own else after
+            except NotRestorable as refusal:  # a clock may have shown that time twice
+                offered = (choice.revision or after for choice in refusal.choices)
+                after = min([after, *offered])
+            except ArchiveError:
+                pass  # the damage is reported when that part is read
             self.span = Revisions(after, max(after, self.span.last))
         if oldest is None:
             newest = max((each.revision for each in self._snapshots), default=_FIRST)

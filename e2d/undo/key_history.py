@@ -47,6 +47,12 @@ SELECT revision, puts, deletes, key, value, marked,
 FROM changes AS c WHERE revision > ? ORDER BY revision
 """
 
+_CLOCK_STEP = """
+SELECT min(revision) FROM (
+  SELECT revision, lag(began) OVER (ORDER BY revision) - ended AS back FROM marks
+) WHERE revision > ? AND back > ?
+"""
+
 
 class Revisions(NamedTuple):
     """The revisions after the first number, up to the second."""
@@ -160,6 +166,11 @@ class KeyHistory:
         times = (mark.began_at.timestamp(), mark.ended_at.timestamp())
         self._database.execute(_MARK, (mark.revision, *times))
 
+    def clock_step(self, after: int) -> int | None:
+        """The first revision after one that is dated before an earlier revision."""
+        rows = self._database.execute(_CLOCK_STEP, (after, EXACT.total_seconds()))
+        return next((revision for (revision,) in rows), None)
+
     def cover(self, span: Revisions) -> None:
         """Note that all changes of a span have been added."""
         merged: list[Revisions] = []
@@ -249,5 +260,5 @@ def _continues(last: HistoryEntry, each: HistoryEntry) -> bool:
 def _is_near(last: HistoryEntry, each: HistoryEntry) -> bool:
     if each.is_exact and last.before and each.before:
         is_near = each.revision - last.last_revision <= _RUN_REVISIONS
-        return is_near and each.before - last.before <= EXACT
+        return is_near and abs(each.before - last.before) <= EXACT
     return each.revision == last.last_revision + 1 and each.before == last.before

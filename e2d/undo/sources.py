@@ -132,7 +132,7 @@ class ServingCluster:
 
 
 async def _next_keys(scan: KeyScan) -> tuple[KeyValue, ...]:
-    """Those of the next page that has any; none after the last."""
+    """The keys of the next page that has any; none after the last."""
     while page := await scan.next_page():
         if page.items:
             return page.items

@@ -94,3 +94,9 @@ class RetentionTests(SynchronousTestCase):
         self.assertEqual(abandoned_uploads(catalogue_of(objects), FOLDER), ())
         found = abandoned_uploads(catalogue_of([*objects, *whole]), FOLDER)
         self.assertEqual(found, (taken(1),))
+
+    def test_running_upload(self) -> None:
+        """An earlier snapshot that is dated next year does not make it look old."""
+        wrong = evolve(taken(1), taken_at=START + timedelta(days=365))
+        objects = [(wrong.snapshot, 5), (wrong.manifest, 5), (taken(2).snapshot, 5)]
+        self.assertEqual(abandoned_uploads(catalogue_of(objects), FOLDER), ())

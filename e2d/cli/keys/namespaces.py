@@ -31,7 +31,7 @@ async def deletions(
     """The last few. Each one is checked, since the history may lack its beginning."""
     namespace = Namespace(reader.history.selection.key)
     entries = reader.history.revisions(reader.span.after)
-    found, others = _search(entries, namespace, since)
+    found, others = _search(entries, namespace, None if reader.clock_step else since)
     lines, documents, said = [], [], f"Namespace {word(namespace.key)} was deleted"
     for each in found:
         good, time = each.revision - 1, entry_time(each)
@@ -79,7 +79,7 @@ def _search(
 
 def _is_long_after(last: HistoryEntry, each: HistoryEntry) -> bool:
     if each.is_exact and last.before and each.before:
-        return each.before - last.before > _PAUSE
+        return abs(each.before - last.before) > _PAUSE
     return each.revision - last.revision > _PAUSE_REVISIONS
 
 

@@ -1,0 +1,116 @@
+"""
+Finds a time among marks whose clocks may have been wrong.
+
+Note [Clock steps]
+------------------
+Only revisions are ordered. Two marks are *disputed* if the later revision has the
+earlier time, and they do not tell which of them is wrong. But if the time leaps far
+away and soon returns to where it was, the marks on both sides agree against those in
+between, which are ignored. Any other dispute next to a time leaves that time unclear.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from datetime import datetime, timedelta
+from itertools import pairwise
+
+from e2d.archive.segments import EXACT, Mark
+
+_LEAP = timedelta(minutes=10)
+_BRIEF = 20
+"""A leap is ignored if it is longer than `_LEAP`, and so many times its duration."""
+
+_MAX_CANDIDATES = 4
+
+
+def disputed(
+    marks: Iterable[Mark], loose: Collection[Mark] = ()
+) -> tuple[set[Mark], set[Mark]]:
+    """
+    The marks that are ahead of a later revision, and those behind an earlier one.
+
+    :param loose: marks whose revision may have been read long before they began.
+    """
+    ordered = sorted(marks, key=_order)
+    ahead = set()
+    behind = set()
+    latest = earliest = None
+    for mark in ordered:
+        if latest and latest - mark.ended_at > EXACT:
+            behind.add(mark)
+        if mark not in loose:
+            latest = max(mark.began_at, latest or mark.began_at)
+    for mark in reversed(ordered):
+        if earliest and mark.began_at - earliest > EXACT and mark not in loose:
+            ahead.add(mark)
+        earliest = min(mark.ended_at, earliest or mark.ended_at)
+    return ahead, behind
+
+
+def borders(marks: Sequence[Mark], moment: datetime) -> list[int]:
+    """The indexes on both sides of a time, and of each end of a dispute."""
+    ahead, behind = disputed(marks)
+    sides = [
+        (mark.ended_at <= moment, mark.began_at > moment, mark in ahead, mark in behind)
+        for mark in marks
+    ]
+    changes = [at for at in range(1, len(sides)) if sides[at - 1] != sides[at]]
+    return sorted({*changes, *(at - 1 for at in changes)})
+
+
+def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
+    """The marks that are not ignored: see Note [Clock steps]."""
+    ordered = sorted(marks, key=lambda mark: mark.revision)
+    ahead, behind = disputed(ordered, loose)
+    kept = ordered[:1]
+    for index, mark in enumerate(ordered[1:], 1):
+        left_at = kept[-1].ended_at
+        leap = abs(mark.ended_at - left_at)
+        if leap > _LEAP and mark in (ahead if mark.ended_at > left_at else behind):
+            brief = leap / _BRIEF
+            times = (later.ended_at for later in ordered[index:])
+            back_at = next(
+                (at for at in times if abs(at - mark.ended_at) > brief), None
+            )
+            if back_at and abs(back_at - left_at) <= brief:
+                continue
+        kept.append(mark)
+    return kept
+
+
+def is_unclear(
+    marks: Sequence[Mark], loose: Collection[Mark], moment: datetime
+) -> bool:
+    """Whether a mark next to a time is disputed, or is ignored."""
+    kept = without_leaps(marks, loose)
+    before = (mark for mark in kept if mark.ended_at <= moment)
+    after = (mark for mark in kept if mark.began_at > moment and mark not in loose)
+    last = max(before, key=_order, default=None)
+    first = min(after, key=_order, default=None)
+    ahead, behind = disputed(kept, loose)
+    if last is None or first is None:
+        return last in behind
+    ignored = set(marks).difference(kept)
+    is_within = any(last.revision < mark.revision <= first.revision for mark in ignored)
+    return is_within or last in behind or first in ahead
+
+
+def candidates(marks: Iterable[Mark], moment: datetime) -> list[Mark]:
+    """The marks after which a clock passed a time or went back, the nearest first."""
+    ordered = sorted(marks, key=_order)
+    found = [
+        mark
+        for mark, later in pairwise(ordered)
+        if mark.ended_at <= moment < later.ended_at
+        or mark.began_at - later.ended_at > EXACT
+    ]
+    found += [mark for mark in ordered[-1:] if mark.ended_at <= moment]
+    nearest: dict[int, Mark] = {}
+    for mark in sorted(found, key=lambda mark: abs(mark.ended_at - moment)):
+        nearest.setdefault(mark.revision, mark)
+    return list(nearest.values())[:_MAX_CANDIDATES]
+
+
+def _order(mark: Mark) -> tuple[int, datetime]:
+    return mark.revision, mark.ended_at

@@ -1,0 +1,171 @@
+"""A wrong time hides no right one, and makes nothing expire early or stay for ever."""
+
+import json
+from contextlib import nullcontext, redirect_stderr, redirect_stdout
+from io import StringIO
+
+from e2d.archive.refusals import NotRestorable
+from e2d.archive.retention import RetentionPolicy
+from e2d.archive.rows import Selection
+from e2d.cli.keys.undo_output import Addition, print_history
+from e2d.snapshots.fetching import SnapshotFetcher
+from e2d.snapshots.pruning import Pruner
+from e2d.undo.history_reading import HistoryReader
+from e2d.undo.key_history import KeyHistory
+from e2d.undo.sources import Backups
+from tests.options import thorough
+from tests.snapshots.changes.logged import result
+from tests.snapshots.changes.test_points import PointCase
+
+HOUR = 3600.0
+YEAR = 365 * 24 * HOUR
+
+
+class StepCase(PointCase):
+    """The writer's clock steps."""
+
+    def leap(self, seconds) -> None:
+        """The clock is wrong for one write."""
+        self.saving.off = seconds
+        self.log.write(1)
+        self.saving.off = 0.0
+
+    def moment(self):
+        """A time between two writes, and the revision at that time."""
+        self.log.write(3)
+        self.saving.pass_seconds(2)
+        found = self.saving.wall_clock(), self.revision
+        self.saving.pass_seconds(2)
+        self.log.write(3)
+        return found
+
+    def assert_found(self, *moments) -> None:
+        """Each time gives its revision, without a doubt."""
+        for time, revision in moments:
+            point = self.chosen(time)
+            self.assertEqual(point.revision, revision)
+            self.assertFalse(point.may_be_early(time))
+
+    def offered(self, time):
+        """The revisions that the refusal of a time names."""
+        refusal = self.assertRaises(NotRestorable, self.chosen, time)
+        self.assertIn("clock", refusal.reason)
+        return [choice.revision for choice in refusal.choices]
+
+
+class SearchTests(StepCase):
+    """The state at a time."""
+
+    def test_ahead(self) -> None:
+        """One write is dated two hours later. Merging changes nothing."""
+        before = self.moment()
+        self.leap(2 * HOUR)
+        after = self.moment()
+        self.assert_found(before, after)
+        self.log.write(130)
+        self.assert_found(before, after)
+
+    def test_behind(self) -> None:
+        """A write and a snapshot are dated before the times that are asked for."""
+        before = self.moment()
+        self.saving.off = -2 * HOUR
+        result(self.saving.service.save())
+        self.leap(-2 * HOUR)
+        self.assert_found(before, self.moment())
+
+    def test_base_ahead(self) -> None:
+        """The only snapshot that the log continues has a name from next year."""
+        self.moment()
+        self.saving.off = YEAR
+        self.gap()
+        self.saving.off = 0.0
+        self.assert_found(self.moment())
+
+    def test_shown_twice(self) -> None:
+        """The clock is set back for good, and nothing tells which time was right."""
+        self.log.write(20)
+        time, revision = self.moment()
+        self.log.write(20)
+        self.saving.off = -40.0
+        self.log.write(50)
+        self.assertIn(revision, self.offered(time))
+        self.assert_found(self.moment())
+
+    def test_within_leap(self) -> None:
+        """The write with the wrong time may be before or after the time."""
+        self.moment()
+        self.leap(2 * HOUR)
+        self.saving.pass_seconds(20)
+        time = self.saving.wall_clock()
+        revision = self.revision
+        self.saving.pass_seconds(2)
+        self.moment()
+        self.assertIn(revision, self.offered(time))
+
+    def test_history(self) -> None:
+        """``keys history --since`` shows a later write that is dated earlier."""
+        since, revision = self.moment()
+        self.leap(-2 * HOUR)
+        self.log.write(3)
+        backups = Backups(
+            clock=self.saving.clock,
+            fetcher=SnapshotFetcher(self.store, self.log.keys),
+            progress=lambda *_bar: nullcontext(int),
+            cluster=None,
+        )
+        history = KeyHistory(Selection(b"k", is_prefix=False), values=False)
+        reader = HistoryReader(
+            history=history,
+            cluster=None,
+            backups=backups,
+            wall_clock=self.saving.wall_clock,
+        )
+        result(reader.read(since))
+        with redirect_stdout(StringIO()) as out, redirect_stderr(StringIO()) as err:
+            print_history(
+                [reader],
+                since=since,
+                limit=30,
+                diff=None,
+                as_json=True,
+                more=Addition(),
+            )
+        self.assertEqual(json.loads(out.getvalue())["count"], self.revision - revision)
+        self.assertIn("backwards", err.getvalue())
+
+
+class RetentionTests(StepCase):
+    """An hour of the log is kept."""
+
+    def setUp(self) -> None:
+        """Start it."""
+        self.begin(keep=HOUR)
+        policy = RetentionPolicy(last=100, hourly=0, daily=0, weekly=0)
+        self.patch(self.saving.service, "_pruner", Pruner(self.store, policy))
+
+    def hours(self, count) -> None:
+        """Each has a snapshot, and a minute of writes."""
+        for _ in range(count):
+            result(self.saving.service.save())
+            self.saving.off += HOUR
+            self.log.write(61)
+
+    @thorough
+    def test_not_for_ever(self) -> None:
+        """A segment from next year expires with its neighbours."""
+        self.log.write(3)
+        self.leap(YEAR)
+        wrong = self.revision
+        self.hours(6)
+        self.assertGreater(self.log.names()[0].first, wrong)
+
+    @thorough
+    def test_not_early(self) -> None:
+        """Several wrong hours do not use up the time that is kept."""
+        self.log.write(3)
+        result(self.saving.service.save())
+        for days in (1, 2, 3, 4):
+            self.log.write(3)
+            self.leap(days * 24 * HOUR)
+        self.log.write(65)
+        self.assertEqual(self.log.names()[0].first, 3)
