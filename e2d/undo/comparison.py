@@ -112,7 +112,7 @@ class Comparison:
         self._database.executemany("INSERT INTO present VALUES (?, ?, ?, ?)", rows)
 
     def leases(self) -> Iterator[int]:
-        """Those that the deleted and the changed keys had."""
+        """The leases that the deleted and the changed keys had."""
         queries = (
             f"SELECT past.lease {_ROWS[kind]} AND past.lease != 0"
             for kind in (Kind.DELETED, Kind.CHANGED)
@@ -123,9 +123,13 @@ class Comparison:
         """A lease has ended."""
         self._database.execute("INSERT INTO gone VALUES (?)", (lease,))
 
-    def differences(self, kind: Kind) -> Iterator[Difference]:
-        """All of one kind, in the order of their keys."""
-        rows = self._database.execute(f"{_COLUMNS} {_ROWS[kind]} ORDER BY key")
+    def differences(self, kind: Kind, prefix: bytes = b"") -> Iterator[Difference]:
+        """All of one kind, in the order of their keys; the prefix is of UTF-8 keys."""
+        within = "AND key >= ? AND key < ?" if prefix else ""
+        rows = self._database.execute(
+            f"{_COLUMNS} {_ROWS[kind]} {within} ORDER BY key",
+            (prefix, prefix + b"\xff") if prefix else (),
+        )
         return map(Difference._make, rows)
 
     def past_value(self, key: bytes) -> bytes | None:

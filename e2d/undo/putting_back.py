@@ -18,6 +18,7 @@ row's revision, which e2db relies on. A revision is only divided if it fails alo
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -84,6 +85,9 @@ _TOO_MANY = "too many operations"
 _TOO_LARGE = ("request is too large", "message larger than max")
 _NO_LEASE = "requested lease not found"
 
+_INDEX_ENTRY = re.compile(rb"(/e2db/[^/]+/tables/[^/]+/)index/([^/]+/)[^#]+#(.+#)")
+"""Its groups are the table, its generation and the row: see docs/e2db/storage.rst."""
+
 
 class Fate(StrEnum):
     """What a restore does with a key that differs."""
@@ -95,6 +99,7 @@ class Fate(StrEnum):
     ADDED = "left_added"
     LEASE_GONE = "lease_gone"
     OWN = "own"
+    STALE_INDEX = "stale_index"
     RACED = "written_meanwhile"
     TOO_LARGE = "too_large"
 
@@ -176,10 +181,26 @@ class UndoPlan:
         for each in chain(self._comparison.as_written(), added):
             yield self._fate(each), each
 
+    def writes(self, prefix: bytes) -> Iterator[Difference]:
+        """The keys with a prefix that would be put or deleted."""
+        for kind in Kind:
+            for difference in self._comparison.differences(kind, prefix):
+                if self._fate(difference) in _WRITTEN:
+                    yield difference
+
+    def _indexes_changed_row(self, key: bytes) -> bool:
+        if (entry := _INDEX_ENTRY.fullmatch(key)) is None:
+            return False
+        row = b"%srows/%s%s" % entry.groups()
+        return any(self._comparison.differences(Kind.CHANGED, row))
+
     def _fate(self, each: Difference) -> Fate:
         if each.is_own:
             return Fate.OWN
         usual = (WRITES if self.overwrite else _LEFT)[each.kind]
+        keeps_rows = usual is Fate.PUT_BACK and not self.overwrite
+        if keeps_rows and self._indexes_changed_row(each.key):
+            return Fate.STALE_INDEX
         is_left = self.is_namespace and usual is Fate.CHANGED
         if is_left and was_marked_since(each.was, each.now):
             usual = Fate.OVERWRITTEN
@@ -195,13 +216,17 @@ class Quota:
     Keeps each member's file below the quota, since a full one stops all writes.
 
     Free pages do not count as room: they may be too scattered for the values.
+
+    :param note: tells the operator of a check that could not be made.
     """
 
     _clock: IReactorTime
     _client: EtcdClient
     _peers: IEtcdPeers
     _quota_bytes: int | None
-    _is_agent: bool = False
+    _is_agent: bool
+    _note: Callable[[str], None]
+    _noted: set[str] = field(factory=set, init=False)
     _allowed_bytes: float = field(default=0, init=False)
 
     async def require(self, size_bytes: int) -> None:
@@ -209,13 +234,7 @@ class Quota:
         if any((await self._client.alarms()).values()):
             raise UndoError("etcd refuses writes because of an alarm: see `e2d status`")
         limit = await self._limit_bytes()
-        own = await self._client.status()
-        largest = own.db_size_bytes
-        for member in await self._client.members_serializable():
-            with suppress(EtcdError):  # a member that is down prevents no undo
-                peer = self._peers.client(member.client_urls)
-                if peer is not None and member.member_id != own.member_id:
-                    largest = max(largest, (await peer.status()).db_size_bytes)
+        largest = await self._largest_file_bytes()
         room = USABLE * limit - largest if limit > 0 else inf
         if largest < _USABLE_FOR_FEW * limit - _FEW_BYTES:
             room = max(room, _FEW_BYTES)
@@ -235,12 +254,36 @@ class Quota:
             )
         self._allowed_bytes = min(room / 2, CHECKED_BYTES)
 
+    async def _largest_file_bytes(self) -> int:
+        own = await self._client.status()
+        sizes = {own.member_id: own.db_size_bytes}
+        for member in await self._client.members_serializable():
+            with suppress(EtcdError):  # a member that is down prevents no undo
+                peer = self._peers.client(member.client_urls)
+                if peer is not None and member.member_id != own.member_id:
+                    sizes[member.member_id] = (await peer.status()).db_size_bytes
+            if member.started and member.member_id not in sizes:
+                self._note_once(
+                    f"cannot check whether the keys fit on {member.name}, which does"
+                    " not answer; a member that exceeds its quota stops all writes"
+                )
+        return max(sizes.values())
+
     async def _limit_bytes(self) -> int:
-        """An agent does not know etcd's flags, so it asks etcd."""
-        if not self._is_agent:
-            return self._quota_bytes or DEFAULT_QUOTA_BYTES
-        told = await self._client.gauge(b"etcd_server_quota_backend_bytes")
-        self._quota_bytes = told or self._quota_bytes
+        """The quota that etcd runs with, which may not be the configured one yet."""
+        default = None if self._is_agent else DEFAULT_QUOTA_BYTES
+        assumed = self._quota_bytes or default
+        try:
+            told = await self._client.gauge(b"etcd_server_quota_backend_bytes")
+        except EtcdUnavailable as error:
+            problem = f"cannot read etcd's quota ({error})"
+            if assumed is None:
+                raise UndoError(
+                    f"{problem}: try again, or set etcd.quotaBackendBytes"
+                ) from None
+            self._note_once(f"{problem}; assuming {mebibytes(assumed)}")
+            return assumed
+        self._quota_bytes = told or assumed
         if self._quota_bytes is None:
             raise UndoError(
                 "etcd's metrics do not tell its quota, which the keys must not exceed:"
@@ -248,12 +291,19 @@ class Quota:
             )
         return self._quota_bytes
 
+    def _note_once(self, text: str) -> None:
+        if text not in self._noted:
+            self._noted.add(text)
+            self._note(text)
+
     async def take(self, size_bytes: int) -> None:
         """Count a write that is about to be sent. Raises as `require` does."""
         if self._allowed_bytes < size_bytes:
             await deferLater(self._clock, COMMIT_SECONDS)  # only then the file grows
-            with suppress(EtcdUnavailable):  # the transaction waits for it
+            try:
                 await self.require(size_bytes)
+            except EtcdUnavailable as error:  # the transaction waits for it
+                self._note_once(f"cannot check whether the next keys fit: {error}")
         self._allowed_bytes -= size_bytes
 
 

@@ -38,6 +38,11 @@ PRESENT = {
 }
 
 
+async def times_out(*_arguments):
+    """A request that etcd does not answer."""
+    raise EtcdUnavailable("n1", "timed out")
+
+
 class PlanTests(SynchronousTestCase):
     """`UndoPlan`."""
 
@@ -90,10 +95,49 @@ class WriterTests(SynchronousTestCase):
         self.client, self.machine = one_etcd(self.clock, Random(0))
         self.writer = Writer(self.clock, self.client)
 
-    def quota(self, size):
-        """Of a member without peers."""
+    def quota(self, size, *, is_agent=False, **answers):
+        """Make one for a member without metrics, whose peers cannot be reached."""
         peers = SimpleNamespace(client=lambda _urls: None)
-        return Quota(self.clock, self.client, peers, size)
+        client = SimpleNamespace(
+            alarms=self.client.alarms,
+            status=self.client.status,
+            members_serializable=self.client.members_serializable,
+            gauge=lambda _name: succeed(None),
+        )
+        vars(client).update(answers)
+        self.notes = []
+        return Quota(self.clock, client, peers, size, is_agent, self.notes.append)
+
+    def test_quota_times_out(self) -> None:
+        """The cause is named. A configured quota is used instead, with a note."""
+        unknown = self.quota(None, is_agent=True, gauge=times_out)
+        failure = self.failureResultOf(unknown.require(1), UndoError)
+        self.assertIn("timed out", str(failure.value))
+        self.successResultOf(self.quota(10**9, gauge=times_out).require(1))
+        self.assertIn("timed out", str(self.notes))
+
+    def test_raised_quota(self) -> None:
+        """It does not count before etcd has been restarted with it."""
+        quota = self.quota(10**9, gauge=lambda _name: succeed(10**6))
+        self.failureResultOf(quota.require(10**7), UndoError)
+
+    def test_silent_member(self) -> None:
+        """It prevents no undo, but is named once."""
+        self.successResultOf(self.quota(10**9).require(1))
+        self.assertEqual(self.notes, [])
+        [own] = now(self.client.members_serializable())
+        members = [own, evolve(own, member_id=7, name="silent")]
+        quota = self.quota(10**9, members_serializable=lambda: succeed(members))
+        self.successResultOf(quota.require(1))
+        self.successResultOf(quota.require(1))
+        self.assertEqual(str(self.notes).count("silent"), 1)
+
+    def test_unmeasured_write(self) -> None:
+        """A write for which etcd did not tell its size gets a note."""
+        taking = Deferred.fromCoroutine(self.quota(10**9, status=times_out).take(1))
+        self.clock.advance(60)
+        self.successResultOf(taking)
+        self.assertIn("timed out", str(self.notes))
 
     def write(self, past, together=1):
         """Put these keys back."""
@@ -185,7 +229,7 @@ class SimulationTests(SynchronousTestCase):
                 self.fail(f"seed {seed}: {error}")
             fates += story.done.counts
             reruns += story.runs - 1
-        self.assertEqual({*fates}, {*Fate} - {Fate.OWN})
+        self.assertEqual({*fates}, {*Fate} - {Fate.OWN, Fate.STALE_INDEX})
         self.assertGreater(reruns, len(SEEDS) // 10)
 
     def caught(self, finding, old, new) -> None:

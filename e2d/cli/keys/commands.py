@@ -8,7 +8,7 @@ the certificates and the login of the configuration.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
@@ -44,6 +44,7 @@ from e2d.undo.kubernetes.keys import Namespace
 
 if TYPE_CHECKING:
     from e2d.cli.backups.session import Session
+    from e2d.cli.keys.repairs import Repair
     from e2d.cli.keys.undo_output import RestoreOutput
     from e2d.etcd.key_scan import Counted
     from e2d.interfaces import IDaemonReactor, IEtcdClient
@@ -305,6 +306,7 @@ def restore(
     """
     from e2d.cli.backups.session import with_session
     from e2d.cli.keys.namespaces import preview
+    from e2d.cli.keys.repairs import repairs_for
     from e2d.cli.keys.undo_output import Addition, RestoreOutput, print_source
     from e2d.undo.putting_back import UndoPlan
 
@@ -328,6 +330,14 @@ def restore(
         output = RestoreOutput(past, listing, as_json=as_json, more=more)
         print_source(past, wanted)
         _require_exact(past, overwrite=overwrite)
+        repairs = partial(
+            repairs_for,
+            session.cluster,
+            plan,
+            selection.key,
+            partial(_replacing, path, opening, at),
+        )
+        output.repairs = await repairs(is_written=False)
         output.preview(tally, selection, existed=comparison.has_past())
         if tally.writes:
             await session.quota.require(size)
@@ -342,13 +352,24 @@ def restore(
         output.begin(
             before, _command(selection, path, opening, "restore", *at, "--overwrite")
         )
-        await _write(session, plan, tally, output)
+        await _write(session, plan, tally, output, partial(repairs, is_written=True))
 
     with_session(path, opening, run)
 
 
+def _replacing(
+    path: str | None, opening: KeyOptions, at: list[str], prefix: bytes
+) -> str:
+    whole = Selection(prefix, is_prefix=True)
+    return _command(whole, path, opening, "restore", *at, "--overwrite")
+
+
 async def _write(
-    session: Session, plan: UndoPlan, tally: Tally, output: RestoreOutput
+    session: Session,
+    plan: UndoPlan,
+    tally: Tally,
+    output: RestoreOutput,
+    repairs: Callable[[], Awaitable[list[Repair]]],
 ) -> None:
     from e2d.cli.backups.output import progress_bar
     from e2d.undo.putting_back import Fate, Writer
@@ -357,6 +378,7 @@ async def _write(
     try:
         with progress_bar("writing", tally.writes, "keys") as show:
             await writer.run(plan, show)
+        output.repairs = await repairs()  # clients may have written since the preview
     except BaseException:
         output.interrupted(writer.done, tally)
         raise

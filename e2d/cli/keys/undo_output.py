@@ -12,11 +12,12 @@ from datetime import datetime
 from typing import Any
 
 import click
-from attrs import define, field, frozen
+from attrs import asdict, define, field, frozen
 
 from e2d.archive.rows import Selection
 from e2d.cli.backups.options import local_time, state_lines
 from e2d.cli.key_access import word
+from e2d.cli.keys.repairs import Repair
 from e2d.cli.terminal import Failed, print_json, print_lines
 from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
@@ -104,6 +105,12 @@ def print_history(
     others = [each for each in others if each.count]
     for problem in [each for reader in readers for each in reader.problems][:SHOWN]:
         click.echo(f"warning: {printable(problem)}", err=True)
+    for revision in filter(None, (reader.clock_step for reader in readers)):
+        click.echo(
+            f"warning: the times go backwards at revision {revision}, so some of them"
+            " are wrong, and changes from before --since may be shown",
+            err=True,
+        )
     if as_json:
         earlier = [{"generation": e.reader.generation, **_document(e)} for e in others]
         document = {**_document(own), **more.fields}
@@ -130,7 +137,7 @@ def _select(reader: HistoryReader, since: datetime | None, limit: int) -> _Found
     last, count, mark = deque[HistoryEntry](maxlen=limit), 0, None
     largest: list[tuple[int, int, HistoryEntry]] = []
     for each in reader.history.entries(reader.span.after):
-        if not each.precedes(since):
+        if reader.clock_step or not each.precedes(since):
             count += 1
             last.append(each)
             mark = each if each.marks else mark
@@ -346,6 +353,7 @@ _PLANNED = {
     Fate.ADDED: "Leave {keys}, added since",
     Fate.LEASE_GONE: "Leave out {keys} whose lease has ended",
     Fate.OWN: "Leave out {keys} of e2d's own",
+    Fate.STALE_INDEX: "Leave out {keys} of e2db indexes, for rows changed since",
 }
 _WRITTEN = {
     Fate.PUT_BACK: "put back {keys}",
@@ -365,12 +373,14 @@ class RestoreOutput:
     Tells how a restore goes. With JSON, the words go to standard error.
 
     :param diff: the command that lists all keys.
+    :ivar repairs: those that e2db tables need after the restore.
     """
 
     _past: Past
     _diff: str
     _as_json: bool = field(kw_only=True)
     _more: Addition = field(factory=Addition, kw_only=True)
+    repairs: Sequence[Repair] = field(default=(), init=False)
     _undo: dict[str, object] = field(factory=dict, init=False)
 
     def preview(self, planned: Tally, selection: Selection, *, existed: bool) -> None:
@@ -400,7 +410,7 @@ class RestoreOutput:
                 " and be deleted again; try an earlier revision:"
             )
             lines += [f"  {_short(each)}" for each in marked[:SHOWN]]
-        self._say(*lines, *self._more.lines)
+        self._say(*lines, *self._more.lines, *map(str, self.repairs))
 
     def unchanged(self, planned: Tally, *, dry_run: bool) -> None:
         """Nothing was written."""
@@ -424,6 +434,7 @@ class RestoreOutput:
             " the same command again to write the rest.",
             err=True,
         )
+        self._say(*map(str, self.repairs))
 
     def done(self, done: Tally) -> None:
         """All keys were tried."""
@@ -433,9 +444,11 @@ class RestoreOutput:
             for fate, text in _WRITTEN.items()
             if counts[fate]
         ]
+        outcome = "Not finished" if self.repairs else "Done"
         self._say(
             *_groups(done, _SURPRISES),
-            f"Done: {', '.join(said) or 'no key was written'}.",
+            f"{outcome}: {', '.join(said) or 'no key was written'}.",
+            *map(str, self.repairs),
         )
         self._document(done, dry_run=False)
 
@@ -451,6 +464,7 @@ class RestoreOutput:
                 "undo": None,
                 **self._undo,
                 **self._more.fields,
+                "repairs": [asdict(repair) for repair in self.repairs],
                 "counts": {fate.value: tally.counts[fate] for fate in Fate},
                 "keys": {
                     fate.value: list(map(_base64, tally.keys[fate])) for fate in left

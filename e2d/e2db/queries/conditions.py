@@ -108,7 +108,7 @@ class _Combination(Condition):
         return cls(parts)
 
     def fields(self) -> Sequence[Field]:
-        """Those of its parts."""
+        """The fields of its parts."""
         return [field for each in self.parts for field in each.fields()]
 
 

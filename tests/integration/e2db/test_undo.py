@@ -1,5 +1,7 @@
 """What docs/e2db/restores.rst says of ``e2d keys restore``."""
 
+import re
+import shlex
 from dataclasses import dataclass
 from functools import partial
 from typing import Annotated
@@ -19,6 +21,8 @@ class Host:
 
     name: Annotated[str, e2db.PrimaryKey]
     rack: Annotated[int, e2db.Index]
+    notes: str = ""
+    serial: Annotated[int | None, e2db.Unique] = None
 
 
 @on_newest_line
@@ -27,18 +31,33 @@ class TableTests(UndoCase):
 
     def fill(self) -> None:
         """Insert more rows than fit into a transaction."""
-        self.db = e2db.connect(self.node.endpoint, namespace="app", timeout=PATIENCE)
+        self.db = e2db.connect(
+            self.node.endpoint,
+            namespace="app",
+            timeout=PATIENCE,
+            keys=[bytes(range(32))],
+        )
         self.addCleanup(self.db.close)
         self.users = self.db.table(User)
         self.users.insert_many(User(0, f"u{n}", age=n % 7) for n in range(COUNT))
         self.users.update(5, role="admin")
         self.rows, self.good = self.users.all(), self.gateway.put("mark", "x")
 
-    def restore(self, *words, table="User"):
-        """Put a table back, and return the counts."""
-        prefix = f"--prefix=/e2db/app/tables/{table}/"
+    def restore(self, *words, table="User/", needs=()):
+        """Put a table back, check which repairs it needs, and return the counts."""
+        prefix = f"--prefix=/e2db/app/tables/{table}"
         point = f"--revision={self.good}"
-        return self.told("restore", prefix, point, "--yes", *words)["counts"]
+        planned = self.told("restore", prefix, point, "--dry-run", *words)
+        done = self.told("restore", prefix, point, "--yes", *words)
+        self.repairs = done.get("repairs", [])
+        self.assertEqual([repair["problem"] for repair in self.repairs], [*needs])
+        self.assertEqual(planned.get("repairs", []), self.repairs)
+        return done["counts"]
+
+    def replace_as_advised(self) -> None:
+        """Run the command of the first repair."""
+        words = shlex.split(re.search("`e2d keys (.*)`", self.repairs[0]["advice"])[1])
+        self.assertEqual(self.told(*words, "--yes")["repairs"], [])
 
     def assert_whole(self, users, rows) -> None:
         """Each index has these rows, and a transaction can rely on each entry."""
@@ -78,7 +97,6 @@ class TableTests(UndoCase):
         with e2db.connect(self.node.endpoint, namespace="app") as other:
             self.assertEqual(other.table(User).insert(User(0, "next")).id, new.id)
 
-    @long
     def test_collisions(self, etcd) -> None:
         """Rows that were written since can contradict the old ones."""
         self.begin_without_store(etcd)
@@ -86,19 +104,18 @@ class TableTests(UndoCase):
         self.users.delete(1)
         twin = self.users.insert(User(0, "u0"))
         self.users.update(5, role="user")
-        self.restore()
+        self.restore(needs=["duplicates"])
         same, admins = self.users.email == "u0", self.users.role == "admin"
         self.assertEqual(self.users.where(same).all(), [self.rows[0], twin])
-        self.assertEqual(self.users.where(admins).all(), [self.rows[4]])
+        self.assertEqual(self.users.where(admins).all(), [])
         self.assertEqual(self.users.get(5).role, "user")
 
         with self.assertRaises(e2db.MigrationError) as caught:
             self.db.table(User, version=2)
         self.assertIn("u0", str(caught.exception))
         self.users.delete(twin)
-        users = self.db.table(User, version=2)
         self.rows[4].role = "user"
-        self.assert_whole(users, self.rows)
+        self.assert_whole(self.users, self.rows)
 
     @long
     def test_taken_keys(self, etcd) -> None:
@@ -106,22 +123,21 @@ class TableTests(UndoCase):
         self.begin_without_store(etcd)
         self.fill()
         hosts = self.db.table(Host)
-        old = hosts.insert(Host("a", 1))
+        hosts.insert(Host("a", 1))
         self.good = self.gateway.put("mark", "x")
         hosts.clear()
         new = hosts.insert(Host("a", 2))
-        self.restore(table="Host")
+        self.restore(table="Host/")
         self.assertEqual(hosts.all(), [new])
-        self.assertEqual(hosts.where(hosts.rack == 1).all(), [old])
-        hosts = self.db.table(Host, version=2)
+        self.assertEqual(hosts.where(hosts.rack == 1).all(), [])
         self.assertEqual(hosts.order_by(hosts.rack).all(), [new])
 
         self.users.drop()
         users = self.db.table(User)
         first = users.insert(User(0, "first"))
-        self.restore()
+        self.restore(needs=["hidden_rows"])
         self.assertEqual((users.all(), first.id), ([first], 1))
-        self.restore("--overwrite")
+        self.replace_as_advised()
         self.assert_whole(users, self.rows)
 
     @long
@@ -130,8 +146,65 @@ class TableTests(UndoCase):
         self.begin_without_store(etcd)
         self.fill()
         self.delete(b"/e2db/app/tables/User/index/")
-        self.restore()
+        self.restore(needs=["indexes"])
         with self.assertRaises(e2db.Conflict), self.db.transaction() as transaction:
             users = transaction.table(self.users)
             users.update(users.where(self.users.email == "u0").one(), age=9)
         self.assert_whole(self.db.table(User, version=2), self.rows)
+
+    @long
+    def test_parts(self, etcd) -> None:
+        """The advice for only the rows comes before the writing, and last."""
+        self.begin_without_store(etcd)
+        self.fill()
+        self.users.clear()
+        prefix = "--prefix=/e2db/app/tables/User/rows/"
+        out = self.keys("restore", prefix, f"--revision={self.good}", "--yes").out
+        self.assertNotIn("Done", out)
+        self.assertLess(out.index("higher version"), out.index("To undo"))
+        self.assertIn("higher version", out.splitlines()[-1])
+        users = self.db.table(User, version=2)
+        self.assert_whole(users, self.rows)
+
+        users.insert(User(0, "new"))
+        self.restore("--overwrite", table="User/last-id", needs=["indexes"])
+        users = self.db.table(User, version=3)
+        self.assertEqual(users.insert(User(0, "next")).id, COUNT + 2)
+
+        self.restore("--overwrite", table="User/schema", needs=["hidden_rows"])
+        self.replace_as_advised()
+        self.assert_whole(self.db.table(User), self.rows)
+
+    @long
+    def test_several(self, etcd) -> None:
+        """An encrypted table is checked without its key, and None is no duplicate."""
+        self.begin_without_store(etcd)
+        self.fill()
+        secret = self.db.table(User, name="Secret", encrypted=True)
+        rows = [secret.insert(User(0, name)) for name in "ab"]
+        hosts = self.db.table(Host)
+        hosts.insert(Host("a", 1))
+        self.good = self.gateway.put("mark", "x")
+        hosts.clear()
+        hosts.insert(Host("b", 1))
+        secret.delete(1)
+        twin = secret.insert(User(0, "a"))
+        rows[1] = secret.update(2, role="admin")
+        self.restore(table="", needs=["duplicates"])
+        self.assertEqual(self.repairs[0]["table"], "/e2db/app/tables/Secret/")
+        secret.delete(twin.id)
+        self.assertEqual(secret.all(), rows)
+        self.assertEqual(secret.where(secret.role == "user").all(), rows[:1])
+
+    @long
+    def test_large_row(self, etcd) -> None:
+        """Its entries have no copy, so --overwrite finds them unchanged."""
+        self.begin_without_store(etcd)
+        self.fill()
+        hosts = self.db.table(Host)
+        old = hosts.insert(Host("a", 1, "x" * 600))
+        self.good = self.gateway.put("mark", "x")
+        hosts.update("a", notes="y" * 600)
+        self.restore("--overwrite", table="Host/", needs=["indexes"])
+        hosts = self.db.table(Host, version=2)
+        self.assertEqual(hosts.where(hosts.rack == 1).all(), [old])

@@ -1,0 +1,64 @@
+"""The advice for e2db tables that ``e2d keys restore`` leaves inconsistent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import frozen
+
+from e2d.cluster.maintenance.prefixes import escape_key
+from e2d.undo.putting_back import UndoPlan
+from e2d.undo.sources import ServingCluster
+from e2d.undo.tables import Damage, check_tables
+
+_REBUILD = (
+    "Stop its programs, and afterwards open it with a higher version, as in"
+    " db.table(MODEL, version=N + 1). That rebuilds the indexes, or reports a unique"
+    " value that occurs twice: then delete or change one of those rows first"
+)
+_ADVICE = {
+    Damage.HIDDEN_ROWS: "has rows that no program can see, because it was dropped or"
+    " migrated since. Copy the rows that were written since elsewhere, and replace the"
+    " whole table with `{replace}`",
+    Damage.DUPLICATES: "may have a unique value twice, in a restored row and in a later"
+    " one. Find such rows with all(), and delete or change one by its primary key",
+    Damage.INDEXES: f"has indexes or a last-id that do not match its rows. {_REBUILD}",
+    Damage.UNCHECKED: "may be inconsistent: it could not be checked ({why}). "
+    + _REBUILD,
+}
+
+
+@frozen
+class Repair:
+    """A step that has to follow a restore. The fields are those of the JSON."""
+
+    table: str
+    problem: Damage
+    advice: str
+
+    def __str__(self) -> str:
+        """One line."""
+        return f"WARNING: {self.advice}."
+
+
+async def repairs_for(
+    cluster: ServingCluster,
+    plan: UndoPlan,
+    selected: bytes,
+    replace: Callable[[bytes], str],
+    *,
+    is_written: bool,
+) -> list[Repair]:
+    """
+    The repairs for the damage that `check_tables` finds.
+
+    :param replace: returns the command that restores a prefix exactly.
+    """
+    found = await check_tables(cluster, plan, selected, is_written=is_written)
+    repairs = []
+    for prefix, damage, why in found:
+        table = escape_key(prefix)
+        rest = _ADVICE[damage].format(replace=replace(prefix), why=why)
+        advice = f"after this restore, the e2db table {table} {rest}"
+        repairs.append(Repair(table, damage, advice))
+    return repairs

@@ -1,0 +1,147 @@
+"""
+Checks the e2db tables that a restore of keys writes to.
+
+The keys and their revisions are enough for that (docs/e2db/storage.rst), so it needs
+neither a table's model nor its encryption key.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from enum import StrEnum
+
+from e2d.e2db.errors import Error
+from e2d.e2db.models.schema import Schema
+from e2d.etcd.key_scan import KeyScan
+from e2d.interfaces import EtcdError
+from e2d.undo.putting_back import UndoPlan
+from e2d.undo.sources import PAGE_KEYS, ServingCluster
+from e2d.undo.temporary_files import require_space, scratch_database
+
+_TABLE = re.compile(rb"/e2db/[^/]+/tables/[^/]+/")
+
+_SCHEMA = "CREATE TABLE keys (key BLOB PRIMARY KEY, revision INT, is_restored INT)"
+
+
+class Damage(StrEnum):
+    """A reason why a table needs repair."""
+
+    HIDDEN_ROWS = "hidden_rows"
+    DUPLICATES = "duplicates"
+    INDEXES = "indexes"
+    UNCHECKED = "unchecked"
+
+
+async def check_tables(
+    cluster: ServingCluster, plan: UndoPlan, selected: bytes, *, is_written: bool
+) -> list[tuple[bytes, Damage, str]]:
+    """
+    The damage after a restore, each with its table's prefix and any error.
+
+    :param selected: the key or prefix that is restored.
+    :param is_written: whether the plan has been carried out.
+    """
+    matches = (_TABLE.match(write.key) for write in plan.writes(b"/e2db/"))
+    found = []
+    for prefix in sorted({match[0] for match in matches if match}):
+        table = _Table(prefix, plan)
+        try:
+            await table.read(cluster)
+            table.add_plan(is_written=is_written)
+            damage = set(table.damage(is_whole=prefix.startswith(selected)))
+        except (EtcdError, Error) as error:
+            found.append((prefix, Damage.UNCHECKED, str(error)))
+        else:
+            found += [(prefix, kind, "") for kind in Damage if kind in damage]
+    return found
+
+
+class _Table:
+    """The keys of a table with their revisions, in a temporary file."""
+
+    def __init__(self, prefix: bytes, plan: UndoPlan) -> None:
+        self._prefix = prefix
+        self._plan = plan
+        self._keys = scratch_database(_SCHEMA)
+        self._values = {prefix + b"schema": b"", prefix + b"last-id": b""}
+
+    async def read(self, cluster: ServingCluster) -> None:
+        client = cluster.client
+        at = await client.revision()
+        scan = KeyScan(
+            cluster.clock, client, self._prefix, at, PAGE_KEYS, cluster.limit
+        )
+        while page := await scan.next_page():
+            require_space(0)
+            for item in page.items:
+                self._put(item.key, item.value, item.mod_revision)
+
+    def add_plan(self, *, is_written: bool) -> None:
+        for write in self._plan.writes(self._prefix):
+            if not is_written:  # see Note [Whole revisions]; 0 is a deleted key
+                revision = 0 if write.was is None else -write.written
+                self._put(write.key, write.was or b"", revision)
+            query = "UPDATE keys SET is_restored = 1 WHERE key = ?"
+            self._keys.execute(query, (write.key,))
+
+    def _put(self, key: bytes, value: bytes, revision: int) -> None:
+        self._keys.execute("REPLACE INTO keys VALUES (?, ?, 0)", (key, revision))
+        if key in self._values:
+            self._values[key] = value
+
+    def _below(self, path: str) -> Iterator[tuple[bytes, int, int]]:
+        start = self._prefix + path.encode(errors="replace")
+        query = (
+            "SELECT * FROM keys WHERE key >= ? AND key < ? AND revision ORDER BY key"
+        )
+        for key, revision, is_restored in self._keys.execute(
+            query, (start, start + b"\xff")
+        ):
+            yield key.removeprefix(start), revision, is_restored
+
+    def damage(self, *, is_whole: bool) -> Iterator[Damage]:
+        stored, last_id = self._values.values()
+        if not stored:
+            if any(self._below("rows/")):
+                yield Damage.HIDDEN_ROWS
+            return
+        schema = Schema.decode(self._prefix.decode(errors="replace"), stored)
+        if self._hides_rows(schema, is_whole=is_whole):
+            yield Damage.HIDDEN_ROWS
+        # Each index has one entry for each row, with the revision of that row.
+        checksum = 0
+        greatest = b""
+        for greatest, revision, _ in self._below(f"rows/{schema.generation}/"):
+            checksum += hash(b"%d %s" % (revision, greatest))
+        for name, description in schema.fields.items():
+            flags = description.split()
+            if "auto" in flags and greatest.removesuffix(b"#") > max(last_id, b"p"):
+                yield Damage.INDEXES
+            if "primary" not in flags and {"indexed", "unique"}.intersection(flags):
+                path = f"index/{schema.generation}/{name}/"
+                yield from self._index_damage(path, checksum, flags)
+
+    def _hides_rows(self, schema: Schema, *, is_whole: bool) -> bool:
+        has_old_schema = any(self._plan.writes(self._prefix + b"schema"))
+        if is_whole and (has_old_schema or self._plan.overwrite):
+            return False  # other generations are from an unfinished migration
+        return any(
+            is_restored or has_old_schema
+            for key, _, is_restored in self._below("rows/")
+            if not key.startswith(schema.generation.encode())
+        )
+
+    def _index_damage(
+        self, path: str, checksum: int, flags: list[str]
+    ) -> Iterator[Damage]:
+        previous = None
+        for key, revision, is_restored in self._below(path):
+            value, _, row_id = key.partition(b"#")
+            checksum -= hash(b"%d %s" % (revision, row_id))
+            is_unique = "unique" in flags and value != b"!"  # None may be repeated
+            if is_unique and previous == (value, not is_restored):
+                yield Damage.DUPLICATES
+            previous = value, is_restored
+        if checksum:
+            yield Damage.INDEXES

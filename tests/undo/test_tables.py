@@ -1,0 +1,64 @@
+"""The check of e2db's tables; tests/integration/e2db/test_undo.py has real ones."""
+
+from contextlib import nullcontext
+from random import Random
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from e2d.e2db.models.schema import Schema
+from e2d.interfaces import Put
+from e2d.undo.comparison import Comparison
+from e2d.undo.putting_back import UndoPlan, Writer
+from e2d.undo.sources import look_at_cluster
+from e2d.undo.tables import Damage, check_tables
+from tests.undo.simulated import now, one_etcd
+
+TABLE = b"/e2db/app/tables/User/"
+FIELDS = {"name": "str primary", "email": "str indexed unique"}
+SCHEMA = Schema(
+    version=1, generation="0a", fields=FIELDS, encrypted=False, key_check=None
+)
+
+
+def row(name, email):
+    """The keys of a row and of its index entry."""
+    return TABLE + b"rows/0a/%s#" % name, TABLE + b"index/0a/email/%s#%s#" % (
+        email,
+        name,
+    )
+
+
+class CheckTests(SynchronousTestCase):
+    """One row is put back, and a client writes after the preview."""
+
+    def damage_after(self, keys):
+        """The damage at the end, if the client writes these keys."""
+        clock = Clock()
+        client, _ = one_etcd(clock, Random(0))
+        now(client.put(TABLE + b"schema", SCHEMA.encode(), None))
+        cluster = now(look_at_cluster(clock, client, lambda *_: nullcontext(int)))
+        comparison = Comparison()
+        comparison.add_past((key, 0, 1, b"old") for key in row(b"ann", b"a"))
+        plan = UndoPlan(comparison, overwrite=False)
+        self.assertEqual(now(check_tables(cluster, plan, TABLE, is_written=False)), [])
+        now(client.transact([], [Put(key, b"new") for key in keys], []))
+        self.successResultOf(Writer(clock, client).run(plan, int))
+        found = now(check_tables(cluster, plan, TABLE, is_written=True))
+        return [damage for _, damage, _ in found]
+
+    def test_other_row(self) -> None:
+        """An unrelated row does no harm."""
+        self.assertEqual(self.damage_after(row(b"bob", b"b")), [])
+
+    def test_unique_value(self) -> None:
+        """A row that takes the unique value is noticed."""
+        self.assertEqual(self.damage_after(row(b"bob", b"a")), [Damage.DUPLICATES])
+
+    def test_primary_key(self) -> None:
+        """A row that takes the primary key makes the old index entry stale."""
+        self.assertEqual(self.damage_after(row(b"ann", b"b")), [Damage.INDEXES])
+
+    def test_unreadable_schema(self) -> None:
+        """A check that cannot be made has not passed."""
+        self.assertEqual(self.damage_after([TABLE + b"schema"]), [Damage.UNCHECKED])
