@@ -73,9 +73,10 @@ class LifeClient:
         self._state()
         return (_MEMBER,)
 
-    async def auth_revision(self) -> int:
+    async def auth_revision(self) -> int | None:
         """See `IEtcdClient.auth_revision`."""
-        return self._state().users.revision
+        revision = self._state().users.revision
+        return None if self._clock.seconds() < self._life.silent_until else revision
 
     async def auth_enabled(self) -> bool:
         """See `IEtcdClient.auth_enabled`."""

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from math import inf
 from random import Random
 
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 from e2d.cluster.etcd_keys import LINEAGE, PREFIX, SNAPSHOT, encode_lineage
 from e2d.model import (
@@ -26,13 +28,14 @@ from simulation.backups.product import Disk
 from simulation.backups.questions import Answer
 from simulation.backups.states import Users
 from simulation.backups.truth import Life
-from simulation.backups.world import LINEAGE_ID, World, date_of
+from simulation.backups.world import LINEAGE_ID, Stop, World, date_of
 from simulation.snapshot_store import MemorySnapshotStore
 
 __all__ = ["MOVES", "write"]
 
 _KEYS = [b"k%d" % each for each in range(5)]
 _BILLION = 1_000_000_000
+_STOP_SECONDS = 90
 _WRITING = ("write", "create", "upload", "append", "complete", "remove")
 _ALL = (*_WRITING, "objects", "read", "original")
 
@@ -230,10 +233,94 @@ def _writer(world: World, random: Random) -> str:
     return f"the writer of {life.name} {how}"
 
 
+def _stop(world: World, random: Random) -> str:
+    cluster = world.clusters[0]
+    life = cluster.life
+    was_calm = random.choice([True, False]) and _keeps_up(world)
+    was_calm &= len(world.clusters) == 1
+    writes = random.choice([0, 1, 5])
+    slow_seconds = random.choice([0, 0, 19]) if was_calm else 0
+
+    async def stop_etcd() -> None:
+        _put(world, life, random, writes)
+        cluster.process.client.is_closed = True
+        if slow_seconds:
+            world.bucket.hold(_WRITING, world.now)
+            world.clock.callLater(slow_seconds, lambda: world.bucket.resume(world.now))
+
+    results: list[bool | Failure] = []
+    stopping = Deferred.fromCoroutine(cluster.daemon.stop_in_order(stop_etcd))
+    stopping.addBoth(results.append)  # type: ignore[unused-awaitable]
+    deadline = world.now + _STOP_SECONDS
+    while not results:
+        assert world.now < deadline, "systemd would have killed the daemon"
+        world.wait(0.5)
+    if isinstance(said := results[0], Failure):
+        said.raiseException()
+    cluster.process.kill()
+    folders = [stay.folder for stay in world.stays if stay.life is life]
+    if folder := max(folders, default=cluster.daemon.folder):
+        restored = world.ask().restore(None, folder.generation)
+        world.stops.append(
+            Stop(
+                folder=folder,
+                state=life.state,
+                restored=restored,
+                said_complete=said,
+                was_calm=was_calm,
+            )
+        )
+    life.become(life.state.started())
+    world.start_writer(cluster, cluster.disk.copy())
+    return f"{life.name} stops in order after {writes} writes, and starts again"
+
+
 def _clock(world: World, random: Random) -> str:
-    world.clock_error = random.choice([0, 0, -2, 2, -40, 40, -300, 300])
-    world.clock_errors.note(world.now, world.clock_error)
+    world.set_clock(random.choice([0, 0, -2, 2, -40, 40, -300, 300]))
     return f"the writer's clock is {world.clock_error} s ahead"
+
+
+def _leap(world: World, random: Random) -> str:
+    cluster = world.clusters[0]
+    usual = world.clock_error
+    is_clear = len(world.clusters) == 1 and world.clock_errors.is_right_at(world.now)
+    is_clear &= _keeps_up(world)
+    before = _between_writes(world, random)
+    error = random.choice([7200, 7200, -7200, 400 * 86400, -400 * 86400])
+    world.set_clock(error)
+    _put(world, cluster.life, random, 1)
+    world.wait(random.choice([1.1, 2.5]))
+    world.set_clock(usual)
+    after = _between_writes(world, random)
+    world.wait(random.choice([0, 0, 125]))  # for a merge
+    if is_clear and _keeps_up(world) and (folder := cluster.daemon.folder):
+        world.clear_times += [(cluster.life, folder, at) for at in (before, after)]
+    return f"the writer's clock is {error} s ahead for one write"
+
+
+def _keeps_up(world: World) -> bool:
+    """Whether the first cluster's log is written, with nothing in its way."""
+    world.wait(3)
+    promise = world.clusters[0].daemon.promise()
+    is_calm = world.bucket.calm_since <= world.now
+    return is_calm and promise is not None and promise.writes <= product.TICK_SECONDS
+
+
+def _between_writes(world: World, random: Random) -> float:
+    """Write twice, and return a time in between."""
+    for _ in range(2):
+        _put(world, world.clusters[0].life, random, 1)
+        world.wait(3)
+    return world.now - 4.5
+
+
+def _silent(world: World, random: Random) -> str:
+    life = _any_life(world, random)
+    if life.silent_until > world.now:
+        life.silent_until = world.now
+        return f"{life.name} tells the revision of its users again"
+    life.silent_until = inf
+    return f"{life.name} does not tell the revision of its users"
 
 
 def _key(world: World, random: Random) -> str:
@@ -380,5 +467,8 @@ MOVES: Mapping[str, tuple[int, Callable[[World, Random], str]]] = {
     "by hand": (2, _by_hand),
     "set back": (2, _set_back),
     "clone": (2, _clone),
+    "leap": (2, _leap),
+    "silent": (3, _silent),
+    "stop": (3, _stop),
 }
-"""Each with its weight."""
+"""Each with its weight. New ones go last, so that old seeds can be repeated."""

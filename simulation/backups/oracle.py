@@ -3,7 +3,8 @@ Judges the answers for times and revisions, the listing, and the size of the sto
 
 Note [What cannot be known]
 ---------------------------
-- A time is a reading of the writer's clock, so it counts with the errors of that.
+- A time is a reading of the writer's clock, so it may mean any moment at which a clock
+  passed it. That does not excuse one wrong time between right ones in the log.
 - A lease that has ended tells its TTL to nobody. So the log may have whatever etcd
   answered for that ID after the key was written; without an answer, an earlier TTL.
 - Only snapshots have users. Until one is stored that was taken after ``auth enable``,
@@ -25,12 +26,12 @@ from random import Random
 
 from attrs import define, field, frozen
 
-from e2d.archive.names import ClusterFolder
+from e2d.archive.names import ClusterFolder, SnapshotName
 from simulation.backups.product import RETENTION
 from simulation.backups.questions import Answer, Refusal, Span, Undone
 from simulation.backups.states import State
 from simulation.backups.truth import Life
-from simulation.backups.world import LINEAGE_ID, Cluster, World, date_of
+from simulation.backups.world import LINEAGE_ID, Cluster, Stop, World, date_of
 
 __all__ = ["Oracle", "Violation", "values_of"]
 
@@ -83,6 +84,10 @@ class Oracle:
             self._checked = self._spans()
             self._check_listing(random)
         self._check_size()
+        while world.stops:
+            self._check_stop(world.stops.pop())
+        while world.clear_times:
+            self._check_clear(*world.clear_times.pop())
         life = random.choice([*world.lives, world.lives[-1]])
         near = random.choice(random.choice([life.past, life.past[-6:]]))
         time = min(world.now, near.at + random.choice([-2.5, -0.05, 0.05, 1.5, 6.0]))
@@ -179,23 +184,38 @@ class Oracle:
         if self._is_shared(answer.folder):
             return answer  # the times may be those of the other cluster
         errors, state = world.clock_errors, answer.state
+        last = errors.last_showing(time + _ROUNDING)
         reached = min(each.reached[state.revision].at for each in lives)
-        if errors.earliest_reading(reached) > time + _ROUNDING:
+        if reached > last:
             self.fail("too late", f"{asked}: {answer.source} is of {reached:.2f}")
         moments = (
             e for life in lives for e in life.past if e.state.users == state.users
         )
         made = min((each.at for each in moments), default=0.0)
-        if errors.earliest_reading(made) > time + _ROUNDING:
+        if made > last:
             self.fail(
                 "later users", f"{asked}: {answer.source} has those of {made:.2f}"
             )
-        due = time - EXACT_SECONDS - errors.ahead - _ROUNDING
+        due = errors.first_showing(time - EXACT_SECONDS) - _ROUNDING
         if answer.is_exact and all(e.at(due).revision > state.revision for e in lives):
             self.fail("too early", f"{asked}: {answer.source} is said to be exact")
-        last = time + errors.spread - errors.ahead
-        self._check_auth(answer, lives, time - errors.ahead - _ROUNDING, last)
+        self._check_auth(
+            answer,
+            lives,
+            errors.first_showing(time) - _ROUNDING,
+            errors.last_showing(time),
+        )
         return answer
+
+    def _check_clear(self, life: Life, folder: ClusterFolder, time: float) -> None:
+        """The log has right times on both sides of this one."""
+        answer = self.at_time(time, folder.generation)
+        then = life.at(time)
+        if isinstance(answer, Refusal):
+            if not self._doubts_auth(folder, then.revision):
+                self.fail("right time hidden", f"time {time:.2f}: {answer.words}")
+        elif values_of(answer.state) != values_of(then):
+            self.fail("right time hidden", f"time {time:.2f}: {answer.source}")
 
     def at_revision(self, revision: int, generation: int | None) -> Answer | Refusal:
         """Ask for a revision, and judge the answer."""
@@ -270,7 +290,7 @@ class Oracle:
         elif self._is_shared(past.timed_by):
             return  # as in `at_time`
         elif not isinstance(wanted, int):
-            if world.clock_errors.earliest_reading(min(times)) > wanted + _ROUNDING:
+            if min(times) > world.clock_errors.last_showing(wanted + _ROUNDING):
                 self.fail("undo: too late", f"{asked}: it is of {min(times):.2f}")
         elif (
             is_settled
@@ -286,6 +306,23 @@ class Oracle:
         if names != self._listed[0]:
             self._listed = names, self._world.ask().spans()
         return self._listed[1]
+
+    def _check_stop(self, stop: Stop) -> None:
+        """The store has the last writes, or the daemon had a reason and has said so."""
+        answer = stop.restored
+        if self._is_shared(stop.folder):
+            return
+        if not stop.said_complete:
+            if stop.was_calm:
+                self.fail("stop gives up", f"at revision {stop.state.revision}")
+        elif isinstance(answer, Refusal):
+            self.fail("stop loses writes", answer.words)
+        elif values_of(answer.state) != values_of(stop.state):
+            self.fail(
+                "stop loses writes", f"{answer.source}, not {stop.state.revision}"
+            )
+        elif answer.state.users != stop.state.users:
+            self.fail("stop loses users", answer.source)
 
     def _check_listing(self, random: Random) -> None:
         """What is listed can be fetched, and each folder has one history."""
@@ -317,7 +354,8 @@ class Oracle:
             _, newest = max(stored, key=lambda each: each[0])
             # Those that commands were still taking wait for the next pruning.
             stored = [(k, e) for k, e in stored if e.at < newest.at or e is newest]
-            days = {date_of(each.at).date() for _, each in stored}
+            names = (SnapshotName.parse(name) for name, _ in stored)
+            days = {name.taken_at.date() for name in names if name}
             most = (
                 RETENTION.last + min(len(days), RETENTION.daily) - 1 + SPARE_SNAPSHOTS
             )

@@ -5,6 +5,7 @@ Note [What takes time to notice]
 --------------------------------
 - A write is noticed at the next tick, so an idle log's lag may be short by one tick.
 - A change of users or of a key file is noticed within `NOTICE_SECONDS`.
+- Where etcd does not tell its users, the status says so. Authentication is noticed.
 - Only the store tells a cluster of its clone. That takes two surveys and a heartbeat.
 - A clone that has ended cannot be told from one that is cut off, nor an earlier
   generation that runs again from the original beside a clone. So the choice stays open.
@@ -104,7 +105,7 @@ class Promises:
             kind = "wrong key" if answer.lacks_key else "promised but refused"
             fail(kind, f"{said}: {answer.words}")
             return
-        since = world.now - promise.writes - TICK_SECONDS - world.clock_errors.spread
+        since = world.now - promise.writes - TICK_SECONDS
         state = answer.state
         if since <= life.born_at:
             return  # all that this cluster has done counts as lost
@@ -112,13 +113,20 @@ class Promises:
             kind = "greater loss" if life.had(state) else "wrong history"
             fail(kind, f"{said}, but a restore gives {answer.source}")
         since = min(since, world.now - promise.users - NOTICE_SECONDS)
-        if not any(each.users == state.users for each in life.during(since, world.now)):
+        users = [recent.users for recent in life.during(since, world.now)]
+        if promise.users_unknown and world.now < life.silent_until + NOTICE_SECONDS:
+            if all(had.is_enabled for had in users) and not state.users.is_enabled:
+                fail("authentication off", f"{said}: {answer.source}")
+        elif state.users not in users:
             fail("users unsaved", f"{said}, users {promise.users:.1f}: {answer.source}")
 
     def settle(self, random: Random) -> None:
         """End all trouble. Then e2d has to answer, and not only to refuse."""
         world = self._world
         world.bucket.resume(world.now)
+        world.set_clock(0)
+        for life in world.lives:
+            life.silent_until = min(life.silent_until, world.now)
         world.wait(QUIET_SECONDS + 2 * world.snapshot_seconds)
         write(world, random)
         world.wait(2.5)
@@ -163,8 +171,9 @@ class Promises:
             answers["recovery"] = life.state, world.ask_as_new_node().recover()
             if cluster.daemon.promise() is None:
                 oracle.fail("no promise", f"{life.name} does not say what a loss costs")
-        if not world.clock_errors.spread:
-            answers["time"] = then, oracle.at_time(time, generation)
+        timed = oracle.at_time(time, generation)
+        if isinstance(timed, Answer) or world.clock_errors.is_right_at(time):
+            answers["time"] = then, timed
         for what, (true, answer) in answers.items():
             if isinstance(answer, Refusal):
                 oracle.fail("no answer", f"{life.name}, {what}: {answer.words}")

@@ -42,10 +42,16 @@ class Outcome:
         return "\n".join([*self.story, *found])
 
 
-def moves_of(seed: int, kinds: Sequence[str] = ()) -> list[Move]:
-    """Each seed has only some kinds of moves, so that those meet each other often."""
+def moves_of(
+    seed: int, kinds: Sequence[str] = (), known: int = len(MOVES)
+) -> list[Move]:
+    """
+    Each seed has only some kinds of moves, so that those meet each other often.
+
+    :param known: only so many of the first kinds are chosen from.
+    """
     random = Random(seed)
-    names = ["write", "wait", *(kinds or random.sample(list(MOVES)[2:], _KINDS))]
+    names = ["write", "wait", *(kinds or random.sample(list(MOVES)[2:known], _KINDS))]
     chosen = random.choices(names, [MOVES[each][0] for each in names], k=_LENGTH)
     return [(each, random.getrandbits(32)) for each in chosen]
 

@@ -36,6 +36,7 @@ class Life:
     :ivar fits_store: whether its folder had nothing but its own past, from its own
         address, when it began.
     :ivar wrote_at: when it first wrote to the store.
+    :ivar silent_until: until when etcd does not tell the revision of its users.
     """
 
     _clock: IReactorTime
@@ -49,6 +50,7 @@ class Life:
     ended_at: float = field(default=inf, init=False)
     fits_store: bool = field(default=False, init=False)
     wrote_at: float = field(default=inf, init=False)
+    silent_until: float = field(default=-inf, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.born_at = self._clock.seconds()
@@ -133,22 +135,28 @@ class ClockErrors:
         """From now on, a clock may be so far ahead."""
         self._changes.append((now, seconds))
 
-    @property
-    def ahead(self) -> float:
-        """The most that one has been ahead."""
-        return max([0.0, *(seconds for _, seconds in self._changes)])
+    def is_right_at(self, time: float) -> bool:
+        """Whether no clock has passed this time at any other moment."""
+        return self.first_showing(time) == self.last_showing(time)
 
-    @property
-    def spread(self) -> float:
-        """The most that two readings can disagree by."""
-        return self.ahead - min([0.0, *(seconds for _, seconds in self._changes)])
+    def _periods(self) -> Iterator[tuple[float, float, float]]:
+        """When each error began and ended, and its seconds; first the right clocks."""
+        yield -inf, inf, 0.0
+        for (began, seconds), (ended, _) in pairwise([*self._changes, (inf, 0.0)]):
+            yield began, ended, seconds
 
-    def earliest_reading(self, time: float) -> float:
-        """The least that any clock has shown at this time, or later."""
-        ends = [at for at, _ in self._changes[1:]] + [inf]
-        readings = (
-            max(at, time) + seconds
-            for (at, seconds), end in zip(self._changes, ends, strict=False)
-            if end >= time
+    def first_showing(self, reading: float) -> float:
+        """The first time at which any clock showed this reading, or more."""
+        return min(
+            max(began, reading - seconds)
+            for began, ended, seconds in self._periods()
+            if ended + seconds >= reading
         )
-        return min([time, *readings])
+
+    def last_showing(self, reading: float) -> float:
+        """The last time at which any clock showed this reading, or less."""
+        return max(
+            min(ended, reading - seconds)
+            for began, ended, seconds in self._periods()
+            if began + seconds <= reading
+        )

@@ -22,12 +22,12 @@ from e2d.model import ClusterID
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from simulation.backups.etcd import LifeClient
 from simulation.backups.product import Daemon, Disk, Parts, Surroundings
-from simulation.backups.questions import Questions
+from simulation.backups.questions import Answer, Questions, Refusal
 from simulation.backups.states import State
 from simulation.backups.stores import Bucket, StoreConnection, keys_of
 from simulation.backups.truth import Capture, ClockErrors, Life, Moment, Stay
 
-__all__ = ["LINEAGE_ID", "Cluster", "Image", "World", "date_of"]
+__all__ = ["LINEAGE_ID", "Cluster", "Image", "Stop", "World", "date_of"]
 
 LINEAGE_ID = "11ea9e0000000000"
 
@@ -71,6 +71,24 @@ class Image:
     disk: Disk
 
 
+@frozen(kw_only=True)
+class Stop:
+    """
+    An orderly stop, as of the daemon's exit.
+
+    :param state: etcd's last one.
+    :param restored: the newest state of its generation.
+    :param said_complete: whether the daemon said that the store has everything.
+    :param was_calm: whether the backups worked until then.
+    """
+
+    folder: ClusterFolder
+    state: State
+    restored: Answer | Refusal
+    said_complete: bool
+    was_calm: bool
+
+
 @define(eq=False)
 class World:
     """
@@ -85,6 +103,8 @@ class World:
     :ivar key_names: all that were configured, today's last; see `keys_of`.
     :ivar snapshot_seconds: how long etcd takes to send one.
     :ivar clock_error: of the clock of the first cluster's writer.
+    :ivar stops: the orderly stops that have not been judged yet.
+    :ivar clear_times: times that have to be found although a clock was wrong nearby.
     """
 
     parts: Parts
@@ -100,6 +120,10 @@ class World:
     stays: list[Stay] = field(factory=list, init=False)
     clock_errors: ClockErrors = field(factory=ClockErrors, init=False)
     clock_error: float = field(default=0.0, init=False)
+    clear_times: list[tuple[Life, ClusterFolder, float]] = field(
+        factory=list, init=False
+    )
+    stops: list[Stop] = field(factory=list, init=False)
     snapshot_seconds: float = field(default=0.0, init=False)
     key_changed_at: float = field(default=-1e9, init=False)
     keys: SnapshotKeys = field(init=False)
@@ -129,6 +153,11 @@ class World:
             self.clock.rightNow = max(self.now, calls[0].getTime())
             self.clock.advance(0)
         self.clock.rightNow = end
+
+    def set_clock(self, error: float) -> None:
+        """Put the clock of the first cluster's writer so many seconds ahead."""
+        self.clock_error = error
+        self.clock_errors.note(self.now, error)
 
     def new_value(self) -> bytes:
         """One that no key has had. All have one size."""

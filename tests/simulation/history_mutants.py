@@ -14,9 +14,11 @@ __all__ = ["MUTANTS", "HistoryMutant"]
 _HISTORY, _HISTORIES = "archive.history", "archive.histories"
 _RETENTION = "archive.retention"
 _RECORDING, _UPKEEP = "snapshots.changes.recording", "snapshots.changes.upkeep"
+_LAST_WRITES = "snapshots.changes.last_writes"
 _UNLOGGED = "snapshots.unlogged"
 
 _COPIED = (
+    "archive.clock_steps",
     _HISTORY,
     _HISTORIES,
     _RETENTION,
@@ -58,13 +60,17 @@ MUTANTS = (
     # -- the wrong moment
     _mutant(
         "a snapshot's revision counts from its beginning",
-        ("too late", "held saves", 0),
+        ("too late", "held saves", 2),
         (
             _HISTORY,
             "name.taken_at, manifest.ended_at,",
             "name.taken_at, name.taken_at,",
         ),
-        (_HISTORY, "revision, ended)", "revision, reversed(begun))"),
+        (
+            _HISTORY,
+            "revision, ended)",
+            "revision, (n for n in reversed(self.snapshots) if n.taken_at <= moment))",
+        ),
     ),
     _mutant(
         "a time gets the last snapshot of its revision",
@@ -91,6 +97,45 @@ MUTANTS = (
             "(self, lease), await self._source.granted_ttl(LeaseID(lease)))",
         ),
         (_RECORDING, "_LEASES_AT_ONCE = ", "_TTLS = {}\n_LEASES_AT_ONCE = "),
+    ),
+    _mutant(
+        "the search for a time stops at the first later one",
+        ("right time hidden", "leap", 2),
+        (
+            _HISTORY,
+            "marks += self._contents.marks[logged]",
+            "marks += self._contents.marks[logged]\n"
+            "                if marks[-1].ended_at > moment: break",
+        ),
+    ),
+    _mutant(
+        "a time that is far behind is believed",
+        ("right time hidden", "leap", 0),
+        ("archive.clock_steps", "behind.add(mark)", "pass"),
+    ),
+    _mutant(
+        "users that etcd does not tell count as unchanged",
+        ("users unsaved", "silent, users", 3),
+        (_UNLOGGED, "users_unknown = state.auth is None", "users_unknown = False"),
+    ),
+    _mutant(
+        "authentication is noticed only by the revision of the users",
+        ("authentication off", "silent, auth", 3),
+        (_UNLOGGED, "await self._look_for_auth(state.folder, self._last)", "pass"),
+    ),
+    _mutant(
+        "a stop ends with the log that was written before etcd stopped",
+        ("stop loses writes", "stop", 0),
+        (
+            _LAST_WRITES,
+            "while start.revision < mark.revision:",
+            "progress.stored = mark.revision\n        while False:",
+        ),
+    ),
+    _mutant(
+        "a stop gives a slow store four seconds",
+        ("stop gives up", "stop", 2),
+        (_LAST_WRITES, "work.addTimeout(seconds,", "work.addTimeout(4,"),
     ),
     # -- the wrong history
     _mutant(

@@ -10,16 +10,19 @@ from tests.options import LONG, thorough
 from tests.simulation.history_mutants import MUTANTS, HistoryMutant
 from tests.simulation.trying import failures, sample
 
-SEEDS = range(5000) if LONG else [*range(22), 805, 1862, 2588, 2740, 2823, 3028, 4164]
-"""The last ones have found rare faults."""
+SEEDS = range(5000 if LONG else 22)
+
+RARE = [(seed, 22) for seed in (805, 1862, 2588, 2740, 2823, 3028, 4164)]
+"""Seeds that have found rare faults, each with the number of kinds of moves then."""
 
 SEARCHED = 60
 """So many seeds may be needed for a mutant, once the moves have changed."""
 
 
-def story_of(seed: int) -> str | None:
+def story_of(case: tuple[int, int]) -> str | None:
     """The moves and the violations of a seed; None if it has no violation."""
-    outcome = run(seed)
+    seed, known = case
+    outcome = run(seed, moves_of(seed, known=known))
     return f"\n{outcome}" if outcome.violations else None
 
 
@@ -41,8 +44,9 @@ class HistoryTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """Answers are true, the listing and the promises hold, and little is kept."""
+        cases = sample([*((seed, len(MOVES)) for seed in SEEDS), *RARE])
         self.assertEqual(
-            failures(story_of, {f"seed {e}": e for e in sample(SEEDS)}), []
+            failures(story_of, {f"seed {case}": case for case in cases}), []
         )
 
     @thorough
