@@ -26,7 +26,12 @@ from twisted.logger import Logger
 
 from e2d.support.own_files import own_files
 
-LOADED = ("e2d.rpc.channel", "e2d.etcd.client.scrape", "twisted.web.template")
+LOADED = (
+    "e2d.discovery.host",
+    "e2d.rpc.channel",
+    "e2d.etcd.client.scrape",
+    "twisted.web.template",
+)
 """With gRPC, OpenSSL and cryptography's compiled part. Most nodes have them by then."""
 
 KEPT = (

@@ -195,6 +195,7 @@ def verify(
 
     Use --open-with to test whether a key that is kept elsewhere decrypts it alone.
     """
+    has_warned = False
 
     async def check(
         pool: SnapshotThreads, fetcher: SnapshotFetcher, backup: Backup
@@ -215,7 +216,6 @@ def verify(
     needed = needs.DRILL if drill else needs.OPEN
     configuration, opening = settings_to_open(config, needed, version, opening)
     drilled: dict[str, object] = {}
-    has_warned = False
     backup, revision = with_backup(version, configuration, opening, check, wanted)
     if as_json:
         found = {"revision": revision, "whole": True, "signed": backup.signed}
