@@ -153,7 +153,9 @@ def with_session(
             client=client,
             cluster=cluster,
             backups=backups,
-            quota=Quota(pool.reactor, client, peers, quota, configuration.is_agent),
+            quota=Quota(
+                pool.reactor, client, peers, quota, configuration.is_agent, print_note
+            ),
         )
         try:
             await work(session)
