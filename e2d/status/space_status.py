@@ -31,7 +31,7 @@ def space_report(
     unused = _worth_freeing(situation)
     return SpaceReport(
         quota_bytes=space.quota_bytes if space.quota_bytes > 0 else None,
-        disk_free_bytes=space.free_bytes,
+        disk_free_bytes=(space.fullest or space).free_bytes,
         growing=None if seconds is None else seconds < inf,
         full_in_seconds=None if seconds is None or seconds == inf else round(seconds),
         members=None
@@ -81,10 +81,12 @@ def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
 def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     """That this member's disk or quota will stop writes early."""
     space, membership = situation.observation.space, situation.membership
-    if space.free_bytes is not None and space.free_bytes < _LOW_DISK_BYTES:
+    free = (space.fullest or space).free_bytes
+    if free is not None and free < _LOW_DISK_BYTES:
+        place = space.fullest.directory if space.fullest else "the database"
         yield StatusWarning(
             WarningCode.NEARLY_FULL,
-            f"the disk of the database has only {mebibytes(space.free_bytes)} free, and"
+            f"the disk of {place} has only {mebibytes(free)} free, and"
             " etcd exits when it is full",
             remedy="free some space or enlarge the disk",
         )

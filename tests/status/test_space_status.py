@@ -9,7 +9,7 @@ from e2d.cluster.maintenance.defrag import own_report
 from e2d.cluster.maintenance.growth import Growth, Sample
 from e2d.cluster.situation import Situation
 from e2d.model import DataKind, EtcdRole
-from e2d.model.maintenance import DefragMode, Space
+from e2d.model.maintenance import DefragMode, DiskRoom, Space
 from e2d.status.document import Status
 from e2d.status.json_form import from_json
 from e2d.status.node_status import cluster_report
@@ -150,6 +150,12 @@ class WarningTests(SynchronousTestCase):
         tight = seen(space=evolve(SPACE, free_bytes=28 * MB))
         [found] = room_warnings(Situation(tight, THREE))
         self.assertIn("only 27 MiB free", found.text)
+
+    def test_disk_of_the_wal(self) -> None:
+        """The fullest of etcd's disks counts, and is named."""
+        tight = seen(space=evolve(SPACE, fullest=DiskRoom("/d/member/wal", 28 * MB)))
+        [found] = room_warnings(Situation(tight, THREE))
+        self.assertIn("/d/member/wal has only 27 MiB", found.text)
 
     def test_lower_quota(self) -> None:
         """The member that has it says so, and the others do not."""

@@ -193,7 +193,7 @@ class OwnMountTests(MaintainedTestCase):
         cluster.await_voters("n1")
         pid = node.etcd_pid()
         self.assertIn("make room", command(node, "defrag", "--yes", code=1).err)
-        self.assertIn("E2D-W47", str(node.status()))
+        self.assertIn(str(snap), str(node.status()["warnings"]))
         (snap / "filler").unlink()
         cluster.await_looks(2, node)
         command(node, "defrag", "--yes")
