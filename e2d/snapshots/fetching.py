@@ -209,9 +209,11 @@ class SnapshotFetcher:
         """The backup that has a state."""
         source = SnapshotSource.up_to(str(point.base), point.revision)
         backup = await self.named(source.name)
-        beat = None
-        with suppress(StoreError):  # a named snapshot is restored without it
+        try:
             beat = await heartbeat_in(self.store, point.base.folder)
+        except StoreError:  # a named snapshot is restored without it
+            doubt = "e2d cannot check whether a clone also wrote to this change log"
+            return evolve(backup, warning=f"WARNING: {doubt}: the store failed.")
         return evolve(backup, warning=SHARED_LOG) if beat and beat.is_shared else backup
 
     @property

@@ -15,7 +15,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.errors import ArchiveError
-from e2d.archive.manifest import decode_manifest, encode_manifest
+from e2d.archive.history import Point
+from e2d.archive.manifest import decode_manifest, encode_manifest, heartbeat_path
 from e2d.archive.names import SnapshotName
 from e2d.config import HostFacts, load
 from e2d.interfaces import ORIGINAL, StoreError
@@ -295,3 +296,18 @@ class FetchedTests(FetchingTestCase):
         """The checksums of all data objects."""
         paths = sorted((self.root / "store").rglob("*.snap"))
         return [hashlib.sha256(path.read_bytes()).hexdigest() for path in paths]
+
+
+class UnreadHeartbeatTests(FetchingTestCase):
+    """Only the heartbeat tells whether a clone has written to the same log."""
+
+    def test_warning(self) -> None:
+        """The backup can be used, and says which check is missing."""
+        name = self.done(catalogue_in(self.store)).snapshots[-1].name
+        point = Point(base=name, revision=REVISIONS[-1], newest=REVISIONS[-1])
+        fetcher = SnapshotFetcher(self.store, self.keys())
+        self.assertFalse(self.done(fetcher.up_to(point)).warning)
+        heartbeat = self.root / "store" / heartbeat_path(name.folder)
+        heartbeat.unlink(missing_ok=True)
+        heartbeat.symlink_to(heartbeat)
+        self.assertIn("cannot check", str(self.done(fetcher.up_to(point)).warning))
