@@ -227,7 +227,7 @@ class NewestTests(Supervision, TestCase):
         second = self.node.supervisor(log_level="info")
         self.assertTrue(await second.adopt())
         # How it was started is compared beside everything else.
-        while "--log-level" not in second.warnings()[-1]:
+        while "--log-level" not in " ".join(second.warnings()):
             await self.node.rest(0.05)
         os.kill(pid, signal.SIGKILL)
         state = await self.node.until(second, ChildFailed)
@@ -284,7 +284,7 @@ class NewestTests(Supervision, TestCase):
         self.node.port = stranger.port
         second = self.node.supervisor(expected_member=lambda: ours)
         self.assertTrue(await second.adopt())
-        while "not this node's member" not in second.warnings()[-1]:
+        while "not this node's member" not in " ".join(second.warnings()):
             await self.node.rest(0.05)
         self.assertEqual(second.state().pid, pid)
         self.assertIsInstance(second.state(), Starting)

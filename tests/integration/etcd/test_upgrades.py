@@ -6,9 +6,11 @@ import signal
 import socket
 from http.client import HTTPConnection
 
+from e2d.etcd.data.membership import MAXIMUM_LOG_BYTES
 from tests.harness.daemon import Daemon, DaemonTestCase
 from tests.harness.etcds import EtcdLine
 from tests.harness.lines import line_at_hand, on_each_line
+from tests.harness.load import Gateway
 from tests.harness.watching import get, until
 from tests.options import long, scaled
 
@@ -118,6 +120,21 @@ class AloneTests(RestartCase):
         install(node, line_at_hand("3.7"))
         self.refused(node, "{snapshot-count: 1}")
         self.refused(node, "{snapshot-count: 1}", "--rolling")
+
+    @long
+    def test_v2_key_in_long_log(self) -> None:
+        """A log that is too long to be searched is refused, and the advice works."""
+        node = self.with_v2_key()
+        gateway = Gateway(node.client)
+        self.addCleanup(gateway.close)
+        for _ in range(MAXIMUM_LOG_BYTES >> 20):
+            gateway.put("large", "x" * (1 << 20))
+        install(node, line_at_hand("3.7"))
+        self.refused(node, "{snapshot-count: 1}")
+        install(node, node.etcd, {"snapshot-count": "1"})
+        self.restart(node)
+        install(node, line_at_hand("3.7"))
+        self.restart(node)
 
     @long
     def test_v2_key_steps(self) -> None:
