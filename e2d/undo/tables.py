@@ -15,6 +15,7 @@ from e2d.e2db.errors import Error
 from e2d.e2db.models.schema import Schema
 from e2d.etcd.key_scan import KeyScan
 from e2d.interfaces import EtcdError
+from e2d.model import Revision
 from e2d.undo.putting_back import UndoPlan
 from e2d.undo.sources import PAGE_KEYS, ServingCluster
 from e2d.undo.temporary_files import require_space, scratch_database
@@ -68,7 +69,7 @@ class _Table:
 
     async def read(self, cluster: ServingCluster) -> None:
         client = cluster.client
-        at = await client.revision()
+        at = Revision(await client.revision())
         scan = KeyScan(
             cluster.clock, client, self._prefix, at, PAGE_KEYS, cluster.limit
         )
