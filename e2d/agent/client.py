@@ -11,7 +11,7 @@ from e2d.rpc.methods import Fields, Method, Reply
 
 _ALLOWED = frozenset(
     {
-        methods.AUTHENTICATE,
+        methods.AUTH_STATUS,
         methods.HASH_KV,
         methods.LEASE_GRANT,
         methods.LEASE_KEEP_ALIVE,

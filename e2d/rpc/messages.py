@@ -64,6 +64,8 @@ _FIELDS: dict[str, dict[str, tuple[int, str]]] = {
         "dbSizeInUse": (9, "int64"),
         "isLearner": (10, "bool"),
     },
+    "AuthStatusRequest": {},
+    "AuthStatusResponse": {"authRevision": (3, "uint64")},
     "WatchCreateRequest": {
         "key": (1, "bytes"),
         "range_end": (2, "bytes"),

@@ -120,9 +120,9 @@ class ClusterState:
 
     @property
     def changed(self) -> bool:
-        """Whether anything has changed since the last snapshot."""
+        """Whether anything may have changed since the last snapshot."""
         last = self.last_snapshot
-        if last is None or not self.fits(last):
+        if last is None or self.auth is None or not self.fits(last):
             return True
         # Recording the last snapshot in etcd was a write, too.
         own_writes = int(self.recorded_at > last.revision) + self.keys.drill_writes

@@ -283,7 +283,7 @@ class SnapshotTaker:
         """The heartbeat has what other nodes, and an earlier e2d, have seen."""
         beat = self.generations.heartbeat
         stored = beat.auth_was_on if beat and beat.folder == folder else 0
-        return max(stored, self._users.enabled_at)
+        return max(stored, self._users.enabled_at, self.unlogged.auth_was_on(folder))
 
     async def with_hash(self, state: ClusterState) -> ClusterState:
         """
@@ -419,6 +419,7 @@ class SnapshotTaker:
         encode = partial(encode_manifest, manifest, keys.signing_key, keys.passphrase)
         await self._finish(name, await self._run_in_pool(encode))
         self.unlogged.sealed = str(name), keys.identity
+        self.unlogged.snapshot_auth = str(name), auth
         record = LastSnapshot(
             name=str(name),
             revision=manifest.revision,

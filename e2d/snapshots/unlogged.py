@@ -1,4 +1,13 @@
-"""Notices within seconds the changes that only a new snapshot saves."""
+"""
+Notices within seconds the changes that only a new snapshot saves.
+
+Note [Users that etcd does not tell]
+------------------------------------
+Without their revision, users may have changed at any time since the last snapshot, and
+the status says so. But etcd always shows whether authentication is on. If the last
+snapshot has it off, it was switched on at that snapshot's revision of users or later.
+That bound is enough for a restore to refuse the snapshot.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +55,8 @@ class UnloggedChanges:
     :ivar sealed: the last snapshot that this node took, and the identity of its keys.
     :ivar keys_differ: whether the last snapshot was sealed or signed with other keys.
     :ivar unrestorable: why the configured keys do not even open it.
+    :ivar users_unknown: whether the last `look` could not tell if users have changed.
+    :ivar snapshot_auth: the name of a snapshot, and the state of the users in it.
     """
 
     _clock: IReactorTime
@@ -58,6 +69,9 @@ class UnloggedChanges:
     sealed: tuple[str, object] = field(default=("", None), init=False, repr=False)
     keys_differ: bool = field(default=False, init=False)
     unrestorable: str | None = field(default=None, init=False)
+    users_unknown: bool = field(default=False, init=False)
+    snapshot_auth: tuple[str, AuthState | None] = field(default=("", None), init=False)
+    _auth_was_on: dict[ClusterFolder, int] = field(factory=dict, init=False)
     _compared: tuple[str, object] = field(default=("", None), init=False, repr=False)
     _log_checks: list[float] = field(factory=list, init=False)
     _raft_index: int | None = field(default=None, init=False)
@@ -79,9 +93,14 @@ class UnloggedChanges:
         """As of the last `look`."""
         return self._users_differ or self.keys_differ or self._is_unusable
 
+    def auth_was_on(self, folder: ClusterFolder) -> int:
+        """The bound of Note [Users that etcd does not tell]; 0 if there is none."""
+        return self._auth_was_on.get(folder, 0)
+
     def forget(self) -> None:
         """Another node has the duty now."""
         self._users_differ = self.keys_differ = self._is_unusable = False
+        self.users_unknown = False
         self._raft_index = self._saved_at = self.unrestorable = None
         self._compared, self._log_checks = ("", None), []
 
@@ -92,8 +111,10 @@ class UnloggedChanges:
         :param folder: where the last snapshot is looked for if etcd does not name it.
         :return: False if the last snapshot has other keys, or its manifest is unread.
         """
-        with suppress(SnapshotFailed, EtcdError, StoreError):
+        try:
             await self._look_at_etcd()
+        except (SnapshotFailed, EtcdError, StoreError):
+            self.users_unknown = True
         with suppress(StoreError):
             if self._last is not None:
                 await self.compare_keys(self._last.name)
@@ -107,32 +128,66 @@ class UnloggedChanges:
         began = self._clock.seconds()
         # Each change of users is an entry in Raft's log, so an idle etcd costs little.
         index = (await self._client.status()).raft_index
-        if index != self._raft_index or self.needs_snapshot:
+        if index != self._raft_index or self.needs_snapshot or self.users_unknown:
             state = await self._observe()
             before = self._last  # a client may delete its record
             is_own = before and before.name.startswith(f"{state.folder}/")
             self._last = state.last_snapshot or (before if is_own else None)
             other_line = self._last is not None and not state.has_line_of(self._last)
             self._is_unusable = other_line or self._last != state.last_snapshot
-            self._compare_users(state)
+            self.users_unknown = state.auth is None
+            if state.auth is not None:
+                self._compare_users(state, state.auth)
+            elif self._last is not None:
+                if self._last != before or self._saved_at is None:
+                    self._saved_at = self._time_of(self._last)
+                    self._saved_auth = None
+                    self._users_differ = False
+                await self._look_for_auth(state.folder, self._last)
             # The database file learns of an upgrade a moment after Raft's log.
-            unsettled = state.auth is None or state.is_upgrading
-            self._raft_index = None if unsettled else index
-        if not self._users_differ:
+            self._raft_index = None if state.is_upgrading else index
+        if not self._users_differ and not self.users_unknown:
             self._saved_at = began
 
-    def _compare_users(self, state: ClusterState) -> None:
-        last, auth = self._last, state.auth
+    def _compare_users(self, state: ClusterState, auth: AuthState) -> None:
+        last = self._last
         # The first snapshot may be under way, and lack what changes from now on.
         is_first_look = last is None and self._saved_at is None
         if is_first_look or (last and state.has_members_of(last)):
             self._saved_auth, self._users_differ = auth, False
-        elif auth is not None:
+        else:
             # The digest also covers the members, which can wait.
             self._users_differ = auth.revision > 1 and auth != self._saved_auth
             if last and self._saved_at is None:
-                age = (self._wall_clock() - last.taken_at).total_seconds()
-                self._saved_at = self._clock.seconds() - max(0.0, age)
+                self._saved_at = self._time_of(last)
+
+    def _time_of(self, last: LastSnapshot) -> float:
+        age = (self._wall_clock() - last.taken_at).total_seconds()
+        return self._clock.seconds() - max(0.0, age)
+
+    async def _look_for_auth(self, folder: ClusterFolder, last: LastSnapshot) -> None:
+        """See Note [Users that etcd does not tell]."""
+        name, saved = self.snapshot_auth
+        is_saved = name == last.name and saved is not None and saved.enabled
+        if is_saved or not await self._client.auth_enabled():
+            return
+        differed = self._users_differ
+        self._users_differ = True  # also while the store does not answer
+        if name != last.name:
+            saved = await self._auth_in(last.name)
+            self.snapshot_auth = last.name, saved
+        if saved is not None and saved.enabled:
+            self._users_differ = differed
+        elif saved is not None:
+            self._auth_was_on = {folder: max(1, saved.revision)}
+
+    async def _auth_in(self, snapshot: str) -> AuthState | None:
+        keys = await self._run_in_pool(self._keys)
+        content = await read_document(self._store, snapshot + MANIFEST_SUFFIX)
+        try:
+            return decode_manifest(content, keys.required).auth
+        except ArchiveError:
+            return None
 
     async def compare_keys(self, snapshot: str) -> None:
         """Set `keys_differ` and `unrestorable` for a snapshot, by its name."""
@@ -161,7 +216,11 @@ class UnloggedChanges:
         self._compared = pair
 
     async def _check_log(self, last: LastSnapshot) -> None:
-        """If it is due, find out whether the keys open the log after a snapshot."""
+        """
+        If it is due, find out whether the keys open the log after a snapshot.
+
+        :raises StoreError: the check stays due.
+        """
         now, name = self._clock.seconds(), SnapshotName.parse(last.name)
         is_due = any(each <= now for each in self._log_checks)
         if not is_due or name is None or self.keys_differ:
@@ -182,7 +241,7 @@ class UnloggedChanges:
             except KeyMissing:
                 self.keys_differ, self.unrestorable = True, _MIXED_KEYS
                 break
-            except (ArchiveError, StoreError):
+            except ArchiveError:
                 break  # that is left to the next check, and to the log's upkeep
         self._log_checks = [each for each in self._log_checks if each > now]
 

@@ -22,10 +22,22 @@ The deadline of a call is measured on the reactor's clock, which leaves out the 
 which e2d was stopped (`e2d.tap.clock`). gRPC's own clock goes on in that time. With a
 deadline of gRPC's, a pending call would fail as soon as e2d continues, and a healthy
 member would look dead.
+
+Note [Is authentication on]
+---------------------------
+Without authentication a login fails with a code that etcd's alert
+``etcdHighNumberOfFailedGRPCRequests`` counts. So e2d reads a key as nobody. That works
+until authentication is on, and then fails with a code that the alert does not count.
+
+The read has an invalid token, or etcd would take the user from the client certificate.
+Before 3.4.28 and 3.5.10 etcd refuses such a token even without authentication. There a
+header makes it ignore the certificate, at the price of a warning in its log. See
+``AuthInfoFromCtx`` and ``AuthInfoFromTLS`` in its ``auth/store.go``.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
@@ -65,6 +77,13 @@ GRPC_EXTRA_SECONDS = 3600.0
 """gRPC's deadline is this much later than that of the call; see Note [Deadlines]."""
 
 _CLOSED = "e2d has closed this connection"
+
+PROBE_KEY = b"/.e2d/"
+"""The key for reads whose result does not matter."""
+
+_NO_VALID_TOKEN = (("token", "e2d-asks-whether-authentication-is-on"),)
+_NO_USER = (("grpcgateway-accept", "*/*"),)
+_CHECKS_ALL_TOKENS = re.compile(r"3\.(4\.(1?\d|2[0-7])|5\.\d)\b")
 
 Redirect = Callable[[], Address | None]
 """Returns where this node's own etcd listens for now; None: at its usual address."""
@@ -207,6 +226,17 @@ class Connection:
         await session.renew(used)
         return await self._call_once(method, fields, seconds, session.metadata)
 
+    async def auth_enabled(self) -> bool:
+        """See Note [Is authentication on]."""
+        version = (await self.call(methods.STATUS, {})).version
+        nobody = _NO_USER if _CHECKS_ALL_TOKENS.match(version) else _NO_VALID_TOKEN
+        fields = {"key": PROBE_KEY, "serializable": True, "count_only": True}
+        try:
+            await self._call_once(methods.RANGE, fields, self._timeouts.request, nobody)
+        except EtcdDenied:
+            return True
+        return False
+
     async def _open_snapshot(self) -> SnapshotStream:
         """
         Open the stream of a snapshot.
@@ -215,7 +245,7 @@ class Connection:
         new one.
         """
         session = self._session
-        if session is not None:
+        if session is not None and (session.token or await self.auth_enabled()):
             await session.renew(session.token)
         metadata = () if session is None else session.metadata
         channel = await self._open_channel()

@@ -10,6 +10,10 @@ class UnreadableMetrics(Exception):
     """The metrics are incomplete or invalid; the message is one line."""
 
 
+class NoMetrics(EtcdUnavailable):
+    """The port accepts connections, but does not serve ``/metrics``."""
+
+
 def error_of(endpoint: str, code: str, details: str) -> EtcdError:
     """
     The error for a gRPC status; see Note [Refused or unknown].

@@ -13,6 +13,7 @@ of the member can change between two calls.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from attrs import define, field
 
@@ -20,7 +21,8 @@ from twisted.internet.defer import DeferredLock
 from zope.interface import implementer
 
 from e2d.cluster.quota import disk_seconds
-from e2d.etcd.client.connection import Connection
+from e2d.etcd.client.connection import PROBE_KEY, Connection
+from e2d.etcd.client.errors import NoMetrics
 from e2d.etcd.client.metrics import NamedMetrics, read_metrics
 from e2d.interfaces import (
     Compare,
@@ -46,8 +48,9 @@ from e2d.model import (
     Revision,
 )
 from e2d.model.changes import TakeChanges
+from e2d.model.etcd import parse_line
 from e2d.rpc import methods
-from e2d.rpc.errors import is_auth_disabled, is_compacted, is_denial
+from e2d.rpc.errors import is_compacted
 from e2d.rpc.methods import Fields, Method, Reply
 
 _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
@@ -55,14 +58,12 @@ _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 _TARGETS = {
     CompareTarget.VERSION: ("VERSION", "version"),
+    CompareTarget.CREATE_REVISION: ("CREATE", "create_revision"),
     CompareTarget.MOD_REVISION: ("MOD", "mod_revision"),
     CompareTarget.VALUE: ("VALUE", "value"),
 }
 
 _MAX_PAGE = 10_000
-_NOBODY = "e2d asks whether authentication is enabled"
-_PROBE_KEY = b"/.e2d/"
-"""The key that is read to prove quorum, whether it exists or not."""
 
 
 @implementer(IEtcdClient, IChangeSource)
@@ -71,6 +72,7 @@ class EtcdClient(Connection):
     """A client of one member: the calls of etcd's API, on a `Connection`."""
 
     _defragmenting: DeferredLock = field(factory=DeferredLock, init=False)
+    _auth_status: tuple[object, int] = field(default=(None, 0), init=False)
 
     @property
     def snapshot_open(self) -> bool:
@@ -85,7 +87,7 @@ class EtcdClient(Connection):
 
     async def members(self) -> Sequence[EtcdMember]:
         """See Note [Proof of quorum]."""
-        await self.get(_PROBE_KEY)
+        await self.get(PROBE_KEY)
         return await self._list_members({"linearizable": True})
 
     async def members_serializable(self) -> Sequence[EtcdMember]:
@@ -140,32 +142,49 @@ class EtcdClient(Connection):
 
     async def auth_revision(self) -> int | None:
         """See Note [Revision of users and roles] of `e2d.etcd.client.metrics`."""
-        return await self.gauge(b"etcd_debugging_auth_revision")
+        with suppress(EtcdUnavailable):
+            revision = await self.gauge(b"etcd_debugging_auth_revision")
+            if revision is not None:
+                return revision
+        with suppress(EtcdUnavailable, EtcdRefused):
+            return await self._auth_revision_by_raft()
+        return None
+
+    async def _auth_revision_by_raft(self) -> int | None:
+        status = await self.status()
+        if (parse_line(status.version) or (0, 0)) < (3, 6):
+            return None
+        # An answer holds while its own entry ends the log, so an idle etcd stays idle.
+        log = status.cluster_id, status.raft_term
+        entry, revision = self._auth_status
+        if entry != (log, status.raft_index):
+            revision = (await self.call(methods.AUTH_STATUS, {})).authRevision
+            self._auth_status = (log, status.raft_index + 1), revision
+        return revision
 
     async def gauge(self, name: bytes) -> int | None:
-        """One of etcd's metrics; None if it does not tell."""
-        value = (await self.metrics([name.decode()]) or {}).get(name.decode())
+        """
+        One of etcd's metrics; None if the client port does not have it.
+
+        :raises EtcdUnavailable: etcd did not answer.
+        """
+        try:
+            value = (await self._read_metrics([name.decode()])).get(name.decode())
+        except NoMetrics:
+            return None
         return None if value is None else int(value)
 
     async def metrics(self, names: Sequence[str]) -> Mapping[str, float] | None:
         """See `NamedMetrics`; None if etcd does not answer."""
-        metrics = NamedMetrics(tuple(each.encode() for each in names))
         try:
-            await read_metrics(self._reactor, self._pool, *self._target(), metrics)
+            return await self._read_metrics(names)
         except EtcdUnavailable:
             return None
-        return metrics.values
 
-    async def auth_enabled(self) -> bool:
-        """``Auth.Authenticate``, since ``AuthStatus`` would crash a member of 3.4."""
-        try:
-            await self.call(methods.AUTHENTICATE, {"name": _NOBODY, "password": "-"})
-        except EtcdRefused as refusal:
-            if is_auth_disabled(refusal.message):
-                return False
-            if not is_denial(refusal.message):
-                raise
-        return True
+    async def _read_metrics(self, names: Sequence[str]) -> Mapping[str, float]:
+        metrics = NamedMetrics(tuple(name.encode() for name in names))
+        await read_metrics(self._reactor, self._pool, *self._target(), metrics)
+        return metrics.values
 
     async def hash_kv(self, revision: Revision | None) -> tuple[int, Revision]:
         """``Maintenance.HashKV``; the compact revision is 0 before any compaction."""
@@ -265,7 +284,7 @@ class EtcdClient(Connection):
 
     async def revision(self) -> int:
         """``KV.Range``."""
-        reply = await self.call(methods.RANGE, {"key": _PROBE_KEY})
+        reply = await self.call(methods.RANGE, {"key": PROBE_KEY})
         return int(reply.header.revision)
 
     async def changes(self, first: int, last: int, take: TakeChanges) -> int:
@@ -276,7 +295,7 @@ class EtcdClient(Connection):
 
     async def has_history(self, revision: int) -> bool:
         """``KV.Range``."""
-        fields = {"key": _PROBE_KEY, "revision": max(1, revision), "serializable": True}
+        fields = {"key": PROBE_KEY, "revision": max(1, revision), "serializable": True}
         try:
             await self.call(methods.RANGE, fields)
         except EtcdRefused as error:
@@ -374,7 +393,7 @@ def _compare_fields(compare: Compare) -> Fields:
     return {
         "key": compare.key,
         "target": target,
-        "result": "EQUAL",
+        "result": compare.result.name,
         name: compare.operand,
     }
 

@@ -11,7 +11,8 @@ that request goes through Raft. A member of 3.4 that finds such an entry in its 
 crashes, and again at each start (``panic("not implemented")`` in its
 ``etcdserver/apply.go``). That would destroy a cluster during an upgrade from 3.4 to
 3.5, or a downgrade. The metrics of 3.4 to 3.7 have the same revision, and reading them
-writes nothing.
+writes nothing. But ``--listen-client-http-urls`` takes them from the client port. Then
+only a member of 3.6 or later is asked, which shares no cluster with one of 3.4.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.threadpool import ThreadPool
 
-from e2d.etcd.client.errors import UnreadableMetrics
+from e2d.etcd.client.errors import NoMetrics, UnreadableMetrics
 from e2d.etcd.client.tls import ClientTLS
 from e2d.interfaces import EtcdUnavailable, IDaemonReactor
 from e2d.model import Address, MemberID
@@ -107,7 +108,8 @@ async def _fetch(
         await scrape.run(metrics.feed)
         metrics.end()
     except UnreadableMetrics as error:
-        raise EtcdUnavailable(str(address), str(error)) from error
+        kind = NoMetrics if scrape.was_rejected else EtcdUnavailable
+        raise kind(str(address), str(error)) from error
 
 
 @define(eq=False, repr=False)

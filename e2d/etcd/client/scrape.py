@@ -75,6 +75,12 @@ class Scrape:
     _endpoint: IStreamClientEndpoint
     _address: Address
     _connection: LimitedConnection | None = field(default=None, init=False)
+    _has_body: bool = field(default=False, init=False)
+
+    @property
+    def was_rejected(self) -> bool:
+        """Whether a request that failed had a connection, and no page at all."""
+        return self._connection is not None and not self._has_body
 
     async def run(self, on_data: Callable[[bytes], None]) -> None:
         """
@@ -119,6 +125,7 @@ class Scrape:
         response = await agent.request(b"GET", b"http://etcd/metrics", headers)
         if response.code != HTTPStatus.OK:
             raise UnreadableMetrics(f"/metrics returned HTTP status {response.code}")
+        self._has_body = True
         body = _Body(on_data)
         response.deliverBody(body)
         await body.done

@@ -9,9 +9,12 @@ from twisted.internet.testing import StringTransport
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.etcd.client.errors import error_of
 from e2d.etcd.client.etcd_client import EtcdClient
-from e2d.interfaces import EtcdRefused
+from e2d.interfaces import EtcdRefused, EtcdUnavailable
 from e2d.model import Address
+from e2d.rpc import methods
+from e2d.rpc.messages import message_class
 from simulation.network.reactor import MemoryDaemonReactor
 from tests.etcd.client.test_peers import AtOnce, response
 
@@ -39,29 +42,82 @@ class AuthRevisionTests(SynchronousTestCase):
         protocol.dataReceived(response(METRICS))
         self.assertEqual(self.successResultOf(self.asked), 7)
 
+
+class GaugeTests(SynchronousTestCase):
+    """`EtcdClient.gauge`."""
+
     def test_no_answer(self) -> None:
-        """Without an answer the revision is not known."""
-        self.reactor.advance(3)
-        self.assertIsNone(self.successResultOf(self.asked))
+        """A time-out does not show that the port has no metrics."""
+        reactor = MemoryDaemonReactor()
+        client = EtcdClient(reactor, AtOnce(), Address("127.0.0.1", 2379))
+        asked = Deferred.fromCoroutine(client.gauge(b"any"))
+        reactor.advance(3)
+        self.failureResultOf(asked, EtcdUnavailable)
 
 
-class AuthEnabledTests(SynchronousTestCase):
-    """`EtcdClient.auth_enabled`."""
+class Scripted(EtcdClient):
+    """A member of any version, whose metrics time out."""
 
-    def after(self, message):
-        """The result, if etcd refuses the login with these words."""
+    version = "3.5.16"
+    index = 10
+    refusal = None
 
-        class Refused(EtcdClient):
-            async def call(self, *_):
-                raise EtcdRefused("UNKNOWN", f"etcdserver: {message}")
+    def __init__(self):
+        super().__init__(MemoryDaemonReactor(), AtOnce(), Address("127.0.0.1", 2379))
 
-        client = Refused(MemoryDaemonReactor(), AtOnce(), Address("127.0.0.1", 2379))
-        return Deferred.fromCoroutine(client.auth_enabled())
+    async def gauge(self, _name):
+        """Time out."""
+        raise EtcdUnavailable(self.endpoint, "no answer")
+
+    async def _call_once(self, method, _fields, _seconds, metadata):
+        reply = message_class(method.response)
+        if method == methods.STATUS:
+            return reply(version=self.version, raftIndex=self.index)
+        if self.refusal:
+            raise error_of(self.endpoint, "UNKNOWN", f"etcdserver: {self.refusal}")
+        if method == methods.AUTH_STATUS:
+            self.index += 1
+            return reply(authRevision=self.index)
+        self.headers = dict(metadata)
+        return reply()
+
+
+class WithoutMetricsTests(SynchronousTestCase):
+    """`EtcdClient.auth_revision` and `EtcdClient.auth_enabled`."""
+
+    def setUp(self) -> None:
+        """Given a member of 3.5."""
+        self.client = Scripted()
+
+    def test_not_known(self) -> None:
+        """A cluster that may go back to 3.4 gets no entry in its log."""
+        self.assertIsNone(self.successResultOf(self.client.auth_revision()))
+        self.assertEqual(self.client.index, 10)
+
+    def test_idle(self) -> None:
+        """A later one is asked again only after another entry."""
+        self.client.version = "3.6.0"
+        self.assertEqual(self.successResultOf(self.client.auth_revision()), 11)
+        self.assertEqual(self.successResultOf(self.client.auth_revision()), 11)
+        self.client.index += 1
+        self.assertEqual(self.successResultOf(self.client.auth_revision()), 13)
 
     def test_refusals(self) -> None:
-        """Only a failed login shows that it is on, which backups then remember."""
-        self.assertTrue(self.successResultOf(self.after("authentication failed")))
-        self.assertFalse(
-            self.successResultOf(self.after("authentication is not enabled"))
-        )
-        self.failureResultOf(self.after("rpc not supported for learner"), EtcdRefused)
+        """Only a denial shows that it is on, which backups then remember."""
+        self.assertFalse(self.successResultOf(self.client.auth_enabled()))
+        self.client.refusal = "invalid auth token"
+        self.assertTrue(self.successResultOf(self.client.auth_enabled()))
+        self.client.refusal = "rpc not supported for learner"
+        self.failureResultOf(self.client.auth_enabled(), EtcdRefused)
+
+    def test_old_releases(self) -> None:
+        """No token goes to a release that refuses it even without authentication."""
+
+        def gets_token(version):
+            self.client.version = version
+            self.successResultOf(self.client.auth_enabled())
+            return "token" in self.client.headers
+
+        old = ["3.4.3", "3.4.19", "3.4.27", "3.5.0-rc.1", "3.5.9"]
+        new = ["3.4.28", "3.4.45", "3.5.10", "3.6.0"]
+        self.assertEqual(list(filter(gets_token, old + new)), new)
