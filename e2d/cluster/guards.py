@@ -47,7 +47,7 @@ from e2d.cluster.etcd_keys import PREFIX, SIZE
 from e2d.cluster.membership.members import title
 from e2d.cluster.observation import Observation
 from e2d.cluster.peers import held_member, is_local, undecodable_members
-from e2d.cluster.recovery.generations import generation_of
+from e2d.cluster.recovery.generations import generation_of, unrestored_writes
 from e2d.cluster.recovery.steps import (
     ClearVolatile,
     InstallRestored,
@@ -329,9 +329,11 @@ def _replaced(
         reason=f"{restored} {later} to replace this node's"
         f" {generation_of(situation, cluster_id)}: etcd stays stopped here, and its"
         " data is kept",
-        remedy=f"to keep cluster {new}, do nothing or switch this machine off. If both"
-        f" clusters are in one gossip ring, `{shell.keep(new)}` lets this node join"
-        f" {new}. To go back to cluster {old}, first stop e2d on all nodes of"
+        remedy=f"to keep cluster {new} and lose"
+        f" {unrestored_writes(situation, successor)}, do nothing or switch this machine"
+        f" off. If both clusters are in one gossip ring, `{shell.keep(new)}` lets this"
+        f" node join {new}. To go back to cluster {old} and lose all writes since the"
+        " restore, first stop e2d on all nodes of"
         f" {later.title}, then run `{shell.keep(old)}`, and name the stopped nodes with"
         " --gone",
     )
@@ -420,7 +422,8 @@ def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait 
         remedy="e2d sets it aside automatically if only a minority of the old voters"
         f" has it. Otherwise run `{shell.keep(new_id)}` to keep the restored cluster on"
         f" {list_names(n.name for n in new.nodes)}, or `{shell.keep(old[0].name)}` to"
-        f" keep the old cluster on {old_names}",
+        f" keep the old cluster on {old_names}. Either choice loses the writes that"
+        " only the other cluster has: see `e2d status` on its nodes",
     )
 
 

@@ -65,6 +65,7 @@ class Answers:
     What etcd answered this turn; see `e2d.cluster.observation.Observation`.
 
     :param others: the status of each other member; None: it did not answer.
+    :param unproved_members: the member's own list, if no quorum has proved one.
     """
 
     status: EtcdStatus | None = None
@@ -74,6 +75,7 @@ class Answers:
     denied: str | None = None
     list_denied: bool = False
     others: Mapping[MemberID, EtcdStatus | None] = field(factory=dict)
+    unproved_members: Sequence[EtcdMember] | None = None
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -114,9 +116,13 @@ class EtcdQueries:
         ]
         known = None if isinstance(members, EtcdError) else tuple(members)
         mine = None if isinstance(status, EtcdError) else status
+        unproved = None
+        if mine is not None and isinstance(members, EtcdUnavailable):
+            unproved = await self._within_limit(self._client.members_serializable())
         return Answers(
             status=mine,
             members=known,
+            unproved_members=None if isinstance(unproved, EtcdError) else unproved,
             alarms=None if isinstance(alarms, EtcdError) else _flatten(alarms),
             keys=None if isinstance(keys, EtcdError) else keys,
             denied=denials[0] if denials else None,

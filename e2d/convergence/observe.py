@@ -229,6 +229,7 @@ class Observer:
                 held=self._data_at_start,
                 status=answers.status,
                 members=answers.members,
+                unproved=answers.unproved_members,
             ),
             fresh_id=self._nonce(_PROPOSAL_ID_BYTES).hex(),
             reports=() if ring is None else ring.reports,

@@ -74,6 +74,7 @@ class HoldsMember:
     :param members: the membership as of the log's last committed entry.
     :param last_entry: the position of the log's last entry; None: not known, or etcd is
         running.
+    :param revision: of the database; the log may have later ones. None likewise.
     """
 
     member_id: MemberID
@@ -81,6 +82,7 @@ class HoldsMember:
     name: NodeName | None
     members: tuple[EtcdMember, ...] = field(default=())
     last_entry: LogPosition | None = None
+    revision: int | None = field(default=None, eq=False)
 
 
 @frozen(kw_only=True)

@@ -166,10 +166,10 @@ class NotStoppedTests(OldMachinesTestCase):
         for each in (*self.old, *self.new):
             reason = await_code(each, "E2D-H26")["reason"]
             self.assertRegex(
-                reason, r"n1, n2, n3 \(generation 1, at revision \d+, last"
+                reason, r"n1, n2, n3 \(generation 1, at revision \d+ or later"
             )
             self.assertRegex(
-                reason, r"n4, n5, n6 \(generation 2, at revision \d+, last"
+                reason, r"n4, n5, n6 \(generation 2, at revision \d+ or later"
             )
             self.assertIn("e2d_two_clusters 1", each.get("/metrics")[1])
             self.assertIn("E2D-H26", each.log())

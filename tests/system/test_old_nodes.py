@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 
 from tests.harness.advice import change, follow
@@ -10,6 +11,7 @@ from tests.harness.clusters import FORMING, POLL
 from tests.harness.restores import (
     RestoreTestCase,
     await_code,
+    command,
     elsewhere,
     one_cluster_at_a_time,
     record_of,
@@ -216,3 +218,31 @@ class NamedTests(OldNodesTestCase):
         self.assert_restored(self.both, *self.new)
         start(*self.old)
         self.assert_stopped(*self.old)
+
+
+@long
+class UnsavedWritesTests(RestoreTestCase):
+    """The old cluster has served writes that never reached the store."""
+
+    def test_told(self) -> None:
+        """E2D-H25 and the preview of ``--keep`` count them."""
+        rarely = {
+            **self.directory(),
+            "interval": "1h",
+            "continuous": {"enabled": False},
+        }
+        cluster, old = self.alone(snapshot=rarely)
+        cluster.write(old, 30)
+        header = json.loads(old.etcdctl("put", "a", "b", "-w", "json").out)["header"]
+        old.ctl("defrag")  # commits the database
+        old.crash()
+        new = cluster.add("n4")
+        start(new)
+        await_code(new, "E2D-H23")
+        command(new, "recover", "--now", "--yes")
+        start(old)
+        plan = await_code(old, "E2D-H25", "generation 1")
+        kept = command(old, "recover", "--keep", "n4", "--dry-run").out
+        for text in (plan["reason"], kept):
+            self.assertRegex(text, rf"revision {header['revision']} .* backups seen")
+        self.assertRegex(plan["remedy"], r"lose .*about 3\d on")

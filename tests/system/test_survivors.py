@@ -18,6 +18,7 @@ from tests.harness.etcds import EtcdLine
 from tests.harness.lines import on_each, on_each_line, on_newest_line
 from tests.harness.load import Gateway, GatewayError, Writers
 from tests.harness.logged import LOGGED, LogCase
+from tests.harness.ports import free_ports
 from tests.harness.releases import install
 from tests.harness.restores import (
     RestoreTestCase,
@@ -83,6 +84,26 @@ class ByHandTests(RestoreTestCase):
         follow(node, "E2D-W25", "e2d recover --now")
         self.assert_same_keys(cluster, node)
         self.assertEqual(len(set_aside(node)), 1)
+
+
+@long
+@on_each_line
+class AddedByHandTests(RestoreTestCase):
+    """``etcdctl member add`` costs the quorum, so no quorum ever lists that voter."""
+
+    def test_named(self, etcd: EtcdLine) -> None:
+        """The preview lists it, and the advice brings the cluster back."""
+        cluster, node = self.alone(line=etcd)
+        url = f"http://127.0.0.1:{free_ports(1)[0]}"
+        added = node.etcdctl("member", "add", "extra", f"--peer-urls={url}")
+        member_id = added.out.split()[1]
+        await_no_quorum(node)
+        self.assertIn(member_id, node.e2d("recover", "--dry-run").out)
+        refused = command(node, "recover", "--yes", code=1)
+        self.assertIn(url, refused.err)
+        self.assertIn(f"--gone {member_id}", refused.err)
+        command(node, "recover", "--yes", "--gone", member_id)
+        self.assert_same_keys(cluster, node)
 
 
 @long

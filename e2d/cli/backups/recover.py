@@ -260,7 +260,9 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
             return {**taken.sent, **outcome}
         if status.plan.kind == "acting" and CANCELLING in status.plan.reason:
             return Pending()  # the reason follows as the error
-        if status.recovery.waits_for or not status.jobs:
+        if status.plan.code == "E2D-H24" and status.plan.remedy:  # it needs a person
+            reasons.tell(f"{status.plan.reason}; {status.plan.remedy}")
+        elif status.recovery.waits_for or not status.jobs:
             reasons.tell(status.recovery.waits_for or status.plan.reason)
         if status.jobs:
             jobs.tell(job_row(status.jobs[0]))

@@ -10,6 +10,9 @@ removed. So a node without quorum reports its list of voters, and how far its lo
 that time. The list with the latest position counts, as in raft: the later term, then
 the later entry.
 
+No quorum proves a change that costs the quorum, as ``etcdctl member add`` can. So
+without one the list that the member itself has applied counts, too.
+
 Note [Who reaches whom]
 
 Voters connect to the addresses in etcd's list, and answer on the connections that come
@@ -25,7 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from e2d import shell
 from e2d.cluster.codes import Code
@@ -68,11 +71,13 @@ class OwnVoterList:
         held: HoldsMember | None,
         status: EtcdStatus | None,
         members: Iterable[EtcdMember] | None,
+        unproved: Iterable[EtcdMember] | None = None,
     ) -> VoterList | None:
         """
         Take in what this turn observed; the arguments are those of the observation.
 
         :param members: a list that a quorum proved; None if there is none.
+        :param unproved: the list that the member has applied.
         :return: None if nothing is known, or there is no data any more.
         """
         if data is not None and not isinstance(data, HoldsMember):
@@ -84,7 +89,18 @@ class OwnVoterList:
             self._known = VoterList(
                 cluster_id=status.cluster_id, last=last, voters=_voters(members)
             )
+        elif status is not None and unproved is not None:
+            self._take_applied(status, _voters(unproved))
         return self._known
+
+    def _take_applied(self, status: EtcdStatus, voters: tuple[Voter, ...]) -> None:
+        known = self._known
+        if known is None or known.cluster_id != status.cluster_id or not voters:
+            return
+        # The term of the status may be later than that of any entry in the log.
+        last = evolve(_newness(known), index=status.raft_applied_index or 0)
+        if last >= _newness(known) and set(voters) != set(known.voters):
+            self._known = evolve(known, last=last, voters=voters)
 
     def _take(self, data: HoldsMember) -> None:
         known, voters = self._known, _voters(data.members)

@@ -353,7 +353,8 @@ def _of_order(
         )
     found = fences(ordered)
     unreachable = set(unproved(found))
-    wrong = sorted(set(command.gone) - unreachable)
+    # Before the order, the status may have named voters that only a snapshot lists.
+    wrong = sorted(set(command.gone) - unreachable - {*unproved(fences(situation))})
     if wrong and found:
         return Refusal(
             f"--gone: {wrong[0]!a} is not one of the missing voters"
@@ -447,7 +448,8 @@ def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
 
 def _later_writes(situation: Situation, source: SnapshotSource) -> str:
     view = situation.recovery
-    known, newest = view.highest_revision, view.store.newest
+    known = max(view.highest_revision, view.own_revision or 0)
+    newest = view.store.newest
     is_newest = newest is not None and newest.source == source
     if is_newest and not view.held and known == source.revision:
         return (
@@ -460,6 +462,8 @@ def _later_writes(situation: Situation, source: SnapshotSource) -> str:
     elif source.name == GIVEN_FILE:  # the command may have replayed the log into it
         after = "the restored revision"
     seen = f"; the highest revision known is {known}" if known else ""
+    if known and view.held and not situation.observation.quorum:
+        seen += ", and the members' data may have later ones"
     return f"every write after {after}{seen}"
 
 
@@ -478,7 +482,8 @@ def _who_is_given_up(situation: Situation, order: RecoveryOrder) -> Iterator[str
         elif is_far:
             yield f"Will be stopped for good{lost}: {generation_of(situation, each)}."
         else:
-            yield f"Will be stopped and set aside{lost}: {_cluster(situation, each)}."
+            describe = generation_of if lost and order.cluster_id else _cluster
+            yield f"Will be stopped and set aside{lost}: {describe(situation, each)}."
     if order.cluster_id in view.far_rivals:
         clone = other_generation(situation) or "its clone"
         yield f"Will be given up, with the writes that only it has: {clone}."

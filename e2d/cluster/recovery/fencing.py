@@ -100,11 +100,19 @@ class OldVoter:
 
     :param account: None if it may still run.
     :param moved: whether it is here at another peer URL than the list has.
+    :param unstarted_at: its peer URLs if it never started, so that its name is its ID.
     """
 
     name: str
     account: Account | None
     moved: bool = False
+    unstarted_at: tuple[str, ...] = ()
+
+    @property
+    def title(self) -> str:
+        """Its name, and the address by which an operator can recognize an ID."""
+        urls = list_names(self.unstarted_at)
+        return f"{self.name} (added at {urls})" if urls else self.name
 
 
 @frozen(kw_only=True)
@@ -293,7 +301,8 @@ def _old_voter(
     if _silence_left(situation, seat.name) == 0:
         return OldVoter(seat.name, Account.SILENT)
     named = view.order is not None and seat.name in view.order.gone
-    return OldVoter(seat.name, Account.NAMED if named else None)
+    urls = seat.peer_urls if seat.name == f"{seat.member_id or 0:x}" else ()
+    return OldVoter(seat.name, Account.NAMED if named else None, unstarted_at=urls)
 
 
 _IN_PLACE: dict[DataKind | None, Account] = {
@@ -328,7 +337,7 @@ def _names(found: Iterable[Fence], accounts: set[Account | None]) -> tuple[str, 
 def describe_fences(found: Iterable[Fence]) -> str:
     """What became of each voter, in a phrase."""
     phrases = {
-        f"{each.name}"
+        f"{each.title}"
         f" {'is unreachable' if each.account is None else each.account.value}"
         for fence in found
         for each in fence.voters

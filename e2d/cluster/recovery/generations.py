@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+import re
+from collections.abc import Iterator
+
+from attrs import evolve, frozen
 
 from e2d.cluster.situation import Situation
 from e2d.cluster.wording import duration_text, list_names
-from e2d.model import ClusterID, StoredCluster, format_id
+from e2d.model import (
+    ClusterID,
+    RestoreProposal,
+    SnapshotSource,
+    StoredCluster,
+    format_id,
+)
 
 
 @frozen(kw_only=True)
@@ -15,7 +24,10 @@ class Generation:
     What is known of one cluster of a lineage. None is "not known".
 
     :param names: of its voters, or else of the nodes that have restored it.
-    :param idle_seconds: since its last write, at least.
+    :param revision: as the store or a restore tells. It may have served on since.
+    :param idle_seconds: since the last write that the store tells of, at least.
+    :param own_revision: that of this node's data, if it is of this cluster.
+    :param backup_revision: 0 if it has no backup.
     :param peer_url: one of them, where a clone may have the same ID and names.
     """
 
@@ -25,21 +37,30 @@ class Generation:
     revision: int | None
     idle_seconds: float | None = None
     peer_url: str | None = None
-    lacks_backup: bool = False
+    own_revision: int | None = None
+    backup_revision: int | None = None
 
     def __str__(self) -> str:
         """A phrase for messages."""
-        facts = (
-            self.number and f"generation {self.number}",
-            self.revision and f"at revision {self.revision}",
-            self.idle_seconds is not None
-            and f"last write {duration_text(self.idle_seconds)} ago",
-            self.lacks_backup and "no snapshot yet",
-        )
-        known = ", ".join(map(str, filter(None, facts))) or "not in the snapshot store"
+        known = ", ".join(self._facts()) or "not in the snapshot store"
         where = f" on {list_names(self.names)}" if self.names else ""
         where += f" at {self.peer_url}" if self.peer_url else ""
         return f"cluster {format_id(self.cluster_id)}{where} ({known})"
+
+    def _facts(self) -> Iterator[str]:
+        if self.number:
+            yield f"generation {self.number}"
+        own = self.own_revision
+        if own is not None and own > (self.revision or 0):
+            yield f"at revision {own} or later by this node's data"
+        elif self.revision:
+            yield f"at revision {self.revision} or later"
+            if self.idle_seconds is not None:
+                yield f"last known write {duration_text(self.idle_seconds)} ago"
+        if self.backup_revision == 0:
+            yield "no snapshot yet"
+        elif own and self.backup_revision and own > self.backup_revision:
+            yield f"backups seen only up to revision {self.backup_revision}"
 
     @property
     def title(self) -> str:
@@ -50,14 +71,15 @@ class Generation:
 
 
 def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
-    """Describe a cluster by its heartbeat, or else by the restore that has made it."""
+    """Describe a cluster by this node's data, and its heartbeat or else its restore."""
     view, keys = situation.recovery, situation.observation.keys
     # A clone, or a restore by etcd's own tool, may give several generations one id.
     same = [c for c in reversed(view.store.clusters) if c.cluster_id == cluster_id]
     if keys is not None and cluster_id == view.local.holds:
         same.sort(key=lambda each: each.generation != keys.generation)
+    own = view.own_revision if cluster_id == view.local.holds else None
     if same:
-        return stored_generation(situation, same[0])
+        return evolve(stored_generation(situation, same[0]), own_revision=own)
     restores = (*view.proposals, *view.claimed)
     made = next((each for each in restores if each.cluster_id == cluster_id), None)
     nodes = view.holders(cluster_id) if made is None else made.nodes
@@ -66,7 +88,23 @@ def generation_of(situation: Situation, cluster_id: ClusterID) -> Generation:
         names=tuple(sorted(each.name for each in nodes)),
         number=None if made is None else made.generation,
         revision=None if made is None else made.first_revision,
+        own_revision=own,
     )
+
+
+def unrestored_writes(situation: Situation, restore: RestoreProposal) -> str:
+    """The writes of this node's cluster that a restore lacks, in a phrase."""
+    view = situation.recovery
+    source = restore.source
+    writes = "the writes that only the old cluster has"
+    if view.own_revision and isinstance(source, SnapshotSource):
+        # Revisions of another cluster, or of a plain file, cannot be compared.
+        name = re.search(r"-([0-9a-f]{1,16})/([0-9]{20})-", source.snapshot)
+        if name and int(name[1], 16) == view.local.holds:
+            count = view.own_revision - (source.revision or int(name[2]))
+            if count > 0:
+                return f"{writes} (about {count} on this node)"
+    return f"{writes} (e2d cannot count them)"
 
 
 def stored_generation(situation: Situation, stored: StoredCluster) -> Generation:
@@ -80,7 +118,7 @@ def stored_generation(situation: Situation, stored: StoredCluster) -> Generation
         names=tuple(sorted(each.name for each in stored.voters)),
         number=stored.generation,
         revision=stored.revision,
-        lacks_backup=not stored.backup_revision,
+        backup_revision=stored.backup_revision,
         idle_seconds=(now_at - written_at).total_seconds() if written_at else None,
     )
 

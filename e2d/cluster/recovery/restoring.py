@@ -158,19 +158,20 @@ def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     instances = situation.observation.instances
     if instances.gone and instances.unreachable:
         why += f", and its disks may be on {list_names(instances.unreachable)}"
+    recover = shell.with_gone("e2d recover", unaccounted(found))
     if situation.recovery.has_work:
         return Halt(
             code=Code.RESTORE_FAILED,
             reason=f"the recovery cannot continue: {why}",
-            remedy="start the unreachable nodes, or run the command again and name them"
-            " with --gone; to cancel the recovery, run `e2d recover --stop`",
+            remedy="start the unreachable nodes or, if they are gone for good, run"
+            f" `{recover}`; to cancel the recovery, run `e2d recover --stop`",
         )
     return not_by_itself(
         situation.recovery,
         why,
         "start the old nodes, or empty nodes at their addresses (a node that waits for"
         " its disk counts as unreachable: see `e2d explain E2D-W06`); if they are gone"
-        f" for good, run `{shell.with_gone('e2d recover', unaccounted(found))}`",
+        f" for good, run `{recover}`",
     )
 
 
@@ -364,6 +365,7 @@ def _proposal(
         replaces=view.to_replace,
         source=choice.source,
         first_revision=data.first_revision,
+        as_of=data.as_of,
         ordered=view.has_work,
         assumed=is_assumed(found) or bool(view.far_rivals),
         instances=tuple(situation.observation.instances.by_node.items()),

@@ -119,8 +119,8 @@ def _remedy(situation: Situation, *both: Generation) -> str:
     claims = (p for p in situation.recovery.claimed if p.cluster_id == new.cluster_id)
     if not any(old.cluster_id in each.replaces for each in claims):
         stop = (
-            f"choose the cluster to give up, {old.title} or {new.title}, and stop e2d"
-            " permanently on all of its nodes"
+            f"choose the cluster to give up, {old.title} or {new.title}, with the"
+            " writes that only it has, and stop e2d permanently on all of its nodes"
         )
         if not situation.recovery.store.rivals and old_id != new_id:
             return stop
@@ -129,7 +129,8 @@ def _remedy(situation: Situation, *both: Generation) -> str:
             " cluster that you keep, with that node's name"
         )
     return (
-        f"choose one cluster. To keep {new_id}, run `{shell.keep_elsewhere(new_id)}` on"
+        "choose one cluster; the writes that only the other has are lost."
+        f" To keep {new_id}, run `{shell.keep_elsewhere(new_id)}` on"
         f" a node of {old.title}. To keep {old_id}, first stop e2d on all nodes of"
         f" {new.title}, then run `{shell.keep_elsewhere(old_id)}` on a node of"
         f" {old.title}, and name the stopped nodes with --gone"

@@ -352,6 +352,14 @@ class RecoveryView:
         return tuple(dict.fromkeys(known))[-MAX_ITEMS:]
 
     @property
+    def own_revision(self) -> int | None:
+        """The revision that this node's data has at least; None if it is not known."""
+        if (status := self._observation.status) is not None:
+            return status.revision
+        data = self._observation.data
+        return data.revision if isinstance(data, HoldsMember) else None
+
+    @property
     def highest_revision(self) -> int:
         """The highest revision of the lineage that is known; 0 if none is."""
         status = self._observation.status

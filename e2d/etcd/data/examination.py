@@ -40,7 +40,9 @@ from collections.abc import Sequence
 
 from attrs import evolve, field, frozen
 
+from e2d.archive.bbolt.reader import BboltError
 from e2d.etcd.data.breadcrumb import find_breadcrumb
+from e2d.etcd.data.database import summarize_database
 from e2d.etcd.data.member_files import (
     WAL,
     WAL_TMP,
@@ -201,7 +203,15 @@ class DirectoryExaminer:
             name=self._node_name(log, (*(in_log or ()), *in_database)),
             members=in_log or _list_without_learners(in_database),
             last_entry=None if files.database_in_use else self._read_last_entry(wal),
+            revision=None if files.database_in_use else self._revision(),
         )
+
+    def _revision(self) -> int | None:
+        path = os.path.join(self.path, "member", "snap", "db")
+        try:
+            return summarize_database(path).revision
+        except (OSError, BboltError, ValueError, RecursionError):
+            return None
 
     def _node_name(
         self, log: WalHead, members: Sequence[EtcdMember]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 
 from attrs import evolve
 
@@ -10,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import LogBroken
+from e2d.cluster.diagnosis.quorum import OwnVoterList
 from e2d.cluster.recovery.rules import advance_recovery
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
@@ -32,7 +34,9 @@ from tests.cluster.builders import (
     STATUS,
     holder,
     lasting,
+    member,
     step,
+    voter_list,
     with_gossip_state,
     with_node,
     without_node,
@@ -93,6 +97,38 @@ class PreviewTests(SynchronousTestCase):
         self.assertIn("--gone n3", typed(seen, snapshot=SOURCE).refusal)
         self.assertIsNone(typed(seen, snapshot=SOURCE, gone=("n3",)).refusal)
         self.assertIn("--gone: 'n2'", typed(seen, snapshot=SOURCE, gone=("n2",)).reason)
+
+    def test_stopped_member(self):
+        """Its data counts for the loss, too."""
+        seen = stopped(survivor(store(1, 2, 3)))
+        seen = evolve(seen, data=evolve(seen.data, revision=1166))
+        self.assertRegex(typed(seen, snapshot=SOURCE).lines[1], "1166, .* later ones")
+
+    def test_voter_added_by_hand(self):
+        """The list that the member has applied counts, unless it is older."""
+        seen = survivor()
+        members = [*map(member, (1, 2, 3)), member(4, started=False)]
+
+        def unnamed(applied):
+            voters = OwnVoterList()
+            update = partial(voters.update, data=None, held=None)
+            update(status=evolve(STATUS, raft_index=20), members=members[:3])
+            status = evolve(STATUS, raft_applied_index=applied)
+            found = update(status=status, members=None, unproved=members)
+            return typed(evolve(seen, voter_list=found)).unnamed
+
+        self.assertEqual(unnamed(21), ("a4", "n2", "n3"))
+        self.assertEqual(unnamed(19), ("n2", "n3"))
+
+    def test_voter_found_later(self):
+        """The halt has the command for a voter that only the stopped log shows."""
+        seen = stopped(ordered(survivor(), gone=("n2", "n3")))
+        seen = evolve(seen, voter_list=voter_list(1, 2, 3, 4))
+        self.assertEqual(step(seen, POLICY).code.value, "E2D-H24")
+        self.assertIn("e2d recover --gone n4", step(seen, POLICY).remedy)
+        self.assertEqual(
+            typed(seen, gone=("n4",)).record.order.gone, ("n2", "n3", "n4")
+        )
 
     def test_source(self):
         """Surviving data comes before a snapshot."""

@@ -8,8 +8,10 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.cluster.backups.snapshots import may_prune
 from e2d.cluster.codes import Code
+from e2d.cluster.guards import must_not_run
 from e2d.cluster.recovery.rules import store_check_seconds
 from e2d.cluster.recovery.steps import StopEtcd
 from e2d.cluster.situation import Situation
@@ -18,6 +20,7 @@ from e2d.model import (
     OrderKind,
     RestoreClaim,
     Serving,
+    SnapshotSource,
     StoreAnswer,
     StoreState,
 )
@@ -73,6 +76,35 @@ def newer(written_after):
     return beside(other, evolve(OWN, generation=2), seen=of_generation(2))
 
 
+class ReplacedTests(SynchronousTestCase):
+    """E2D-H25 on a node that has served on without the store."""
+
+    def halt(self, revision, restored=OWN):
+        """With this revision on the disk, after a restore of revision 9."""
+        folder = ClusterFolder(
+            lineage=OWN.lineage, generation=1, cluster_id=restored.cluster_id
+        )
+        name = SnapshotName(folder=folder, revision=7, taken_at=NOON, version="0" * 8)
+        source = SnapshotSource.up_to(str(name), 9)
+        proposal = evolve(PROPOSAL, assumed=True, source=source)
+        claim = evolve(UNVERIFIED, proposal=proposal)
+        seen = stopped(beside(OWN, OTHER, claims=(claim,)))
+        seen = evolve(seen, data=evolve(seen.data, revision=revision))
+        return must_not_run(Situation(seen, POLICY), OWN.cluster_id)
+
+    def test_local_figures(self):
+        """The store's revision and time are outdated, and are left out."""
+        halt = self.halt(1166)
+        self.assertIn("at revision 1166", halt.reason)
+        self.assertNotIn("5 s ago", halt.reason)
+        self.assertRegex(halt.remedy, "lose .*1157.* switch")
+
+    def test_not_known(self):
+        """Without revisions that can be compared, it says so."""
+        self.assertIn("cannot count", self.halt(None).remedy)
+        self.assertIn("cannot count", self.halt(1166, OTHER).remedy)
+
+
 class ReportTests(SynchronousTestCase):
     """Both sides say it first, and prune nothing."""
 
@@ -87,8 +119,8 @@ class ReportTests(SynchronousTestCase):
         """The message says what each side holds."""
         self.assert_reported(OLDER)
         own, other = step(OLDER, POLICY).reason.split("the other is")
-        self.assertRegex(own, "c1 on n1, n2, n3 .*generation 1, at revision 9,.* 5 s")
-        self.assertRegex(other, "c2 on n4, n5, n6 .*generation 2.* 1000000020,.* 3 m")
+        self.assertRegex(own, "c1 on n1, n2, n3 .*generation 1, at revision 12 .* 7")
+        self.assertRegex(other, "c2 on n4, n5, n6 .*generation 2.* 1000000020 .* 3 m")
 
     def test_claim_or_folder(self):
         """Either is enough, but not a claim that was withdrawn."""
