@@ -31,7 +31,6 @@ from e2d.status.health import (
     lacks_voters,
     voters_down,
 )
-from e2d.status.node_status import plan_in_force
 from e2d.status.sentences import TRANSIENT_STATES, remedies_of, without_e2d
 from e2d.status.text import format_count
 from e2d.status.warnings import CONCERNS, urgency
@@ -130,12 +129,13 @@ def verdict_of(status: Status) -> Verdict:
     plan = status.plan
     remedies = tuple(remedies_of(status))
     if status.loop.problem is not None:
+        has_failed = plan.code == Code.TURN_ABANDONED.value
         return Verdict(
             tone=Tone.UNKNOWN,
             sentence="The cluster's state is not known: e2d is stuck on this node.",
             reason=status.loop.problem,
             remedies=remedies,
-            code=plan_in_force(plan, status.loop).code,
+            code=plan.code if has_failed else Code.STANDS_STILL.value,
         )
     notices = notices_of(status)
     verdict = evolve(_judge(status, notices), backups=_backups(status, notices))

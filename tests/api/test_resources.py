@@ -111,6 +111,7 @@ class ReadsTests(ReadsCase):
                 "restart": None,
                 "ca_rotation": None,
                 "recovery": [
+                    "as_of",
                     "by",
                     "committed",
                     "generation",
