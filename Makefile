@@ -54,7 +54,7 @@ long_endurance := $(call system,soak) $(units)
 long_e2db := $(call modules_in,integration/e2db)
 long_maintenance := $(call system,maintenance_% no_space defrag rolling_restart upgrades \
 	ca_rotation %certificates tls_migration)
-long_snapshots := $(call system,change_log% log_% loss_window replay old_release \
+long_snapshots := $(call system,change_log% log_% loss_window orderly_stop replay old_release \
 	snapshots drill kubernetes) $(call modules_in,integration/snapshots)
 long_restores := $(call system,restore_% total_loss survivors old_machines old_nodes \
 	lying_store escrow_key disaster_pages interrupts gone)

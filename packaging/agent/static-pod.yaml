@@ -15,6 +15,8 @@ spec:
   hostNetwork: true
   automountServiceAccountToken: false
   enableServiceLinks: false
+  # For the last writes, if the snapshot store is slow.
+  terminationGracePeriodSeconds: 90
   securityContext:
     # Only root can read kubeadm's keys. As their owner it needs no capability.
     runAsUser: 0

@@ -4,9 +4,20 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.cluster.stopping import successor
+from e2d.cluster.situation import Situation
+from e2d.cluster.stopping import safe_to_stop, successor
 from e2d.model import NodeStatus
-from tests.cluster.builders import cluster, holder, membership, mute, with_node
+from tests.cluster.builders import THREE, cluster, holder, membership, mute, with_node
+
+
+class SafeToStopTests(SynchronousTestCase):
+    """`safe_to_stop`."""
+
+    def test_stopped_together(self) -> None:
+        """The ring tells of another node's stop, although the loop has ended."""
+        ring = with_node(cluster(3), holder(2, state=NodeStatus.STOPPING)).gossip
+        self.assertTrue(safe_to_stop(Situation(cluster(3), THREE)))
+        self.assertFalse(safe_to_stop(Situation(cluster(3), THREE), ring))
 
 
 class SuccessorTests(SynchronousTestCase):

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
+from typing import TYPE_CHECKING
 
 from attrs import astuple, define, evolve, field
 
@@ -36,8 +37,7 @@ from e2d.cluster.etcd_keys import PREFIX
 from e2d.interfaces import IChangeSource, ISnapshotStore, StoreError
 from e2d.model.changes import MAX_BACKLOG, Changes
 from e2d.snapshots.changes.database import DatabaseChanges
-from e2d.snapshots.changes.recording import Diverged, Gap, Recorder
-from e2d.snapshots.changes.service import FAILURES, ChangeLogService
+from e2d.snapshots.changes.recording import FAILURES, Diverged, Gap, Recorder
 from e2d.snapshots.changes.spool import Spool, Spooled, Uploader
 from e2d.snapshots.changes.upkeep import LogUpkeep
 from e2d.snapshots.contents import answer, contents_of
@@ -48,6 +48,9 @@ from e2d.snapshots.stores.listing import catalogue_in
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.support.files import RunInPool
 from e2d.support.services import RepeatingService
+
+if TYPE_CHECKING:
+    from e2d.snapshots.changes.service import ChangeLogService
 
 STOP_SECONDS = 75.0
 """From the start of a stop until the store is given up. The units allow 90 seconds."""

@@ -25,6 +25,7 @@ from attrs import define, evolve, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.components import proxyForInterface
 
+from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.archive.sealing import KEY_BYTES
 from e2d.archive.segments import (
@@ -40,7 +41,14 @@ from e2d.archive.segments import (
 from e2d.cluster.etcd_keys import SNAPSHOT, read_keys
 from e2d.cluster.maintenance.defrag import in_use
 from e2d.cluster.wording import mebibytes
-from e2d.interfaces import EtcdRefused, IChangeSource, IEtcdClient
+from e2d.interfaces import (
+    EtcdError,
+    EtcdRefused,
+    IChangeSource,
+    IEtcdClient,
+    SnapshotFailed,
+    StoreError,
+)
 from e2d.model import LeaseID
 from e2d.model.changes import MAX_BACKLOG, Change, Changes, TakeChanges, has_hole
 from e2d.snapshots.changes.spool import Spool, Spooled
@@ -53,6 +61,9 @@ SEGMENT_BYTES = 4 * 1024 * 1024
 
 DATA_KEY_SECONDS = 600.0
 """For how long one data key is used. A passphrase takes 0.3 s to unwrap each."""
+
+FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
+"""What can go wrong while changes are recorded and stored."""
 
 _LEASES_AT_ONCE = 16
 

@@ -37,14 +37,19 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import EtcdError, ISnapshotStore, SnapshotFailed, StoreError
+from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
 from e2d.model.changes import MAX_BACKLOG
-from e2d.snapshots.changes.recording import SEGMENT_BYTES, Diverged, Gap, Recorder
+from e2d.snapshots.changes.recording import (
+    FAILURES,
+    SEGMENT_BYTES,
+    Diverged,
+    Gap,
+    Recorder,
+)
 from e2d.snapshots.changes.spool import Spool, Spooled, Uploader, next_object
 from e2d.snapshots.changes.upkeep import UPKEEP_SECONDS, LogTidier, LogUpkeep
 from e2d.snapshots.cluster_state import ClusterState
@@ -83,8 +88,6 @@ _MAYBE_SET_BACK = (
     " that the cluster no longer has"
 )
 _SILENT = "the snapshot store does not answer"
-
-FAILURES = (EtcdError, StoreError, ArchiveError, SnapshotFailed, OSError)
 
 
 @define(eq=False, repr=False, kw_only=True)

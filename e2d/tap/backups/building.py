@@ -31,7 +31,6 @@ from e2d.interfaces import (
 from e2d.snapshots.changes.database import DatabaseChanges
 from e2d.snapshots.changes.last_writes import UPLOAD_SECONDS, LastWrites
 from e2d.snapshots.changes.recording import BacklogLimit, Recorder
-from e2d.snapshots.changes.service import ChangeLogService
 from e2d.snapshots.changes.spool import Spool, Uploader
 from e2d.snapshots.changes.upkeep import LogUpkeep, log_bases
 from e2d.snapshots.claims import StoreClaims
@@ -61,6 +60,7 @@ from e2d.tap.threads import SnapshotThreads, StoreThreads
 
 if TYPE_CHECKING:
     from e2d.agent.duties import AgentDuties
+    from e2d.snapshots.changes.service import ChangeLogService
     from e2d.snapshots.drill.trial import Drill
 
 
@@ -222,6 +222,8 @@ def make_change_log(
     duties: SnapshotDuties,
 ) -> ChangeLogService:
     """Make the part that stores the changes between snapshots."""
+    from e2d.snapshots.changes.service import ChangeLogService
+
     spool = Spool(_spool_directory(configuration))
     return ChangeLogService(
         clock=pool.reactor,
