@@ -20,7 +20,7 @@ from attrs import evolve, frozen
 
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
-from e2d.model import Alarm, JobKind
+from e2d.model import Alarm
 from e2d.model.warning_codes import STANDING, WarningCode
 from e2d.status.document import Status
 from e2d.status.health import (
@@ -37,6 +37,7 @@ from e2d.status.warnings import CONCERNS, urgency
 
 _NO_QUORUM = {Code.NO_QUORUM.value, Code.NOT_ENOUGH.value, Code.APART.value}
 _RESTORING = {Code.RESTORING.value, Code.RESTORE_FAILED.value}
+_RESTORE_JOB = "restore"  # to import JobKind would slow `e2d status` down
 _SETTINGS = {*STANDING, WarningCode.SIZE.value, WarningCode.API.value}
 _BACKUP = WarningCode.BACKUP.value
 _ABOUT_BACKUPS = {_BACKUP, WarningCode.DRILL.value, Code.TWO_IN_STORE.value}
@@ -322,7 +323,7 @@ def _serving_nowhere(status: Status) -> tuple[Tone, str]:
     code, etcd = status.plan.code, status.etcd
     summaries = [each.summary for each in status.other_nodes if each.summary]
     jobs = {e.kind for e in status.jobs} | {e.kind for s in summaries for e in s.jobs}
-    if code in _RESTORING or JobKind.RESTORE.value in jobs or etcd.quarantined:
+    if code in _RESTORING or _RESTORE_JOB in jobs or etcd.quarantined:
         if status.plan.kind == "halt" or (etcd.quarantined and status.plan.remedy):
             return Tone.BAD, "The cluster's restore waits for an operator."
         return Tone.CAUTION, "The cluster is being restored, and does not serve yet."
