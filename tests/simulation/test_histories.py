@@ -15,6 +15,8 @@ SEEDS = range(5000 if LONG else 22)
 RARE = [(seed, 22) for seed in (805, 1862, 2588, 2740, 2823, 3028, 4164)]
 """Seeds that have found rare faults, each with the number of kinds of moves then."""
 
+CASES = [*((seed, len(MOVES)) for seed in SEEDS), *RARE]
+
 SEARCHED = 60
 """So many seeds may be needed for a mutant, once the moves have changed."""
 
@@ -44,7 +46,7 @@ class HistoryTests(SynchronousTestCase):
 
     def test_seeds(self) -> None:
         """Answers are true, the listing and the promises hold, and little is kept."""
-        cases = sample([*((seed, len(MOVES)) for seed in SEEDS), *RARE])
+        cases = sample(CASES)
         self.assertEqual(
             failures(story_of, {f"seed {case}": case for case in cases}), []
         )
@@ -52,7 +54,7 @@ class HistoryTests(SynchronousTestCase):
     @thorough
     def test_all_moves(self) -> None:
         """The seeds make each kind of move."""
-        made = {name for seed in SEEDS for name, _ in moves_of(seed)}
+        made = {name for seed, known in CASES for name, _ in moves_of(seed, (), known)}
         self.assertEqual(made, set(MOVES))
 
     @thorough
