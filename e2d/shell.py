@@ -1,61 +1,55 @@
-"""Makes commands for pasting, and reads those that a message has in backquotes."""
+"""Deprecated. Kept for programs that import it; e2d itself uses `e2d.advice`."""
 
-import re
-import shlex
+import warnings
 from collections.abc import Sequence
 
-_QUOTED = r""""'"|(?<!\w)'[^'\n]*'?"""
-_MARKED = re.compile(rf"(?<!\w)`((?:{_QUOTED}|[^`\n])*)((?<![ `])`(?!\w))?")
-"""It also matches without the closing mark, so that no text is read twice."""
+from e2d.advice import HERE, Command, older, parts_of, quoted
+from e2d.advice.recovery import gone_option, restore_command
 
-_ASKS_THIS_DAEMON = re.compile(
-    r"^`e2d (recover(?= --(gone|keep) )|gossip keys use(?= \w)|etcdctl)"
-)
+warnings.warn("e2d.shell is deprecated: use shlex", DeprecationWarning, stacklevel=2)
 
 
 def split(text: str) -> list[str]:
     """Prose and marked commands in turn, with their marks. Prose is first and last."""
-    parts, end = [], 0
-    for found in _MARKED.finditer(text):
-        if found[2]:
-            parts += [text[end : found.start()], found[0]]
-            end = found.end()
-    return [*parts, text[end:]]
+    return older.split(text)
 
 
 def cut(text: str, limit: int) -> str:
     """At most so many characters. A command that does not fit is left out."""
-    for found in _MARKED.finditer(text):
-        if found[2] and found.start() < limit < found.end():
-            return text[: found.start()]
+    start = 0
+    for number, part in enumerate(split(text)):
+        if number % 2 and start < limit < start + len(part):
+            return text[:start]
+        start += len(part)
     return text[:limit]
 
 
 def for_daemon(text: str, *options: str) -> str:
     """Add options that select a daemon to the commands that are to run here."""
-    parts = split(text)
-    parts[1::2] = [
-        _ASKS_THIS_DAEMON.sub(lambda found: command(found[0], *options), each)
-        for each in parts[1::2]
-    ]
-    return "".join(parts)
+    result = ""
+    for part in parts_of(older.read(text)):
+        if isinstance(part, Command) and part.where is HERE and not part.selector:
+            result += str(part.with_options(*options))
+        else:
+            result += str(part)
+    return result
 
 
 def with_config(text: str, config: str) -> str:
     """Put the daemon's configuration file in place of CONFIG, if it has such a file."""
     is_file = config.startswith("/")
-    return text.replace("-c CONFIG", command("-c", config)) if is_file else text
+    return text.replace("-c CONFIG", quoted("-c", config)) if is_file else text
 
 
 def command(fixed: str, *values: str, adding: Sequence[str] = ()) -> str:
     """Fixed words, then quoted values. Options are added before a ``--``, or last."""
-    end = values.index("--") if "--" in values else len(values)
-    return f"{fixed} {shlex.join([*values[:end], *adding, *values[end:]])}".strip()
+    rest = Command("", *values).with_options(*adding).line
+    return f"{fixed} {rest}".strip()
 
 
 def with_gone(fixed: str, names: Sequence[str]) -> str:
     """A command with ``--gone`` for these voters, if there are any."""
-    return command(fixed, "--gone", ",".join(names)) if names else fixed
+    return command(fixed, *gone_option(names))
 
 
 def keep(cluster_or_node: str) -> str:
@@ -74,5 +68,5 @@ def etcdctl(fixed: str, value: str) -> str:
 
 
 def restore(*arguments: str) -> str:
-    """The command that restores a backup. The daemon's file is shown for CONFIG."""
-    return command("e2d snapshot restore", *arguments, "-c", "CONFIG")
+    """The command that restores a backup, with CONFIG for the daemon's file."""
+    return restore_command(*arguments).line

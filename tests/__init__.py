@@ -3,6 +3,9 @@
 import atexit
 import gc
 
+from tests import lost_commands
+
 # With the default of 700, collecting garbage takes a tenth of the time of the tests.
 gc.set_threshold(50_000)
 atexit.register(gc.freeze)
+lost_commands.install()

@@ -168,7 +168,7 @@ class EtcdMonitor(PeriodicService):
         self._client.lineage = None if seen.keys is None else seen.keys.lineage
         situation = Situation(seen, self._policy)
         plan = verdicts.plan_for(situation, obstacle, POLL_SECONDS)
-        report = plan_report(plan, self._state.config)
+        report = plan_report(plan)
         self._state.publish(situation)
         self._state.publish_plan(situation, report)
         self._state.decisions.record(report, seen, "nothing to do")

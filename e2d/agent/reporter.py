@@ -8,7 +8,7 @@ from attrs import evolve, frozen
 
 from zope.interface import implementer
 
-from e2d import shell
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.interfaces import IDaemonView
 from e2d.model import Alarm
@@ -71,8 +71,12 @@ def _warnings(agent: AgentReport, cluster: ClusterReport) -> Iterator[StatusWarn
     for alarm, code in ((Alarm.CORRUPT, Code.CORRUPT), (Alarm.NO_SPACE, Code.NO_SPACE)):
         if cluster.raised(alarm) and agent.others is not None:
             text = f"etcd has the alarm {alarm}: backups go on, but none is pruned"
-            explain = shell.command("e2d explain", code.value)
-            yield StatusWarning(code, text, remedy=f"see `{explain}`")
+            explain = Command("e2d explain", code.value)
+            yield StatusWarning(code, text, remedy=Advice("see ", explain))
     for name in agent.failing or ():
         text = f"the agent {name} cannot write backups"
-        yield StatusWarning(WarningCode.BACKUP, text, remedy="run `e2d status` there")
+        yield StatusWarning(
+            WarningCode.BACKUP,
+            text,
+            remedy=Advice("run ", Command("e2d status", where=ELSEWHERE), " there"),
+        )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from e2d.advice import Advice
+from e2d.advice.recovery import restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.recovery.two_clusters import other_generation
@@ -68,8 +70,11 @@ def other_cluster(endpoint: str) -> Halt:
         code=Code.OTHER_CLUSTER,
         reason=f"etcd at {endpoint} is not the cluster whose backups are in the"
         " snapshot store: it was wiped or replaced. Nothing is written or pruned there",
-        remedy="to get the old data back, run the commands that `e2d snapshot restore"
-        f" -c CONFIG` prints. To adopt the new cluster, {_NEW_FOLDER}",
+        remedy=Advice(
+            "to get the old data back, run the commands that ",
+            restore_command(),
+            f" prints. To adopt the new cluster, {_NEW_FOLDER}",
+        ),
     )
 
 

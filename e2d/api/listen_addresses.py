@@ -21,8 +21,6 @@ from attrs import frozen
 MAX_SOCKET_PATH_BYTES = 107
 """The size of ``sun_path`` in Linux, without the final zero."""
 
-PACKAGED_SOCKET = "/run/e2d/e2d.sock"
-"""The control socket of the packaged systemd unit."""
 
 SOCKET_NAME = "e2d.sock"
 

@@ -30,6 +30,8 @@ from twisted.python.failure import Failure
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Request
 
+from e2d.advice import encoding
+from e2d.advice.target import Target
 from e2d.api.answers import TEXT, Answer, error_answer, json_answer
 from e2d.api.documents import decisions_document, readiness_document, status_document
 from e2d.api.http_server import peer_of
@@ -45,7 +47,10 @@ from e2d.interfaces import (
     SnapshotFailed,
 )
 from e2d.model.etcd import endpoints_of
+from e2d.status.document import target_of
 from e2d.status.events import event_document
+from e2d.status.json_form import Document
+from e2d.status.report import Report
 
 if TYPE_CHECKING:
     from e2d.api.page.serving import StatusPage
@@ -96,7 +101,8 @@ class ReadHandlers:
 
     def status(self, _accept: str) -> Answer:
         """Answer everything about this node."""
-        return json_answer(status_document(self._view.report()))
+        report = self._view.report()
+        return _about(report, status_document(report))
 
     def private_status(self, _accept: str) -> Answer:
         """Answer the status for the control socket, where warnings may name keys."""
@@ -105,16 +111,16 @@ class ReadHandlers:
             evolve(each, text=each.private_text or each.text)
             for each in report.warnings
         )
-        return json_answer(status_document(evolve(report, warnings=warnings)))
+        return _about(report, status_document(evolve(report, warnings=warnings)))
 
     def decisions(self, _accept: str) -> Answer:
         """Answer the last decisions, oldest first."""
-        return json_answer(decisions_document(self._view.decisions()))
+        return _about(self._view.report(), decisions_document(self._view.decisions()))
 
     def events(self, _accept: str) -> Answer:
         """Answer the last events, oldest first."""
-        events = self._view.report().events
-        return json_answer({"events": [event_document(each) for each in events]})
+        report = self._view.report()
+        return _about(report, {"events": list(map(event_document, report.events))})
 
     def endpoints(self, _accept: str) -> Answer:
         """Answer where clients reach the cluster, if a quorum has confirmed it."""
@@ -132,7 +138,7 @@ class ReadHandlers:
     def readyz(self, _accept: str) -> Answer:
         """Answer whether etcd serves clients here."""
         report = self._view.report()
-        return json_answer(readiness_document(report), _status_code(report.ready))
+        return _about(report, readiness_document(report), _status_code(report.ready))
 
     def metrics(self, accept: str) -> Answer:
         """Answer the metrics in the format that ``accept`` asks for."""
@@ -145,6 +151,11 @@ class ReadHandlers:
         from e2d.api.metrics import ReportCollector  # noqa: PLC0415
 
         return ReportCollector(self._view).exposition
+
+
+def _about(report: Report, document: Document, code: int = HTTPStatus.OK) -> Answer:
+    """Answer with commands that find the daemon of this report."""
+    return json_answer(target_of(report).complete_all(document), code)
 
 
 def _status_code(well: bool) -> int:
@@ -306,8 +317,9 @@ class CommandPage:
     methods = ("POST",)
     _log = Logger()
 
-    def __init__(self, command: Command) -> None:
+    def __init__(self, command: Command, target: Callable[[], Target]) -> None:
         self._name, self._run = command
+        self._target = target
 
     def render(self, request: Request) -> int:
         """Start the command, and answer when it has ended."""
@@ -326,7 +338,8 @@ class CommandPage:
             command=self._name,
         )
         try:
-            return json_answer(await self._run(body, by))
+            document = await self._run(body, by)
+            return json_answer(self._target().complete_all(document))
         except BadRequest as error:
             return error_answer(HTTPStatus.BAD_REQUEST, str(error))
         except (ClusterChangeRefused, ConfigurationRefused, KeyChangeRefused) as error:
@@ -341,7 +354,7 @@ class CommandPage:
             command=self._name,
             reason=str(error),
         )
-        return error_answer(code, str(error))
+        return error_answer(code, self._target().complete(str(error)))
 
     def _handle_defect(self, failure: Failure) -> Answer:
         self._log.failure("Could not {command}", failure=failure, command=self._name)
@@ -360,9 +373,11 @@ def read_pages(handlers: Mapping[str, ReadHandler]) -> dict[str, Page]:
     return {path: ReadPage(handler) for path, handler in handlers.items()}
 
 
-def command_pages(commands: Mapping[str, Command]) -> dict[str, Page]:
+def command_pages(
+    commands: Mapping[str, Command], target: Callable[[], Target] = Target
+) -> dict[str, Page]:
     """Make the pages of commands, which are given by their paths."""
-    return {path: CommandPage(command) for path, command in commands.items()}
+    return {path: CommandPage(command, target) for path, command in commands.items()}
 
 
 def send(request: Request, answer: Answer) -> bytes:
@@ -372,6 +387,9 @@ def send(request: Request, answer: Answer) -> bytes:
     :return: the body, for the caller to return or to write. It is empty for HEAD, whose
         ``Content-Length`` is still that of GET.
     """
+    if answer.document is not None and header_of(request, encoding.HEADER.encode()):
+        commands = encoding.document_commands(answer.document)
+        answer = json_answer({**answer.document, encoding.FIELD: commands}, answer.code)
     request.setResponseCode(answer.code)
     request.setHeader("content-type", answer.content_type)
     request.setHeader("content-length", str(len(answer.body)))

@@ -7,7 +7,7 @@ socket, a UNIX socket whose permissions say who may give them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from twisted.application.service import Service
 from twisted.internet.address import IPv4Address, IPv6Address
@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IListeningPort
 
+from e2d.advice.target import Target
 from e2d.api.control_socket import ControlSocket, SocketLink
 from e2d.api.http_server import ApiSite, BoundedConnections
 from e2d.api.listen_addresses import CannotListen, SocketLocation
@@ -48,6 +49,7 @@ class ApiService(Service):
     :param address: ``api.addr``; port 0 takes any free port.
     :param socket: the control socket.
     :param link_directories: see `e2d.api.listen_addresses.link_directories`.
+    :param target: this daemon, for the advice in answers to commands.
     """
 
     def __init__(
@@ -58,6 +60,7 @@ class ApiService(Service):
         address: Address,
         socket: SocketLocation,
         link_directories: Sequence[str] = (),
+        target: Callable[[], Target] = Target,
     ) -> None:
         self._reactor = reactor
         self._address = address
@@ -66,7 +69,8 @@ class ApiService(Service):
         front = FrontPage(reactor, view, reads["/"], is_loopback(address.host))
         private = reads | read_pages({"/status": handlers.private_status})
         self._tcp_connections = self._bounded(reads | {"/": front})
-        self._socket_connections = self._bounded(private | command_pages(commands))
+        orders = command_pages(commands, target)
+        self._socket_connections = self._bounded(private | orders)
         control_socket = ControlSocket(reactor, socket, self._socket_connections)
         self._unix = RetryingPort(
             clock=reactor,

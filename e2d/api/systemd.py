@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import sdnotify
@@ -10,8 +11,9 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
+from e2d.advice import converted, cut
 from e2d.interfaces import IDaemonView
-from e2d.status.document import status_of
+from e2d.status.document import status_of, target_of
 from e2d.status.headline import headline
 from e2d.status.report import Report
 from e2d.support.services import RepeatingService
@@ -25,8 +27,11 @@ MAX_STATUS_LENGTH = 500
 
 def status_line(report: Report) -> str:
     """The status in one line, for ``systemctl status``."""
-    line = " ".join(headline(status_of(report)).split())
-    return line if len(line) <= MAX_STATUS_LENGTH else line[:MAX_STATUS_LENGTH] + "…"
+    line = target_of(report).complete(headline(status_of(report)))
+    line = converted(line, lambda text: re.sub(r"\s", " ", text))
+    return (
+        line if len(line) <= MAX_STATUS_LENGTH else cut(line, MAX_STATUS_LENGTH) + "…"
+    )
 
 
 @define(eq=False, repr=False)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from e2d import shell
+from e2d.advice import Advice, Command, quoted
 from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
 
 
@@ -23,7 +23,9 @@ class ArchiveError(Exception):
 
     def about(self, title: str) -> ArchiveError:
         """The same error, with the name of the backup in front."""
-        return ArchiveError(f"{title}: {self}", lacks_key=self.failure.cause.lacks_key)
+        return ArchiveError(
+            Advice(f"{title}: ", self), lacks_key=self.failure.cause.lacks_key
+        )
 
 
 def bad_snapshot(problem: str) -> ArchiveError:
@@ -48,7 +50,7 @@ class KeyMissing(ArchiveError):
     ) -> None:
         self.reason, self.to_open, self.to_check = reason, to_open, to_check
         offer = self.offer()
-        options = shell.command("", *offer.arguments)
+        options = quoted(*offer.arguments)
         advice = f"{offer.condition}, run the same command with {options}"
         super().__init__(f"{reason}; {advice}", lacks_key=True)
 
@@ -57,10 +59,10 @@ class KeyMissing(ArchiveError):
         reason = f"{title}: {self.reason}"
         return KeyMissing(reason, to_open=self.to_open, to_check=self.to_check)
 
-    def advice(self, command: str, *arguments: str) -> str:
+    def advice(self, command: Command) -> str:
         """What to do; it ends with this command, and the options that it lacks."""
         offer = self.offer()
-        return offer.advice(shell.command(command, *arguments, adding=offer.arguments))
+        return offer.advice(command.with_options(*offer.arguments))
 
     def offer(self, *arguments: str) -> RestoreOffer:
         """A restore with these arguments, and with the options that it lacks."""

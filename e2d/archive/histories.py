@@ -21,6 +21,7 @@ from datetime import datetime, timedelta
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice, Command
 from e2d.archive.history import Contents, History, Point
 from e2d.archive.manifest import ClusterHeartbeat
 from e2d.archive.names import ClusterFolder, SnapshotName
@@ -248,9 +249,14 @@ class Histories:
         lineages = {each.folder.lineage for each in found}
         if len(lineages) > 1:
             raise NotRestorable(
-                f"there are snapshots of {len(lineages)} different clusters: name one"
-                " snapshot (`e2d snapshot list` shows them; `e2d snapshot show VERSION`"
-                " shows the cluster's name)"
+                Advice(
+                    f"there are snapshots of {len(lineages)} different clusters: name"
+                    " one snapshot (",
+                    Command("e2d snapshot list"),
+                    " shows them; ",
+                    Command("e2d snapshot show VERSION"),
+                    " shows the cluster's name)",
+                )
             )
         if generation is not None:
             found = [each for each in found if each.folder.generation == generation]
@@ -267,7 +273,9 @@ class Histories:
                 map(self.of, rivals),
             )
         if not found:
-            of = f" of generation {generation}: see `e2d snapshot list`"
+            of = Advice(
+                f" of generation {generation}: see ", Command("e2d snapshot list")
+            )
             raise NotRestorable(f"there are no snapshots{of if generation else ''}")
         return found
 

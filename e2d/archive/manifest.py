@@ -26,6 +26,7 @@ from hmac import compare_digest
 from attrs import asdict, evolve, field, frozen
 
 from e2d import fields as check
+from e2d.advice import Advice, Command
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.names import ClusterFolder, SnapshotName
@@ -85,8 +86,11 @@ def check_signature(document: Mapping[str, object], keys: Sequence[bytes]) -> No
         return
     if document.get(_SIGNED_BY) in [_signer_name(each) for each in keys]:
         raise ArchiveError(
-            "its manifest was edited or damaged after it was signed with one of this"
-            " node's keys: choose another snapshot from `e2d snapshot list`"
+            Advice(
+                "its manifest was edited or damaged after it was signed with one of"
+                " this node's keys: choose another snapshot from ",
+                Command("e2d snapshot list"),
+            )
         )
     raise KeyMissing(
         "its signature matches no key on this node, so e2d cannot check it for"

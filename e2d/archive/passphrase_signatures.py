@@ -11,6 +11,7 @@ import hmac
 import json
 from collections.abc import Mapping, Sequence
 
+from e2d.advice import Advice, Command
 from e2d.archive.errors import ArchiveError
 from e2d.archive.recipients import Passphrase
 from e2d.archive.sealing import WrappedKey
@@ -57,8 +58,11 @@ def is_signed_by_passphrase(
             if hmac.compare_digest(_signature(document, key).encode(), given):
                 return True
             raise ArchiveError(
-                "it was edited or damaged after it was signed with the passphrase:"
-                " choose another backup from `e2d snapshot list`"
+                Advice(
+                    "it was edited or damaged after it was signed with the passphrase:"
+                    " choose another backup from ",
+                    Command("e2d snapshot list"),
+                )
             )
     return False
 

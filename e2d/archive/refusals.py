@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice
 from e2d.archive.errors import ArchiveError
 from e2d.archive.names import ClusterFolder, SnapshotName
 from e2d.model.recovery import FailureCause, RestoreFailure, RestoreOffer
@@ -59,7 +60,9 @@ class LogBroken(NotRestorable):
         generation = folder.generation if folder.generation > 1 else None
         what = "that revision, without the later changes"
         super().__init__(
-            f"the change log can be restored only up to revision {reached}: {why}",
+            Advice(
+                f"the change log can be restored only up to revision {reached}: ", why
+            ),
             [Alternative(what, revision=reached, generation=generation)],
         )
         self.reached = reached

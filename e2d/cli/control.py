@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from e2d import shell
+from e2d.advice import Advice, Command, on_nodes
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
@@ -20,7 +20,7 @@ from e2d.cli.daemon.access import (
 )
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
 from e2d.cli.rolling_restart import RESTART, cancel_round, restart_all, upgrade_progress
-from e2d.cli.terminal import Failed, confirm, print_result, same_daemon, understood
+from e2d.cli.terminal import Failed, confirm, print_result, understood
 from e2d.cli.times import parse_time
 from e2d.cluster.wording import duration_text
 from e2d.model.summary import Paused
@@ -117,8 +117,11 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
             partial(judge_restart, starts=starts, turns=turns),
             every=POLL_SECONDS,
             limit=limit,
-            too_long="etcd was stopped and still does not serve after"
-            f" {duration_text(limit)}: see `e2d status`",
+            too_long=Advice(
+                "etcd was stopped and still does not serve after"
+                f" {duration_text(limit)}: see ",
+                Command("e2d status"),
+            ),
         )
         return status, understood(tuple[str, ...], answer.get("not_applied", []))
 
@@ -126,7 +129,11 @@ async def _restart(daemon: DaemonClient) -> tuple[Status, Sequence[str]]:
         daemon.reactor,
         daemon.post("restart"),
         follow,
-        advice="a restart cannot be stopped, and `e2d status` shows when etcd serves",
+        advice=Advice(
+            "a restart cannot be stopped, and ",
+            Command("e2d status"),
+            " shows when etcd serves",
+        ),
     )
 
 
@@ -144,10 +151,12 @@ def judge_restart(status: Status, *, starts: int, turns: int) -> Status | Pendin
     if started and status.ready:
         return status
     if started and etcd.state == "failed":
-        raise Failed(f"etcd does not start: {etcd.problem}; {etcd.remedy}")
+        raise Failed(Advice(f"etcd does not start: {etcd.problem}; ", etcd.remedy))
     if plan.kind == "halt" and status.loop.turns > turns + 1:
         done = "restarted, but" if started else "stopped and not started again, because"
-        raise Failed(f"etcd was {done} e2d has halted ({plan.code}): {plan.reason}")
+        raise Failed(
+            Advice(f"etcd was {done} e2d has halted ({plan.code}): ", plan.reason)
+        )
     return Pending()
 
 
@@ -187,8 +196,9 @@ def pause(
     request = _pause_request(length, until, reason)
     answer = ask_daemon(where, lambda daemon: daemon.change("pause", request))
     until = to_json(understood(Paused, answer.get("pause")).until)
-    resume = shell.command("e2d resume", *same_daemon())
-    text = f"paused until {until}; run `{resume}` to end the pause sooner"
+    text = Advice(
+        f"paused until {until}; run ", Command("e2d resume"), " to end the pause sooner"
+    )
     print_result(answer, text, as_json=as_json)
 
 
@@ -211,14 +221,24 @@ def resumed_text(pause: Paused | None, others: Sequence[str] = ()) -> str:
     :param others: the names of the other nodes that are paused.
     """
     rest = (
-        f"; still paused: {', '.join(others)}; run `e2d resume` there" if others else ""
+        Advice(
+            f"; still paused: {', '.join(others)}; run ",
+            Command("e2d resume", where=on_nodes(others)),
+            " there",
+        )
+        if others
+        else ""
     )
     if pause is None:
-        return printable(f"there was no pause{' on this node' if others else ''}{rest}")
+        return printable(
+            Advice(f"there was no pause{' on this node' if others else ''}", rest)
+        )
     end = pause_end(pause)
     until = "" if end is None else f" to last until {end}"
     reason = f" (reason: {pause.reason})" if pause.reason else ""
-    return printable(f"ended the pause that {pause.by} had set{until}{reason}{rest}")
+    return printable(
+        Advice(f"ended the pause that {pause.by} had set{until}{reason}", rest)
+    )
 
 
 async def _resume(daemon: DaemonClient) -> tuple[Status, Document]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import evolve
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cli.config import file_or_packaged, json_option, load_quietly
 from e2d.cli.daemon.access import (
     DaemonLocation,
@@ -69,8 +70,12 @@ def endpoints(config: str | None, *, as_json: bool) -> None:
         click.echo(",".join(map(printable, urls)))
     if not is_confirmed:
         raise Failed(
-            "no member that answers has quorum, so these endpoints may be out of date;"
-            " run `e2d status` on a node"
+            Advice(
+                "no member that answers has quorum, so these endpoints may be out of"
+                " date; run ",
+                Command("e2d status", where=ELSEWHERE),
+                " on a node",
+            )
         )
 
 
@@ -99,8 +104,11 @@ def _find(
             own = [member_url(configuration)]
         elif not _has_discovery(configuration):
             raise Unreachable(
-                "without a daemon, give -c a file with discovery.initialPeers or"
-                f" discovery.type; {error.message}"
+                Advice(
+                    "without a daemon, give -c a file with discovery.initialPeers or"
+                    " discovery.type; ",
+                    error.message,
+                )
             ) from None
     else:
         # Not /endpoints, which an older daemon lacks.
@@ -174,8 +182,11 @@ def _is_same_file(path: str | None, other: str) -> bool:
 def _daemon_file(status: Status) -> Configuration:
     if not os.path.isfile(status.node.config):
         raise Failed(
-            "the daemon on this machine has no current member list; run `e2d status`,"
-            " or give -c a file with the cluster's discovery"
+            Advice(
+                "the daemon on this machine has no current member list; run ",
+                Command("e2d status"),
+                ", or give -c a file with the cluster's discovery",
+            )
         )
     return load_for_client(status.node.config)
 
@@ -205,7 +216,12 @@ def _choose(
     if not lists:
         why = _why_none(result, discovery_problem)
         if own:
-            why = f"the daemon has no member list: run `e2d status`. Also, {why}"
+            why = Advice(
+                "the daemon has no member list: run ",
+                Command("e2d status"),
+                ". Also, ",
+                why,
+            )
         raise Failed(why)
     clusters = {each.status.cluster_id: each.address for each in lists}
     if len(clusters) > 1:
@@ -222,7 +238,7 @@ def _why_none(result: SearchResult, discovery_problem: str | None) -> str:
 
     if not result.errors:
         problem = discovery_problem or "discovery finds no machines"
-        return f"{problem}; check it with `e2d discover`"
+        return Advice(f"{problem}; check it with ", Command("e2d discover"))
     for address, error in result.errors.items():
         if isinstance(error, EtcdDenied):
             return f"etcd at {address}: {error}; set etcd.auth to a user of etcd"

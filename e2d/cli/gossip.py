@@ -9,6 +9,7 @@ from collections.abc import Mapping
 import click
 from attrs import frozen
 
+from e2d.advice import Advice, Command
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
@@ -191,9 +192,12 @@ def _read_or_generate_key(key_file: str | None, *, generate: bool) -> str:
 
 def _request_keys(where: DaemonLocation, command: str, body: Document) -> Document:
     route = f"gossip/keys/{command}"
-    advice = (
-        "check with `e2d gossip keys list`; `e2d gossip keys abort` undoes"
-        " an unfinished change"
+    advice = Advice(
+        "check with ",
+        Command("e2d gossip keys list"),
+        "; ",
+        Command("e2d gossip keys abort"),
+        " undoes an unfinished change",
     )
     return ask_daemon(where, lambda daemon: daemon.change(route, body, advice))
 

@@ -6,7 +6,7 @@ import os
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from e2d import shell
+from e2d.advice import Advice, Command, quoted
 from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
 from e2d.cluster.maintenance.prefixes import escape_key, unescape_key
 
@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 def word(key: bytes) -> str:
     """A key as it can be pasted into a shell."""
-    return shell.command("", escape_key(key))
+    return quoted(escape_key(key))
 
 
 def key_of(option: str, text: str) -> bytes:
@@ -50,7 +50,11 @@ def with_etcd(
             return await work(pool, client)
         except EtcdUnavailable as error:
             raise Failed(
-                f"{error}; run `e2d status`, or give the daemon's configuration with -c"
+                Advice(
+                    f"{error}; run ",
+                    Command("e2d status"),
+                    ", or give the daemon's configuration with -c",
+                )
             ) from None
         except EtcdDenied as error:
             raise Failed(

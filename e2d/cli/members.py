@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
+from e2d.advice import Advice, Command
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_at,
@@ -146,8 +147,12 @@ def _checked_name(name: str) -> str:
     """Check a name here as well, so that typing errors show without a daemon."""
     if not name or not name.isprintable():
         raise WrongUsage(
-            "the member's name is empty or has control characters; give its name or"
-            " its id as `e2d status` shows it"
+            Advice(
+                "the member's name is empty or has control characters; give its name or"
+                " its id as ",
+                Command("e2d status"),
+                " shows it",
+            )
         )
     return name
 

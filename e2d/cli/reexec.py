@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from e2d.advice import Advice, Command
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.daemon.following import Pending, follow_order, poll_status
-from e2d.cli.terminal import understood
-from e2d.status.text import printable
+from e2d.cli.terminal import echo, understood
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -31,7 +31,7 @@ def reexec(where: DaemonLocation) -> None:
     Use this after upgrading e2d or its libraries. The daemon keeps its process id, and
     clients of etcd notice nothing. A restore or a drill that is under way ends first.
     """
-    click.echo(printable(ask_daemon(where, _reexec)))
+    echo(ask_daemon(where, _reexec))
 
 
 async def _reexec(daemon: DaemonClient) -> str:
@@ -59,6 +59,9 @@ async def _reexec(daemon: DaemonClient) -> str:
         daemon.reactor,
         daemon.post("reexec"),
         follow,
-        advice="e2d restarts itself with the installed version, which cannot be undone;"
-        " `e2d status` shows which version of e2d runs",
+        advice=Advice(
+            "e2d restarts itself with the installed version, which cannot be undone; ",
+            Command("e2d status"),
+            " shows which version of e2d runs",
+        ),
     )

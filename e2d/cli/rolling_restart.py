@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command, on_nodes
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
@@ -24,7 +24,7 @@ from e2d.cli.daemon.following import (
     follow_order,
     poll_status,
 )
-from e2d.cli.terminal import Failed, print_result, same_daemon, understood
+from e2d.cli.terminal import Failed, print_result, understood
 from e2d.cluster.wording import duration_text
 from e2d.model.etcd import parse_line
 from e2d.status.text import printable
@@ -55,7 +55,7 @@ class Round:
 
     task: str
     noun: str
-    command: str
+    command: Command
     doing: str
     done: str
     skipped: str
@@ -64,15 +64,20 @@ class Round:
     not_ordered: str
 
     @property
+    def cancel(self) -> Command:
+        """The command that cancels the order."""
+        return self.command.with_options("--cancel")
+
+    @property
     def stands(self) -> str:
         """That the order outlives the command."""
-        return f"the {self.noun} stays active until you run `{self.command} --cancel`"
+        return Advice(f"the {self.noun} stays active until you run ", self.cancel)
 
 
 RESTART = Round(
     task="restart",
     noun="rolling restart",
-    command="e2d restart --rolling",
+    command=Command("e2d restart --rolling"),
     doing="restarting",
     done="restarted",
     skipped="it runs an older e2d, or is a learner",
@@ -84,7 +89,7 @@ RESTART = Round(
 DEFRAG = Round(
     task="defrag",
     noun="defragmentation",
-    command="e2d defrag",
+    command=Command("e2d defrag"),
     doing="being defragmented",
     done="defragmented",
     skipped="it is a learner",
@@ -130,14 +135,19 @@ def upgrade_progress(status: Status) -> str | None:
     if any(parse_line(version) != parse_line(wanted) for _, version in known):
         versions = ", ".join(f"{name} runs {version}" for name, version in known)
         return printable(
-            f"this node's etcd.version {wanted} is not reached yet ({versions}). Each"
-            " node moves one minor version towards its own setting; once all have the"
-            f" right setting, run `{shell.command(RESTART.command, *same_daemon())}`"
+            Advice(
+                f"this node's etcd.version {wanted} is not reached yet ({versions})."
+                " Each node moves one minor version towards its own setting; once all"
+                " have the right setting, run ",
+                RESTART.command,
+            )
         )
     if not members or len(known) < len(members):
         return printable(
-            f"could not check that all members run etcd {wanted}: see"
-            f" `{shell.command('e2d status', *same_daemon())}`"
+            Advice(
+                f"could not check that all members run etcd {wanted}: see ",
+                Command("e2d status"),
+            )
         )
     return None
 
@@ -149,7 +159,7 @@ async def order_and_follow(kind: Round, daemon: DaemonClient) -> Status:
         daemon.order_restarts(kind.task),
         partial(follow_restarts, daemon, kind=kind),
         withdraw=partial(_withdraw, kind, daemon),
-        advice=f"`{kind.command} --cancel` stops it",
+        advice=Advice(kind.cancel, " stops it"),
     )
 
 
@@ -185,7 +195,7 @@ async def _withdraw(
             await poll_status(daemon, _judge_record, every=POLL_SECONDS, limit=limit)
         cancelled = await daemon.withdraw_restarts(answer.order, kind.task)
     if not cancelled:
-        return f"the {kind.noun} had ended already; see `e2d status`"
+        return Advice(f"the {kind.noun} had ended already; see ", Command("e2d status"))
     return (
         f"the {kind.noun} is cancelled; a member that is {kind.doing} now finishes"
         f" that, and no other is {kind.done}"
@@ -205,7 +215,7 @@ async def follow_restarts(
         news=partial(_news, kind, answer.order),
         every=POLL_SECONDS,
         limit=limit,
-        too_long=f"no progress for {duration_text(limit)}: {{}}; {kind.stands}",
+        too_long=Advice(f"no progress for {duration_text(limit)}: {{}}; ", kind.stands),
         daemon_may_restart=True,
     )
 
@@ -215,20 +225,26 @@ def _judge(
 ) -> Status | Pending:
     restart, etcd = status.restart, status.etcd
     if etcd.state == "failed" and status.plan.kind == "halt":
-        raise Failed(f"etcd does not start on this node: {etcd.problem}; {kind.stands}")
+        raise Failed(
+            Advice(f"etcd does not start on this node: {etcd.problem}; ", kind.stands)
+        )
     if etcd.state == "failed":  # not in the news, which extend the time limit
         failures.tell(f"on this node: {etcd.problem}")
     if restart is None or restart.order < order:
-        return Pending(f"on this node, {status.plan.reason}")
+        return Pending(Advice("on this node, ", status.plan.reason))
     match restart.state:
         case "ended":
-            raise Failed(f"the {kind.noun} was given up: {restart.reason}")
+            raise Failed(Advice(f"the {kind.noun} was given up: ", restart.reason))
         case "blocked":
-            raise Failed(f"{restart.reason}; {kind.stands}")
+            raise Failed(Advice(restart.reason, "; ", kind.stands))
         case "done" if restart.skipped and kind is RESTART:
             names = ", ".join(restart.skipped)
             raise Failed(
-                f"all members were restarted except {names}: run `e2d restart` there"
+                Advice(
+                    f"all members were restarted except {names}: run ",
+                    Command("e2d restart", where=on_nodes(restart.skipped)),
+                    " there",
+                )
             )
         case "done":
             return status

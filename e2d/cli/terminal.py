@@ -12,8 +12,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
+from attrs import evolve
 
-from e2d import shell
+from e2d.advice import Advice, Command
+from e2d.advice.target import Target
 from e2d.cli.text import Line, Tone
 from e2d.status.json_form import from_json
 from e2d.status.text import printable
@@ -30,34 +32,49 @@ INTERRUPT_TIMEOUT_SECONDS = 5.0
 COLOURS = {Tone.GOOD: "green", Tone.BAD: "red", Tone.CAUTION: "yellow"}
 
 
-def same_daemon() -> tuple[str, ...]:
-    """This command's ``--socket`` or ``-c``, for the commands that it advises."""
+def advise_for(daemon: Target) -> None:
+    """Have the commands that this one advises find the daemon that it has found."""
+    if context := click.get_current_context(silent=True):
+        context.meta[__name__] = daemon
+
+
+def _target() -> Target:
+    """The daemon that was found. The user's own ``--socket`` or ``-c`` is preferred."""
     context = click.get_current_context(silent=True)
-    given = context.params if context else {}
-    if given.get("socket"):
-        return "--socket", given["socket"]
-    return ("-c", given["config"]) if given.get("config") else ()
+    if context is None:
+        return Target()
+    found: Target = context.meta.get(__name__, Target())
+    if (config := context.params.get("config")) not in {None, "-"}:
+        found = evolve(found, config=config, socket=None)
+    return evolve(found, socket=context.params.get("socket") or found.socket)
 
 
-def for_same_daemon(text: str) -> str:
-    """Complete the commands in a message with `same_daemon`."""
-    return shell.for_daemon(text, *same_daemon())
+def echo(message: str, *, err: bool = False) -> None:
+    """Print one line, which may advise commands and quote other programs."""
+    click.echo(printable(_target().complete(message)), err=err)
 
 
-class Failed(click.ClickException):
+class _Error(click.ClickException):
+    """An error whose message may advise commands."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(_target().complete(message))
+
+
+class Failed(_Error):
     """The command has failed: exit code 1. The message may quote other programs."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(printable(for_same_daemon(message)))
+        super().__init__(printable(message))
 
 
-class Unreachable(click.ClickException):
+class Unreachable(_Error):
     """The daemon can't be reached: exit code 3."""
 
     exit_code = 3
 
 
-class WrongUsage(click.ClickException):
+class WrongUsage(_Error):
     """Wrong usage or configuration: exit code 2, and one line without the usage."""
 
     exit_code = 2
@@ -122,11 +139,12 @@ def warn_of_ignored(errors: Sequence[object]) -> None:
     """Say in a line that the configuration has errors which a command can ignore."""
     if errors:
         more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
-        advice = (
+        advice = Advice(
             "this command continues, but e2d would not start with this configuration:"
-            " see `e2d config check`"
+            " see ",
+            Command("e2d config check"),
         )
-        click.echo(printable(f"warning: {errors[0]}{more}; {advice}"), err=True)
+        echo(f"warning: {errors[0]}{more}; " + advice, err=True)
 
 
 def require_terminal(reason: str) -> None:
@@ -166,27 +184,33 @@ def _interrupts() -> list[signal.Signals]:
 
 def print_note(text: str) -> None:
     """Print a line on standard error. On a terminal it replaces a progress bar."""
-    click.echo(f"\x1b[G\x1b[Knote: {printable(text)}", err=True)
+    click.echo("\x1b[G\x1b[Knote: " + printable(_target().complete(text)), err=True)
 
 
 def print_json(document: dict[str, Any]) -> None:
     """Print a document on one line, for machines."""
-    click.echo(json.dumps(document))
+    click.echo(json.dumps(_target().complete_all(document)))
 
 
 def print_result(document: dict[str, Any], text: str, *, as_json: bool) -> None:
     """Print the document for ``--json``, and otherwise the text."""
-    click.echo(json.dumps(document) if as_json else text)
+    if as_json:
+        print_json(document)
+    else:
+        click.echo(_target().complete(text))
 
 
 def print_lines(lines: Sequence[Line], *, err: bool = False) -> None:
     """Print lines for people; in colours on a terminal, unless ``NO_COLOR`` is set."""
     in_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    colours, output = COLOURS if in_colours else {}, ""
+    colours = COLOURS if in_colours else {}
+    target = _target()
+    output = []
     for line in lines:
-        text, colour = for_same_daemon(line.text), colours.get(line.tone)
-        output += f"{click.style(text, fg=colour) if colour else text}\n"
-    click.echo(output, nl=False, err=err)
+        text = target.complete(line.text)
+        colour = colours.get(line.tone)
+        output += [click.style(text, fg=colour) if colour else text, "\n"]
+    click.echo("".join(output), nl=False, err=err)
 
 
 def run_with_reactor(work: Callable[[IDaemonReactor], Awaitable[T]]) -> T:

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
 from textwrap import wrap
 
 from attrs import frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command, cut, older
 from e2d.status.text import printable
 
 WIDTH = 80
 """In columns; every terminal has that many."""
 
-_OLDER_COMMAND = re.compile(r"e2d (?:recover|snapshot restore) [-\d][^;`]*")
-"""Older nodes do not mark their commands. Half of one of these could do harm."""
+_STAND_IN = re.compile("\1\0*")
+"""Takes the place of a piece of code, with its length, while a text is wrapped."""
 
 
 class Tone(Enum):
@@ -44,7 +45,7 @@ def truncated(text: object, limit: int) -> str:
     :param limit: the greatest length in characters.
     """
     clean = printable(text)
-    return clean if len(clean) <= limit else f"{clean[: limit - 3]}..."
+    return clean if len(clean) <= limit else cut(clean, limit - 3) + "..."
 
 
 def format_list(texts: Sequence[str], total: int, shown: int) -> str:
@@ -67,15 +68,21 @@ def paragraph(label: str, text: str, indent: int) -> list[str]:
     :param indent: the column at which the text begins.
     """
     # Commands are not wrapped, because each half would run when it is pasted.
-    parts = shell.split(text)
-    parts[1::2] = [command.replace(" ", "\0") for command in parts[1::2]]
-    text = _OLDER_COMMAND.sub(lambda found: found[0].replace(" ", "\0"), "".join(parts))
-    lines = wrap(text, WIDTH - indent, break_long_words=False, break_on_hyphens=False)
-    labels = [label, *[""] * len(lines)]
-    return [
-        f"{each:<{indent}}{line}".replace("\0", " ")
-        for each, line in zip(labels, lines or [""], strict=False)
-    ]
+    code: deque[str | Command] = deque()
+    prose = ""
+    for piece, is_code in older.spans_with_unmarked(printable(text)):
+        if is_code:
+            code.append(piece)
+        prose += "\1".ljust(len(str(piece)), "\0") if is_code else str(piece)
+    lines: list[str] = []
+    wrapped = wrap(
+        prose, WIDTH - indent, break_long_words=False, break_on_hyphens=False
+    )
+    for line in wrapped or [""]:
+        first, *others = _STAND_IN.split(line)
+        rest = [part for other in others for part in (code.popleft(), other)]
+        lines.append(Advice(("" if lines else label).ljust(indent), first, *rest))
+    return lines
 
 
 def section(
@@ -83,7 +90,7 @@ def section(
 ) -> Iterator[Line]:
     """Printable paragraphs, with the label beside the first; nothing without any."""
     for number, text in enumerate(texts):
-        for line in paragraph("" if number else label, printable(text), indent):
+        for line in paragraph("" if number else label, text, indent):
             yield Line(line, tone)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from e2d.advice import Advice
 from e2d.cluster.recovery.steps import RecoveryStep, describe_recovery
 from e2d.cluster.restarts.steps import RestartStep, describe_restart
 from e2d.cluster.steps import (
@@ -50,7 +51,7 @@ def describe(step: Step) -> str:  # noqa: C901, PLR0911, PLR0912 - a case for ea
     match step:
         case Wait() | Halt():
             word = "waiting" if isinstance(step, Wait) else "halted"
-            return f"{word} ({step.code.value}): {step.reason}"
+            return Advice(f"{word} ({step.code.value}): ", step.reason)
         case RecordBootstrap():
             line = _describe_record(step.record)
             ignored = (*map(str, step.unreached_seeds), *step.silent_peers)
@@ -79,7 +80,7 @@ def describe(step: Step) -> str:  # noqa: C901, PLR0911, PLR0912 - a case for ea
         case SetAside():
             return _describe_set_aside(step)
         case EndDaemon():
-            return f"stopping e2d: {step.reason}"
+            return Advice("stopping e2d: ", step.reason)
         case RestartMember():
             member = format_id(step.member_id)
             closed = ", closed to clients" if step.quarantined else ""

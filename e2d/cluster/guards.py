@@ -40,7 +40,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import assert_never
 
-from e2d import shell
+from e2d.advice import ELSEWHERE, Advice, Command, joined, on_nodes
+from e2d.advice.recovery import gone_option
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, PeersUnheard
 from e2d.cluster.etcd_keys import PREFIX, SIZE
@@ -206,7 +207,11 @@ def paused_anywhere(
     return Wait(
         code=Code.PAUSED,
         reason=f"e2d is paused on {', '.join(paused)}, so {effect}",
-        remedy="to end the pause, run `e2d resume` there",
+        remedy=Advice(
+            "to end the pause, run ",
+            Command("e2d resume", where=on_nodes(paused)),
+            " there",
+        ),
     )
 
 
@@ -217,7 +222,7 @@ def _paused_bootstrap(situation: Situation) -> Wait | None:
         code=Code.PAUSED,
         reason="a majority of the nodes cancelled the bootstrap that this node had"
         " started; e2d is paused here, so the data of that attempt is not set aside",
-        remedy="to end the pause, run `e2d resume`",
+        remedy=Advice("to end the pause, run ", Command("e2d resume")),
     )
 
 
@@ -228,8 +233,11 @@ def _paused_data(step: SetAside, situation: Situation) -> Halt | None:
         code=Code.MEMBER_REMOVED if step.rollback is None else Code.ROLLED_BACK,
         reason=f"{step.because}; e2d is paused on this node, so the data is not set"
         " aside",
-        remedy="run `e2d resume`: the node then sets the data aside and waits to join"
-        " as a new member",
+        remedy=Advice(
+            "run ",
+            Command("e2d resume"),
+            ": the node then sets the data aside and waits to join as a new member",
+        ),
     )
 
 
@@ -302,8 +310,10 @@ def must_not_run(
             f" by {name}, which replaces cluster {format_id(cluster_id)}",
             remedy=None
             if heard
-            else f"start e2d on {name}; if that node is gone for good, run"
-            f" `{shell.with_gone('e2d recover', [name])}`",
+            else Advice(
+                f"start e2d on {name}; if that node is gone for good, run ",
+                Command("e2d recover", *gone_option([name])),
+            ),
         )
     assert successor is not None
     return _replaced(situation, cluster_id, successor)
@@ -329,13 +339,17 @@ def _replaced(
         reason=f"{restored} {later} to replace this node's"
         f" {generation_of(situation, cluster_id)}: etcd stays stopped here, and its"
         " data is kept",
-        remedy=f"to keep cluster {new} and lose"
-        f" {unrestored_writes(situation, successor)}, do nothing or switch this machine"
-        f" off. If both clusters are in one gossip ring, `{shell.keep(new)}` lets this"
-        f" node join {new}. To go back to cluster {old} and lose all writes since the"
-        " restore, first stop e2d on all nodes of"
-        f" {later.title}, then run `{shell.keep(old)}`, and name the stopped nodes with"
-        " --gone",
+        remedy=Advice(
+            f"to keep cluster {new} and lose {unrestored_writes(situation, successor)},"
+            " do nothing or switch this machine off. If both clusters are in one gossip"
+            " ring, ",
+            Command("e2d recover --keep", new),
+            f" lets this node join {new}. To go back to cluster {old} and lose all"
+            f" writes since the restore, first stop e2d on all nodes of {later.title},"
+            " then run ",
+            Command("e2d recover --keep", old),
+            ", and name the stopped nodes with --gone",
+        ),
     )
 
 
@@ -401,9 +415,12 @@ def two_clusters(situation: Situation) -> Wait | Halt | None:
         code=Code.TWO_LINEAGES,
         reason=f"different etcd clusters have the same cluster.name: {sides}; e2d"
         " creates no cluster, joins none, changes no membership and sets no data aside",
-        remedy="decide which cluster to give up. On each of its nodes, stop e2d, move"
-        " the data directory away, start e2d, and remove the file that `e2d status`"
-        " then names; or, to keep both, give one cluster another cluster.name",
+        remedy=Advice(
+            "decide which cluster to give up. On each of its nodes, stop e2d, move the"
+            " data directory away, start e2d, and remove the file that ",
+            Command("e2d status"),
+            " then names; or, to keep both, give one cluster another cluster.name",
+        ),
     )
 
 
@@ -419,11 +436,18 @@ def _two_generations(new: RestoreProposal, old: Sequence[RecoveryNode]) -> Wait 
     return Halt(
         code=Code.REPLACED,
         reason=reason,
-        remedy="e2d sets it aside automatically if only a minority of the old voters"
-        f" has it. Otherwise run `{shell.keep(new_id)}` to keep the restored cluster on"
-        f" {list_names(n.name for n in new.nodes)}, or `{shell.keep(old[0].name)}` to"
-        f" keep the old cluster on {old_names}. Either choice loses the writes that"
-        " only the other cluster has: see `e2d status` on its nodes",
+        remedy=Advice(
+            "e2d sets it aside automatically if only a minority of the old voters has"
+            " it. Otherwise run ",
+            Command("e2d recover --keep", new_id),
+            f" to keep the restored cluster on {list_names(n.name for n in new.nodes)},"
+            " or ",
+            Command("e2d recover --keep", old[0].name),
+            f" to keep the old cluster on {old_names}. Either choice loses the writes"
+            " that only the other cluster has: see ",
+            Command("e2d status", where=ELSEWHERE),
+            " on its nodes",
+        ),
     )
 
 
@@ -460,11 +484,17 @@ _WORDS = {
 }
 
 _REMEDIES = {
-    SIZE: "run `e2d scale N`, with the intended number of members, to write the size"
-    " again",
-    PREFIX: f"run `{shell.etcdctl('get --prefix --keys-only', PREFIX.decode())}`; then"
-    " delete the keys that are not e2d's, and those under departed/ for machines that"
-    " no longer exist",
+    SIZE: Advice(
+        "run ",
+        Command("e2d scale N"),
+        ", with the intended number of members, to write the size again",
+    ),
+    PREFIX: Advice(
+        "run ",
+        Command("e2d etcdctl get --prefix --keys-only", PREFIX.decode()),
+        "; then delete the keys that are not e2d's, and those under departed/ for"
+        " machines that no longer exist",
+    ),
 }
 
 
@@ -479,7 +509,7 @@ def undecodable_keys(observation: Observation) -> Halt | None:
         reason="e2d cannot decode its own keys in etcd"
         f" ({', '.join(_WORDS[key] for key in unclear)}): the membership is not"
         " changed, and dead members are not replaced",
-        remedy="; ".join(_REMEDIES[key] for key in unclear)
+        remedy=joined("; ", (_REMEDIES[key] for key in unclear))
         + "; or, if a newer e2d wrote the keys, update e2d on this node",
     )
 

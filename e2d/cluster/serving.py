@@ -10,7 +10,7 @@ list. The node does that itself, once etcd listens there and has quorum.
 
 from __future__ import annotations
 
-from e2d import shell
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.leader import leader_unreached
 from e2d.cluster.diagnosis.quorum import (
@@ -155,13 +155,15 @@ def _how_to_get_a_vote(situation: Situation, status: EtcdStatus) -> str | None:
     if voters >= situation.policy.required_size:
         return None
     if voters:
-        return (
-            "e2d promotes it once it has caught up; if that takes long, run"
-            " `e2d status` on the coordinator (usually the leader's node) to see why"
+        return Advice(
+            "e2d promotes it once it has caught up; if that takes long, run ",
+            Command("e2d status", where=ELSEWHERE),
+            " on the coordinator (usually the leader's node) to see why",
         )
-    return (
+    return Advice(
         "start e2d on a voter, which promotes this member; if the voters run without"
-        f" e2d, run `{shell.etcdctl('member promote', format_id(status.member_id))}`"
+        " e2d, run ",
+        Command("e2d etcdctl member promote", format_id(status.member_id)),
     )
 
 
@@ -192,9 +194,12 @@ def _name_missing_voters(situation: Situation) -> Wait:
         code=Code.NO_QUORUM,
         reason="etcd has no quorum: this member answers, but a majority of the voters"
         " does not" + ("" if waited is None else f"; {waited}"),
-        remedy="start the other members. If they are gone for good, `e2d recover`"
-        " creates a new cluster from the remaining data, but can lose writes: read"
-        " `e2d explain E2D-W05` first",
+        remedy=Advice(
+            "start the other members. If they are gone for good, ",
+            Command("e2d recover"),
+            " creates a new cluster from the remaining data, but can lose writes: read"
+            " `e2d explain E2D-W05` first",
+        ),
     )
 
 
@@ -205,9 +210,12 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.CORRUPT,
             reason="etcd refuses writes because its members' data differs (alarm"
             " CORRUPT)",
-            remedy="the alarm may name the wrong member, so e2d compares their keys:"
-            " `e2d status` shows the result. Read `e2d explain E2D-H11` before you"
-            " disarm the alarm or remove a member",
+            remedy=Advice(
+                "the alarm may name the wrong member, so e2d compares their keys: ",
+                Command("e2d status"),
+                " shows the result. Read `e2d explain E2D-H11` before you disarm the"
+                " alarm or remove a member",
+            ),
         )
     full = ", ".join(map(format_id, situation.observation.alarmed(Alarm.NO_SPACE)))
     if full:
@@ -215,10 +223,19 @@ def alarm_raised(situation: Situation) -> Step | None:
             code=Code.NO_SPACE,
             reason="etcd refuses writes because its database has reached its quota"
             f" (alarm NOSPACE on member {full})",
-            remedy="if your keys fill it (see `e2d keys top`), delete some, or raise"
-            " etcd.quotaBackendBytes and run `e2d restart --rolling`. e2d does the"
-            " rest. Only if maintenance.onNoSpace is report, also run `e2d etcdctl"
-            " compact REVISION`, `e2d defrag` and `e2d etcdctl alarm disarm`",
+            remedy=Advice(
+                "if your keys fill it (see ",
+                Command("e2d keys top"),
+                "), delete some, or raise etcd.quotaBackendBytes and run ",
+                Command("e2d restart --rolling"),
+                ". e2d does the rest. Only if maintenance.onNoSpace is report, also run"
+                " ",
+                Command("e2d etcdctl compact REVISION"),
+                ", ",
+                Command("e2d defrag"),
+                " and ",
+                Command("e2d etcdctl alarm disarm"),
+            ),
         )
     return None
 
@@ -240,7 +257,10 @@ def requests_denied(situation: Situation) -> Wait | None:
     return Wait(
         code=Code.DENIED,
         reason=f"etcd is serving but refuses e2d's requests: {denied}",
-        remedy="set etcd.auth to a user with the role root, then run `e2d restart`",
+        remedy=Advice(
+            "set etcd.auth to a user with the role root, then run ",
+            Command("e2d restart"),
+        ),
     )
 
 

@@ -22,6 +22,7 @@ was removed before it took it waits for another.
 
 from __future__ import annotations
 
+from e2d.advice import Advice, Command
 from e2d.cluster.bootstrap.preconditions import no_free_seat
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
@@ -75,8 +76,11 @@ def clients_elsewhere(situation: Situation) -> Halt | None:
         code=Code.ELSEWHERE,
         reason="etcd was started by an earlier e2d process and serves clients at"
         f" {drift.client_url}, which is no longer the configured address",
-        remedy="run `e2d restart` to apply the new address, or change clientAddr back"
-        " and restart e2d",
+        remedy=Advice(
+            "run ",
+            Command("e2d restart"),
+            " to apply the new address, or change clientAddr back and restart e2d",
+        ),
     )
 
 
@@ -316,8 +320,13 @@ def _lost(situation: Situation, data: Lost) -> Wait | Halt:
     return Halt(
         code=Code.LOST,
         reason=reason,
-        remedy=f"{back} the other members: a cluster with quorum adds this node as a"
-        " new member. If no data is left anywhere, run `e2d recover` to restore a"
-        " snapshot. To create a new, empty cluster, stop e2d, move the whole data"
-        " directory away, start e2d, and remove the file that `e2d status` then names",
+        remedy=Advice(
+            f"{back} the other members: a cluster with quorum adds this node as a new"
+            " member. If no data is left anywhere, run ",
+            Command("e2d recover"),
+            " to restore a snapshot. To create a new, empty cluster, stop e2d, move the"
+            " whole data directory away, start e2d, and remove the file that ",
+            Command("e2d status"),
+            " then names",
+        ),
     )

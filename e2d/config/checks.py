@@ -7,6 +7,7 @@ from itertools import combinations
 
 from attrs import frozen
 
+from e2d.advice import Advice, Command
 from e2d.config.configuration import Configuration
 from e2d.config.endpoints import (
     is_docker_bridge,
@@ -168,7 +169,7 @@ def _check_migration(node: Configuration, report: _Report) -> None:
         "certs.migration",
         f"`certs.migration`: TLS protects nothing yet, since clients"
         f"{' and gossip' if gossip else ''} are still accepted in plaintext",
-        "`e2d certs migration` shows the next step",
+        Advice(Command("e2d certs migration"), " shows the next step"),
         WarningCode.NO_TLS,
     )
 

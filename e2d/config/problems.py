@@ -7,6 +7,7 @@ from difflib import SequenceMatcher
 
 from attrs import define, evolve, field, frozen
 
+from e2d.advice import Advice
 from e2d.model.warning_codes import WarningCode
 
 _SHOWN_LENGTH = 80
@@ -61,7 +62,7 @@ class Problem:
         where = self.source
         if self.place is not None and not self.place.origin:
             where = f"{where}:{self.place.line}:{self.place.column}"
-        return f"{where}: {self.text}"
+        return Advice(f"{where}: ", self.text)
 
     @property
     def text(self) -> str:
@@ -69,7 +70,7 @@ class Problem:
         if not self.suggestion:
             return self.message
         joint = "," if self.suggestion.endswith("?") else ";"
-        return f"{self.message}{joint} {self.suggestion}"
+        return Advice(f"{self.message}{joint} ", self.suggestion)
 
 
 class ConfigurationError(Exception):

@@ -36,6 +36,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from e2d.advice import Advice, Command
 from e2d.cluster.describing import describe
 from e2d.cluster.etcd_keys import (
     CHANGE,
@@ -108,7 +109,7 @@ async def or_refuse(call: Awaitable[_T]) -> _T:
         return await call
     except EtcdError as error:
         raise ClusterChangeRefused(
-            f"{error}; check the cluster with `e2d status`"
+            Advice(f"{error}; check the cluster with ", Command("e2d status"))
         ) from error
 
 

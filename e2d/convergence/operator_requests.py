@@ -11,6 +11,7 @@ from attrs import define, field
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import (
     SIZE,
     RemovalRequest,
@@ -283,6 +284,10 @@ class RecoveryOrders:
                 )
             situation = await self._situation()
         raise ClusterChangeRefused(
-            "the order could not be withdrawn, because the state of the recovery keeps"
-            " changing: check with `e2d status` whether the recovery is running"
+            Advice(
+                "the order could not be withdrawn, because the state of the recovery"
+                " keeps changing: check with ",
+                Command("e2d status"),
+                " whether the recovery is running",
+            )
         )

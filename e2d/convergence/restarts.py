@@ -22,6 +22,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.restarts.orders import (
     DefragPreview,
@@ -281,7 +282,7 @@ class RestartRunner:
                 await self._require_startable(step)
         except ConfigurationRefused as error:
             if step.is_ordered:
-                why = f"on {step.member.name}, {error}"
+                why = Advice(f"on {step.member.name}, ", error)
                 ended = evolve(step.record, ended=why)
                 await _write(self._client, self._reported, ended)
             raise StepRefused(str(error)) from error

@@ -153,7 +153,7 @@ class ConvergenceService(Service):
         situation = Situation(observation, self._policy)
         self._state.publish(situation)
         decided = plan(situation)
-        report = plan_report(decided, self._state.config)
+        report = plan_report(decided)
         self._state.publish_plan(situation, report)
         self._announce(situation)
         try:

@@ -18,6 +18,7 @@ from attrs import define, field
 
 from twisted.internet.defer import CancelledError
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance.prefixes import PrefixCounter, escape_key
 from e2d.etcd.key_scan import Counted, KeyScan, count_keys
@@ -68,11 +69,17 @@ class LargestPrefixes(RepeatingService):
         if not self._still_full():
             return []
         if isinstance(result, Counted) and result.top.largest:
-            public = "`e2d status` on this node names the largest prefixes"
+            public = Advice(
+                Command("e2d status"), " on this node names the largest prefixes"
+            )
             return [StatusWarning(Code.NO_SPACE, public, private_text=_text(result))]
         if isinstance(result, EtcdError):
             text = f"could not find the largest prefixes: {result}"
-            return [StatusWarning(Code.NO_SPACE, text, remedy="run `e2d keys top`")]
+            return [
+                StatusWarning(
+                    Code.NO_SPACE, text, remedy=Advice("run ", Command("e2d keys top"))
+                )
+            ]
         if self._scanning:
             return [StatusWarning(Code.NO_SPACE, "looking for the largest prefixes")]
         return []
@@ -127,8 +134,9 @@ def _text(counted: Counted) -> str:
         f"{escape_key(name)} ({usage.size_bytes / _MEBIBYTE:.1f} MiB)"
         for name, usage in top.largest[:NAMED]
     )
-    return (
+    return Advice(
         f"the largest prefixes at revision {counted.revision} are {named}, of"
-        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values;"
-        " `e2d keys top` shows more"
+        f" {top.total.size_bytes / _MEBIBYTE:.1f} MiB in keys and values; ",
+        Command("e2d keys top"),
+        " shows more",
     )

@@ -6,6 +6,8 @@ from datetime import datetime
 
 from attrs import frozen
 
+from e2d.advice import Advice
+
 
 @frozen(kw_only=True)
 class CertificateFinding:
@@ -24,7 +26,7 @@ class CertificateFinding:
     stops: bool
 
     def __str__(self) -> str:
-        return f"{self.path} {self.problem}; {self.remedy}"
+        return Advice(f"{self.path} {self.problem}; ", self.remedy)
 
 
 @frozen(kw_only=True)

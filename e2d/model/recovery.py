@@ -8,7 +8,8 @@ from enum import Enum
 
 from attrs import field, frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command, joined
+from e2d.advice.recovery import restore_command
 from e2d.model.bootstrap import InitialMember
 from e2d.model.etcd import EtcdMember, LogPosition
 from e2d.model.identities import ClusterID, MemberID, NodeID, NodeName
@@ -138,9 +139,11 @@ class RestoreOffer:
     condition: str
     arguments: tuple[str, ...] = ()
 
-    def advice(self, command: str | None = None) -> str:
+    def advice(self, command: Command | None = None) -> str:
         """The condition, and this restore or another command in its place."""
-        return f"{self.condition}, run `{command or shell.restore(*self.arguments)}`"
+        return Advice(
+            f"{self.condition}, run ", command or restore_command(*self.arguments)
+        )
 
 
 @frozen
@@ -167,7 +170,7 @@ class RestoreFailure:
 
     def __str__(self) -> str:
         """The reason and the offers in one line."""
-        return "; ".join([self.reason, *(each.advice() for each in self.offers)])
+        return joined("; ", [self.reason, *(each.advice() for each in self.offers)])
 
 
 @frozen(kw_only=True)

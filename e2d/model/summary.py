@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
-from e2d import shell
+from e2d.advice import converted, cut
+from e2d.advice.encoding import encode_commands, with_commands
 from e2d.model.identities import Address
 
 if TYPE_CHECKING:
@@ -51,11 +52,11 @@ class NodeWarning:
     def message(self) -> str:
         """The text, followed by the remedy."""
         separator = _BEFORE_REMEDY if self.is_plan else "; "
-        return f"{self.text}{separator}{self.remedy}" if self.remedy else self.text
+        return self.text + separator + self.remedy if self.remedy else self.text
 
     def __str__(self) -> str:
         """The whole warning in one line."""
-        return f"{self.code}: {self.message}" if self.code else self.message
+        return f"{self.code}: " + self.message if self.code else self.message
 
     @classmethod
     def from_older(cls, line: str, node: str | None = None) -> NodeWarning:
@@ -105,6 +106,7 @@ class NodeSummary:
     :param serving_since: when its etcd first answered; None unless it serves.
     :param adopted: whether that etcd ran before its e2d, and so for longer.
     :param api: where its status page listens.
+    :param socket: its control socket, for the commands that are to be run there.
     :param outlooks: what becomes of failed voters, by ID, if it is the coordinator.
     """
 
@@ -118,6 +120,8 @@ class NodeSummary:
     api: Address | None = None
     pause: Paused | None = None
     outlooks: tuple[tuple[str, str], ...] = field(default=(), metadata={"json": False})
+
+    socket: str | None = None
 
     @warnings.default
     def _lines(self) -> tuple[str, ...]:
@@ -141,6 +145,7 @@ class NodeSummary:
             api and [api.host, api.port],
             pause and [_seconds(pause.until), _cut(pause.by), _cut(pause.reason)],
             [[who, _cut(text, 300)] for who, text in self.outlooks[:MAX_OUTLOOKS]],
+            self.socket,
         ]
 
     @classmethod
@@ -161,6 +166,7 @@ class NodeSummary:
                     api=_address(next(rest, None)),
                     pause=_pause(next(rest, None)),
                     outlooks=tuple(_outlooks(next(rest, None))),
+                    socket=_path(next(rest, None)),
                 )
             case _:
                 return None
@@ -170,15 +176,30 @@ def _fields(warning: NodeWarning) -> list[object]:
     """A report has no room for each text twice, so these point into the line."""
     remedy_start = len(str(warning)) - len(warning.remedy or "")
     since = _seconds(warning.since)
-    return [warning.code, len(warning.text), remedy_start, since, warning.is_plan]
+    commands = [
+        encode_commands(_cut(text or "")) for text in (warning.text, warning.remedy)
+    ]
+    fields = [warning.code, len(warning.text), remedy_start, since, warning.is_plan]
+    return [*fields, *commands] if any(commands) else fields
 
 
 def _warning(line: str, fields: object) -> NodeWarning:
     match fields:
-        case [str(code), int(text_length), int(remedy_start), since, bool(is_plan), *_]:
+        case [
+            str(code),
+            int(text_length),
+            int(remedy_start),
+            since,
+            bool(is_plan),
+            *later,
+        ]:
             message = line.removeprefix(f"{code}: ")
             remedy = line[remedy_start:] or None  # also if the line was cut before it
             text = message[:text_length] if remedy else message
+            commands = iter(later)  # an older node sends none
+            text = with_commands(text, next(commands, None), is_foreign=True)
+            if remedy is not None:
+                remedy = with_commands(remedy, next(commands, None), is_foreign=True)
             return NodeWarning(code[:20], text, remedy, None, _time(since), is_plan)
         case _:
             return NodeWarning.from_older(line)
@@ -186,6 +207,10 @@ def _warning(line: str, fields: object) -> NodeWarning:
 
 def _list(value: object) -> list[object]:
     return value if isinstance(value, list) else []
+
+
+def _path(value: object) -> str | None:
+    return value if isinstance(value, str) and value == _cut(value) else None
 
 
 def _address(values: object) -> Address | None:
@@ -234,11 +259,12 @@ def _number(value: object, most: int) -> int | None:
 
 
 def _cut(text: str, limit: int = MAX_TEXT_BYTES) -> str:
-    encoded = text.encode(errors="replace")
+    text = converted(text, lambda part: part.encode(errors="replace").decode())
+    encoded = text.encode()
     if len(encoded) <= limit:
-        return encoded.decode()
+        return text
     fitting = encoded[: limit - 3].decode(errors="ignore")
-    return shell.cut(encoded.decode(), len(fitting)) + "..."
+    return cut(text, len(fitting)) + "..."
 
 
 @frozen(kw_only=True)

@@ -21,6 +21,7 @@ from attrs import frozen
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.model import CertificateFinding
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_host, names_of
 from e2d.pki.chains import Chain, allows_use, chain_faults, find_chains
@@ -268,9 +269,10 @@ class _Checker:
         return None
 
 
-_NEW_CA = (
-    "renew the CA with `e2d certs init --renew` where its key is, and copy the new file"
-    " to all nodes and clients"
+_NEW_CA = Advice(
+    "renew the CA with ",
+    Command("e2d certs init --renew", where=ELSEWHERE),
+    " where its key is, and copy the new file to all nodes and clients",
 )
 
 
@@ -295,11 +297,12 @@ def _remedy(same: Sequence[NodeCertificate], authority: str) -> str:
     hosts = dict.fromkeys(host.name for leaf in same for host in leaf.hosts)
     uses = dict.fromkeys(use.word for leaf in same for use in leaf.uses)
     names = f"names {' and '.join(hosts)}, " if hosts else ""
-    return (
-        f"replace {same[0].certificate.path} and {same[0].key.path} (`e2d certs"
-        f" generate all` does this where the CA's key is) with a certificate that"
-        f" {names}may be used as {' and '.join(uses)} and is signed by the CA in"
-        f" {authority}; no restart is needed"
+    return Advice(
+        f"replace {same[0].certificate.path} and {same[0].key.path} (",
+        Command("e2d certs generate all", where=ELSEWHERE),
+        f" does this where the CA's key is) with a certificate that {names}may be used"
+        f" as {' and '.join(uses)} and is signed by the CA in {authority}; no restart"
+        " is needed",
     )
 
 

@@ -11,6 +11,7 @@ from typing import BinaryIO, TypeVar
 
 from attrs import evolve, field, frozen
 
+from e2d.advice import Advice, Command, filled
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.catalogue import Catalogue
@@ -54,8 +55,9 @@ from e2d.support.temporary import new_file
 
 _T = TypeVar("_T")
 
-_NOT_FOUND = (
-    "there is no snapshot {!a} and no file of that name: see `e2d snapshot list`"
+_NOT_FOUND = Advice(
+    "there is no snapshot {version} and no file of that name: see ",
+    Command("e2d snapshot list"),
 )
 
 _MAX_CANDIDATES = 8
@@ -239,7 +241,7 @@ class SnapshotFetcher:
         if may_be_original and await self.store.original() is not None:
             return await self.named(ORIGINAL)
         if version:
-            raise ArchiveError(_NOT_FOUND.format(version))
+            raise ArchiveError(filled(_NOT_FOUND, {"version": ascii(version)}))
         histories = Histories(self.contents(catalogue))
         return await self.named(str(await answer(histories.newest_snapshot)))
 
@@ -249,7 +251,7 @@ class SnapshotFetcher:
         async for each in all_catalogues(self.store):
             found += each.matching(version)
         if not found:
-            raise ArchiveError(_NOT_FOUND.format(version))
+            raise ArchiveError(filled(_NOT_FOUND, {"version": ascii(version)}))
         if len(found) > 1:
             raise ArchiveError(
                 f"{version!a} matches {len(found)} snapshots: give the full name"
@@ -273,8 +275,10 @@ class SnapshotFetcher:
         name = SnapshotName.parse(source.snapshot)
         if name is None:
             raise ArchiveError(
-                f"{self.store.url} has no snapshot {full_name[:200]!a}: see `e2d"
-                " snapshot list`"
+                Advice(
+                    f"{self.store.url} has no snapshot {full_name[:200]!a}: see ",
+                    Command("e2d snapshot list"),
+                )
             )
         manifest = await self.manifest(name)
         up_to = source.revision

@@ -19,6 +19,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import DeferredLock, execute
 from twisted.logger import Logger
 
+from e2d.advice import Advice, Command
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
 from e2d.archive.errors import ArchiveError
@@ -139,10 +140,10 @@ class GenerationCheck:
         if (await self._client.transact([as_read], [put], [])).succeeded:
             self._log.warn(
                 "Backups continue as generation {new}, because this etcd's data may"
-                " differ from generation {old}, as after a disk was rolled back, cloned"
-                " or restored by hand. Snapshots of earlier generations are never"
-                " pruned automatically: use `e2d snapshot prune` or delete their"
-                " folders",
+                " differ from generation {old}, as after a disk was rolled back,"
+                " cloned or restored by hand. Snapshots of earlier generations are"
+                " never pruned automatically: use {prune} or delete their folders",
+                prune=Advice(Command("e2d snapshot prune")),
                 new=generation,
                 old=folder.generation,
             )

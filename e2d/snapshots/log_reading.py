@@ -17,6 +17,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from e2d.advice import Advice, Command
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.change_log import LogName, LogObject, chain_from, log_prefix
 from e2d.archive.errors import ArchiveError, KeyMissing
@@ -81,9 +82,12 @@ async def list_log(
             return found
         position = inside[-1].name
     raise StoreError(
-        f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
-        " snapshot: give e2d permission to delete objects there, or name a snapshot"
-        " from `e2d snapshot list`"
+        Advice(
+            f"{store.url}: the change log has more than {MAX_LISTED} objects after one"
+            " snapshot: give e2d permission to delete objects there, or name a snapshot"
+            " from ",
+            Command("e2d snapshot list"),
+        )
     )
 
 
@@ -268,8 +272,11 @@ class LogReader:
         chain = chain_from(listed, revision - 1)
         if not chain:
             raise ArchiveError(
-                "it is not in the store; use a later snapshot if `e2d snapshot list`"
-                " shows one"
+                Advice(
+                    "it is not in the store; use a later snapshot if ",
+                    Command("e2d snapshot list"),
+                    " shows one",
+                )
             )
         await self.read(
             chain[0].name,

@@ -7,6 +7,7 @@ from enum import Enum
 
 from twisted.logger import Logger
 
+from e2d.advice import Advice, Command
 from e2d.archive.errors import KeyMissing
 from e2d.archive.manifest import check_signature
 from e2d.archive.passphrase_signatures import is_signed_by_passphrase
@@ -26,13 +27,16 @@ class Weakness(Enum):
     UNSIGNED = (
         "has no signature that this node can check, so tampering may not be noticed"
     )
-    MISREAD = (
-        "depends on a passphrase file that e2d 1.1 or older misread:"
-        " keep that file, and run `e2d snapshot rekey`"
+    MISREAD = Advice(
+        "depends on a passphrase file that e2d 1.1 or older misread: keep that file,"
+        " and run ",
+        Command("e2d snapshot rekey"),
     )
-    MISREAD_SIGNER = (
+    MISREAD_SIGNER = Advice(
         "is signed with a signing key file that is not plain UTF-8: follow the advice"
-        " of `e2d config check` to replace it"
+        " of ",
+        Command("e2d config check"),
+        " to replace it",
     )
 
 

@@ -13,6 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from e2d.advice import Advice, Command
 from e2d.archive.catalogue import Catalogue, StoredSnapshot
 from e2d.archive.errors import ArchiveError
 from e2d.archive.histories import Histories
@@ -84,8 +85,11 @@ class TimelineReader:
                 pages += 1
                 if pages > MAX_PAGES:
                     raise StoreError(  # noqa: TRY301 - reported like the store's own
-                        f"the store has more than {MAX_PAGES * PAGE} objects, too many"
-                        " for this page: use `e2d snapshot list`"
+                        Advice(
+                            f"the store has more than {MAX_PAGES * PAGE} objects, too"
+                            " many for this page: use ",
+                            Command("e2d snapshot list"),
+                        )
                     )
             lineage = None if seen is None else own_lineage(seen)
             stored = (StoredSnapshot(name=e, stored_bytes=0) for e in runs.snapshots)

@@ -19,6 +19,7 @@ from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.advice import Advice
 from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.manifest import decode_manifest
@@ -266,5 +267,5 @@ def _why_not_opened(content: bytes, keys: SnapshotKeys) -> str | None:
     except KeyMissing:
         return _OTHER_KEYS
     except ArchiveError as error:
-        return f"the newest snapshot cannot be used: {error}"
+        return Advice("the newest snapshot cannot be used: ", error)
     return None

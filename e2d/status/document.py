@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from attrs import asdict, evolve, field, fields_dict, frozen
 
+from e2d.advice.target import Target
 from e2d.model import EtcdStatus, format_id
 from e2d.model.summary import NodeSummary, NodeWarning, Paused
 from e2d.status.json_form import Document
@@ -232,6 +233,11 @@ class Decisions:
     """``/decisions``: the last decisions, oldest first."""
 
     decisions: tuple[Decision, ...]
+
+
+def target_of(status: Report | Status) -> Target:
+    """The daemon that a status is about, for the commands that it advises."""
+    return status.node.target(status.other_nodes)
 
 
 def pause_in_force(report: Report) -> Pause | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from e2d.advice import Advice, joined
 from e2d.status.document import Cluster, Status
 from e2d.status.health import voters_text
 from e2d.status.text import format_count
@@ -19,20 +20,20 @@ def headline(status: Status) -> str:
     """The verdict in one line."""
     verdict = verdict_of(status)
     if status.loop.problem is not None:
-        return f"NOT KNOWN: {verdict.reason}"
+        return Advice("NOT KNOWN: ", verdict.reason)
     halted = " halted" if status.plan.kind == "halt" else ""
     code = f"{halted and ', halted'} ({verdict.code})" if verdict.code else ""
     count = len(printed_warnings(status))
     warnings = f", with {format_count(count, 'warning')}" if count else ""
     if not status.ready:
         word = "backups AT RISK" if status.agent else "NOT serving"
-        return f"{word}{code}: {verdict.reason}"
+        return Advice(f"{word}{code}: ", verdict.reason)
     if status.agent is not None:
-        first = f"backups {verdict.state}{warnings}{code}: {status.plan.reason}"
-        return "; ".join(filter(None, (first, verdict.concern)))
+        first = Advice(f"backups {verdict.state}{warnings}{code}: ", status.plan.reason)
+        return joined("; ", filter(None, (first, verdict.concern)))
     if verdict.code is not None:
-        first = f"serving, but{halted} ({verdict.code}): {verdict.reason}"
-        return "; ".join(filter(None, (first, verdict.concern)))
+        first = Advice(f"serving, but{halted} ({verdict.code}): ", verdict.reason)
+        return joined("; ", filter(None, (first, verdict.concern)))
     state = "; ".join(filter(None, (verdict.state, verdict.concern)))
     return "; ".join([f"serving: {state}{warnings}", *_members(status.cluster)])
 

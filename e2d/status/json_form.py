@@ -76,7 +76,7 @@ def _read_single(kind: type, value: object) -> object:
 
 
 def _of_type(kind: type[_T], value: object) -> _T:
-    if type(value) is not kind:
+    if type(value) is not kind and not (kind is str and isinstance(value, kind)):
         raise TypeError(f"{kind.__name__} expected, not {type(value).__name__}")
     return value
 

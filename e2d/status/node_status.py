@@ -38,7 +38,6 @@ from e2d.model import (
     Unreadable,
     format_id,
 )
-from e2d.shell import with_config
 from e2d.status.removal_status import outlooks
 from e2d.status.report import (
     EMPTY_DATA,
@@ -68,8 +67,8 @@ _REFUSED_SECONDS = 10.0
 """A step may lose a race, and etcd adds no member for 5 s after a voter connects."""
 
 
-def plan_report(plan: Plan, config: str = "") -> PlanReport:
-    """Report a plan, with this configuration file in its commands."""
+def plan_report(plan: Plan) -> PlanReport:
+    """Report a plan."""
     last = plan.steps[-1] if plan.steps else None
     match last:
         case None:
@@ -83,8 +82,8 @@ def plan_report(plan: Plan, config: str = "") -> PlanReport:
     return PlanReport(
         kind=kind,
         code=code,
-        reason=with_config(plan.reason, config),
-        remedy=remedy and with_config(remedy, config),
+        reason=plan.reason,
+        remedy=remedy,
         steps=tuple(describe(step) for step in plan.steps),
         look_again_seconds=plan.look_again,
         usual_seconds=_USUAL_SECONDS.get(last.code, 0.0)

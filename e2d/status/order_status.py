@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.diagnosis.cut_off import explain_cut_off, serves_elsewhere
 from e2d.cluster.guards import paused_anywhere, two_clusters
@@ -60,7 +61,10 @@ def recovery_warnings(
             Code.TWO_IN_STORE,
             f"{other} uses the same snapshot store as this node's {own}, so old"
             " snapshots are not pruned",
-            remedy="decide which cluster to keep, with `e2d recover --keep`",
+            remedy=Advice(
+                "decide which cluster to keep, with ",
+                Command("e2d recover --keep CLUSTER"),
+            ),
         )
     compared = situation.observation.jobs.get(JobKind.COMPARE)
     if compared is not None and isinstance(compared.result, tuple) and compared.result:
@@ -68,7 +72,9 @@ def recovery_warnings(
             WarningCode.KEYS_DIFFER,
             f"the keys on {', '.join(compared.result)} differ from the keys that this"
             " node restored",
-            remedy="replace these members with `e2d member replace`",
+            remedy=Advice(
+                "replace these members with ", Command("e2d member replace NAME")
+            ),
         )
 
 
@@ -103,14 +109,18 @@ def _state(record: RestartRecord, membership: Membership) -> tuple[str, str | No
         return ("done", None) if record.ended is None else ("ended", record.ended)
     paused = paused_anywhere(membership.situation, "etcd is not restarted")
     if paused is not None and record.holder is None:
-        return "blocked", f"{paused.reason}; {paused.remedy}"
+        return "blocked", Advice(f"{paused.reason}; ", paused.remedy)
     first = next_to_restart(record, membership)
     if first is None:
         names = list_names(_names(record.due, membership))
         return "running", f"waiting for {names}, where e2d or etcd is not running"
     name = title(first.member)
     if first.peer is not None and first.peer.status is NodeStatus.FAILED:
-        return "blocked", f"etcd does not start on {name}: run `e2d status` there"
+        return "blocked", Advice(
+            f"etcd does not start on {name}: run ",
+            Command("e2d status", where=first.peer.name),
+            " there",
+        )
     if record.holder is not None:
         return "running", f"waiting for {name} to finish {record.absence}"
     obstacle = restart_obstacle(first, record.task, record, membership)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import ceil
 
+from e2d.advice import Advice
 from e2d.cluster.codes import Code
 from e2d.cluster.guards import forbidden
 from e2d.cluster.membership.changes import change_membership
@@ -41,9 +42,9 @@ def _outlook(view: MemberView, membership: Membership) -> str | None:
     any_change = MoveLeader(target=view.member_id)  # it has the guards of a removal
     for step in (forbidden(any_change, situation), change_membership(situation)):
         if isinstance(step, Wait | Halt) and step.code is not Code.CHANGING:
-            return f"not replaced for now: {step.reason}"
+            return Advice("not replaced for now: ", step.reason)
     if ahead is None or isinstance(ahead, str):
-        return ahead and f"not replaced for now: {ahead}"
+        return ahead and Advice("not replaced for now: ", ahead)
     left = duration_text(ceil(ahead / _STEP_SECONDS) * _STEP_SECONDS)
     when = f"will be removed in about {left}" if ahead > 0 else "due for removal"
     spares = {each.member.name for each in membership.learners if each.answer}

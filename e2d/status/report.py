@@ -12,12 +12,13 @@ is not known which member's data is right, so a read may be wrong. etcd's own
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from attrs import field, frozen
 
+from e2d.advice.target import Target
 from e2d.model import Alarm, EtcdMember, EtcdStatus, MemberID
 from e2d.model.summary import LossCost, NodeSummary
 from e2d.status.ring_report import RingReport
@@ -53,6 +54,15 @@ class NodeReport:
     data_dir: str
     config: str
     socket: str
+
+    def target(self, others: Iterable[OtherNode]) -> Target:
+        """This daemon among other nodes, for the commands that it advises."""
+        sockets = {node.name: node.summary.socket for node in others if node.summary}
+        return Target(
+            socket=self.socket,
+            config=self.config if self.config.startswith("/") else None,
+            sockets={**sockets, self.name or "": self.socket},
+        )
 
 
 @frozen(kw_only=True)

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from datetime import datetime
 from math import ceil
 
+from e2d.advice import HERE, Advice, Command, Place, on_nodes
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.summary import Paused
 from e2d.model.warning_codes import WarningCode
-from e2d.shell import with_config
 from e2d.status.document import Cluster, Snapshots, Status
 from e2d.status.health import lacks_voters, voters_down
 from e2d.status.json_form import to_json
@@ -46,7 +46,7 @@ def remedies_of(status: Status) -> list[str]:
         return [LOOP_REMEDY + ("" if status.agent else ", which restarts etcd too")]
     remedy = status.plan.remedy or status.etcd.remedy
     if remedy and (status.plan.code or not status.ready):
-        return [with_config(remedy, status.node.config)]
+        return [remedy]
     return list(_member_remedies(status)) if status.ready else []
 
 
@@ -74,8 +74,12 @@ def _member_remedies(status: Status) -> Iterator[str]:
     slow = [each.node for each in status.warning_details if each.code == disk]
     if names := ", ".join(each for each in voters if each in slow and each != planned):
         yield f"check the slow disk of {names}: its etcd does not answer in time"
-    if down := ", ".join(each for each in voters if each not in (planned, *slow)):
-        yield f"check {down}: run `e2d status` there, or start the machine if it is off"
+    if down := [name for name in voters if name not in (planned, *slow)]:
+        yield Advice(
+            f"check {', '.join(down)}: run ",
+            Command("e2d status", where=on_nodes(down)),
+            " there, or start the machine if it is off",
+        )
     if lacks_voters(cluster):
         yield (
             "the cluster is below its target size; unless a node is joining already,"
@@ -111,26 +115,34 @@ def uptime_text(status: Status, node: str | None) -> str | None:
     return f"{'at least ' if adopted else ''}{duration_text(seconds)}"
 
 
-def _pause_text(pause: Paused, status: Status) -> str:
+def _pause_text(pause: Paused, status: Status, where: Place | str) -> str:
     end = pause_end(pause)
     left = duration_text((pause.until - status.at).total_seconds())
-    until = "you run `e2d resume`," if end is None else f"{end} ({left} left)"
-    return f"until {until} by {pause.by}{pause.reason and f': {pause.reason}'}"
+    until = (
+        Advice("you run ", Command("e2d resume", where=where), ",")
+        if end is None
+        else f"{end} ({left} left)"
+    )
+    return Advice(
+        "until ", until, f" by {pause.by}{pause.reason and f': {pause.reason}'}"
+    )
 
 
 def pause_rows(status: Status) -> Iterator[str]:
     """The pause of this node, and those of others."""
     if status.pause is not None:
-        yield _pause_text(status.pause, status)
+        yield _pause_text(status.pause, status, HERE)
     others = status.cluster.paused_nodes
     for name in others:
         if (told := status.summary_from(name)) and told.pause:
-            yield f"on {name} {_pause_text(told.pause, status)}"
+            yield Advice(f"on {name} ", _pause_text(told.pause, status, name))
     if others:
-        yield (
-            f"on {', '.join(others)}: no members are changed, nothing is restored, and"
-            " no old snapshots are removed; the database is not defragmented, compacted"
-            " early or repaired; to end the pause, run `e2d resume` there"
+        yield Advice(
+            f"on {', '.join(others)}: no members are changed, nothing is restored,"
+            " and no old snapshots are removed; the database is not defragmented,"
+            " compacted early or repaired; to end the pause, run ",
+            Command("e2d resume", where=on_nodes(others)),
+            " there",
         )
 
 
@@ -146,7 +158,7 @@ def restart_rows(restart: RestartReport | None) -> list[str]:
         "skipped": restart.skipped,
     }
     return [
-        f"{restart.state}: {restart.reason}",
+        Advice(f"{restart.state}: ", restart.reason),
         *[f"{word}: {', '.join(names)}" for word, names in groups.items() if names],
     ]
 
@@ -192,9 +204,11 @@ def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
 def users_rows(status: Status) -> Iterator[str]:
     """That changes of users may be missing from the backups, if e2d cannot tell."""
     if status.snapshots is not None and status.snapshots.users_unknown:
-        yield (
+        yield Advice(
             "etcd does not tell whether users or roles have changed since the last"
-            " snapshot: run `e2d snapshot save` after you change them"
+            " snapshot: run ",
+            Command("e2d snapshot save"),
+            " after you change them",
         )
 
 
@@ -218,20 +232,25 @@ def restore_loss(as_of: datetime | None) -> str:
 
 def order_rows(status: Status) -> list[str]:
     """The recovery that is under way, or was given up."""
-    recovery, rows = status.recovery, []
+    recovery = status.recovery
+    rows: list[str] = []
     if recovery.problem is not None:
-        rows.append(f"the last recovery was given up: {recovery.problem}")
+        rows.append(Advice("the last recovery was given up: ", recovery.problem))
     elif recovery.order is not None:
         what = {
             "snapshot": "restoring a backup",
             "survivors": "restoring the cluster from its surviving members",
             "keep": "keeping one of two clusters",
-            "stop": "restoring nothing until you run `e2d recover` or quorum returns",
+            "stop": Advice(
+                "restoring nothing until you run ",
+                Command("e2d recover"),
+                " or quorum returns",
+            ),
         }.get(recovery.order, recovery.order)
-        rows.append(f"ordered by {recovery.by or 'recovery.mode'}: {what}")
+        rows.append(Advice(f"ordered by {recovery.by or 'recovery.mode'}: ", what))
     if recovery.waits_for not in (None, status.plan.reason):
         rows += filter(None, (recovery.waits_for, recovery.remedy))
-    return [with_config(each, status.node.config) for each in rows]
+    return rows
 
 
 def job_row(job: JobReport) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from math import inf
 
+from e2d.advice import Advice, Command
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.maintenance.growth import Growth
 from e2d.cluster.membership.members import MemberView
@@ -98,8 +99,10 @@ def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
             WarningCode.NEARLY_FULL,
             f"this member's quota of {mebibytes(space.quota_bytes)} is lower than"
             " another's, and the lowest one stops all writes",
-            remedy="set the same etcd.quotaBackendBytes everywhere, and run"
-            " `e2d restart --rolling`",
+            remedy=Advice(
+                "set the same etcd.quotaBackendBytes everywhere, and run ",
+                Command("e2d restart --rolling"),
+            ),
         )
 
 
@@ -125,6 +128,11 @@ def space_warning(
     return StatusWarning(
         WarningCode.NEARLY_FULL,
         f"the database {state}, and a full one refuses writes",
-        remedy=f"run `e2d keys top` to see what fills it. Then delete keys, {history}or"
-        " raise etcd.quotaBackendBytes and run `e2d restart --rolling`",
+        remedy=Advice(
+            "run ",
+            Command("e2d keys top"),
+            f" to see what fills it. Then delete keys, {history}or raise"
+            " etcd.quotaBackendBytes and run ",
+            Command("e2d restart --rolling"),
+        ),
     )

@@ -12,6 +12,7 @@ from e2d.cluster.codes import Code
 from e2d.cluster.peers import Peer
 from e2d.model import GossipMember, GossipState
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
+from e2d.status.document import target_of
 from e2d.status.node_status import plan_in_force
 from e2d.status.report import OtherNode, Report
 from e2d.status.warnings import display_order
@@ -60,6 +61,11 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
     firsts = {each.code: each for each in reversed(warnings)}
     warnings.sort(key=lambda each: each is not firsts[each.code])
     up = report.child.for_seconds if report.child.state == "serving" else None
+    complete = target_of(report).complete
+    warnings = [
+        evolve(w, text=complete(w.text), remedy=w.remedy and complete(w.remedy))
+        for w in warnings
+    ]
     return NodeSummary(
         ready=report.ready,
         details=tuple(warnings),
@@ -70,6 +76,7 @@ def summary_of(report: Report, lasted: float = 0.0) -> NodeSummary:
         serving_since=None if up is None else report.at - timedelta(seconds=up),
         adopted=report.child.adopted,
         api=report.api,
+        socket=report.node.socket,
         pause=Paused.of(report.pause),
         outlooks=report.cluster.outlooks if report.ready else (),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from e2d.advice import converted
 from e2d.cluster.wording import duration_text
 
 
@@ -42,4 +43,8 @@ def printable(text: object) -> str:
 
     :param text: any value from JSON.
     """
-    return "".join(char if char.isprintable() else "?" for char in str(text))
+    return converted(str(text), _printable)
+
+
+def _printable(text: str) -> str:
+    return "".join(char if char.isprintable() else "?" for char in text)

@@ -18,6 +18,7 @@ from enum import Enum
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice
 from e2d.cluster.codes import Code
 from e2d.cluster.wording import list_names
 from e2d.model import Alarm
@@ -119,9 +120,11 @@ def printed_warnings(status: Status) -> list[str]:
     for notice in notices_of(status):
         for text, nodes in notice.texts.items():
             if own in nodes:
-                lines.append(f"{notice.code}: {text}")
+                lines.append(Advice(f"{notice.code}: ", text))
             elif notice.code not in STANDING:
-                lines.append(f"{notice.code}: on {list_names(sorted(nodes))}: {text}")
+                lines.append(
+                    Advice(f"{notice.code}: on {list_names(sorted(nodes))}: ", text)
+                )
     return lines
 
 

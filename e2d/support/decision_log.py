@@ -36,6 +36,7 @@ from attrs import define, evolve, field
 
 from twisted.logger import Logger
 
+from e2d.advice import Advice, joined, parts_of
 from e2d.cluster.codes import Code
 from e2d.cluster.observation import Observation
 from e2d.cluster.wording import duration_text
@@ -307,8 +308,9 @@ class PlanLog:
         if steps not in recent:
             self._last_content = None
             # It begins with a verb. Other reasons may begin with a name.
-            reason = report.reason[:1].upper() + report.reason[1:]
-            self._log.info("{reason}", reason=reason, step="; ".join(report.steps))
+            first, *rest = parts_of(report.reason)
+            reason = Advice(str(first)[:1].upper(), str(first)[1:], *rest)
+            self._log.info("{reason}", reason=reason, step=joined("; ", report.steps))
         self._steps = {**recent, steps: now}
 
     def _write_problem(self, report: PlanReport, code: str, now: float) -> None:

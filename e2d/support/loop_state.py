@@ -27,7 +27,6 @@ class LoopState:
     """
     `ConvergenceService` writes it. It is made first, for all other parts to use.
 
-    :param config: the configuration file, for the commands that plans advise.
     :ivar last_keys: e2d's keys in etcd, when they could last be read.
     """
 
@@ -36,9 +35,7 @@ class LoopState:
         clock: IReactorTime,
         wall_clock: Callable[[], datetime],
         log: Logger = _LOG,
-        config: str = "",
     ) -> None:
-        self.config = config
         plans = PlanLog(seconds=clock.seconds, log=log)
         self.decisions = DecisionLog(wall_clock=wall_clock, log=plans)
         self.health = LoopHealth(clock.seconds())

@@ -13,7 +13,6 @@ from twisted.internet.interfaces import IReactorTime
 from e2d.interfaces import IFeature
 from e2d.model import Job, JobKind
 from e2d.model.warning_codes import STANDING
-from e2d.shell import with_config
 from e2d.status.node_status import job_reports
 from e2d.status.report import ChildReport, ClusterReport, Decision, NodeReport, Report
 from e2d.status.warnings import StatusWarning
@@ -92,5 +91,4 @@ class BaseReporter:
             earlier = None if key[0] in STANDING else ended.get(key[0])
             since = before.get(key) or earlier or report.at.replace(microsecond=0)
             self._warned_at[key] = since
-            remedy = each.remedy and with_config(each.remedy, report.node.config)
-            yield evolve(each, remedy=remedy, since=since)
+            yield evolve(each, since=since)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.model.text_files import MAX_SECRET_BYTES, SecretLine, first_line, text_of
 from e2d.support.files import read_file
 
@@ -24,9 +24,11 @@ def secret_file_warnings(loaded: Loaded) -> tuple[str, ...]:
     The keys for TLS are left to the check of the certificates.
     """
     return tuple(
-        f"all users of this machine can read the secret in {path} ({key}): make sure"
-        " that e2d's user or group owns the file, then run"
-        f" `{shell.command('chmod o-rwx', os.path.abspath(path))}`"
+        Advice(
+            f"all users of this machine can read the secret in {path} ({key}): make"
+            " sure that e2d's user or group owns the file, then run ",
+            Command("chmod o-rwx", os.path.abspath(path)),
+        )
         for path, key in dict(_secret_files(loaded)).items()
         if path is not None and is_readable_by_all(path)
     )
@@ -77,7 +79,7 @@ def misread_file_warnings(configuration: Configuration) -> tuple[str, ...]:
     snapshot = configuration.snapshot
     paths = dict.fromkeys([snapshot.passphrase_file, snapshot.signing_key_file])
     return tuple(
-        f"{path} {problem}"
+        Advice(f"{path} ", problem)
         for path in filter(None, paths)
         if (problem := _misreading(path, signs=path == snapshot.signing_key_file))
     )
@@ -87,30 +89,34 @@ def _misreading(path: str, *, signs: bool) -> str | None:
     content = _content(path)
     line = SecretLine.of(content)
     flags = ["--unsigned"] if signs else []
-    replace = (
+    replace = Advice(
         "keep a copy of the file as OLD, write a new secret in UTF-8 into it on all"
-        f" nodes, and run `{shell.command('e2d snapshot rekey --key OLD', *flags)}`"
+        " nodes, and run ",
+        Command("e2d snapshot rekey --key OLD", *flags),
     )
     if line.text and not first_line(content):
-        return f"has an empty first line, which is no secret: {replace}"
+        return Advice("has an empty first line, which is no secret: ", replace)
     if signs and line.misread:
         risk = (
             "other secrets may also fit" if line.is_weakened else "only this file fits"
         )
-        return (
+        return Advice(
             f"has a byte order mark or is not UTF-8, so {risk} the signatures of"
-            f" backups: {replace}"
+            " backups: ",
+            replace,
         )
     if line.is_weakened:
-        return (
-            "is not a line of UTF-8, so other secrets may also fit the backups that"
-            f" e2d 1.1 or older made with it: {replace}"
+        return Advice(
+            "is not a line of UTF-8, so other secrets may also fit the backups that e2d"
+            " 1.1 or older made with it: ",
+            replace,
         )
     if line.misread:
-        return (
+        return Advice(
             "has a byte order mark or is in UTF-16, so backups of e2d 1.1 or older need"
-            " this very file: once all nodes are upgraded, run `e2d snapshot rekey`,"
-            " and only then save the file as UTF-8 without the mark"
+            " this very file: once all nodes are upgraded, run ",
+            Command("e2d snapshot rekey"),
+            ", and only then save the file as UTF-8 without the mark",
         )
     return None
 

@@ -327,6 +327,12 @@ class DelayedStart(Service):
         service, self._service = self._service, None
         return succeed(None) if service is None else maybeDeferred(service.stopService)
 
+    def start_now(self) -> None:
+        """Start the service at once, if it is still waiting."""
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+            self._start_service()
+
     def _etcd_changed(self) -> None:
         waiting = self._timer is not None and self._timer.active()
         if waiting and not isinstance(self._server.state(), Absent):

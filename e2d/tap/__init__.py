@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from importlib import import_module
+from threading import current_thread, main_thread
 from typing import TYPE_CHECKING, cast
 
 from attrs import evolve
@@ -22,10 +23,17 @@ from attrs import evolve
 from twisted.application.service import IService, Service
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.error import ReactorNotRunning
-from twisted.logger import Logger, globalLogBeginner
+from twisted.logger import (
+    ILogObserver,
+    LogEvent,
+    Logger,
+    globalLogBeginner,
+    globalLogPublisher,
+)
 from twisted.python import usage
 
 from e2d import __version__
+from e2d.advice import Advice, Command, commands_of
 from e2d.config.loading import DEFAULT_FILE, STANDARD_INPUT, Loaded, read_configuration
 from e2d.config.original_flags import NO_FLAGS, OriginalFlags
 from e2d.config.problems import ConfigurationError
@@ -251,6 +259,18 @@ class Daemon(Service):
         self._clock.stop()
         self._log.info("Stopped")
 
+    def complete_advice(self, event: LogEvent) -> None:
+        """
+        Make the commands in an event of the log work, from this moment on.
+
+        This observer changes the event, so it must precede those that write it.
+        """
+        for key, value in event.items():
+            if isinstance(value, Advice | Exception) and commands_of(value):
+                event[key] = self._composition.target().complete(str(value))
+                if self._parts is not None and current_thread() is main_thread():
+                    self._parts.open_api()
+
     def stop_with_failure(self, reason: str) -> None:
         """
         End the daemon with exit code 1, under twistd too.
@@ -308,10 +328,17 @@ class Daemon(Service):
             return self._reload()
         except ConfigurationError as error:
             more = len(error.problems) - 1
-            others = f" (and {more} more: `e2d config check`)" if more else ""
+            others = (
+                Advice(f" (and {more} more: ", Command("e2d config check"), ")")
+                if more
+                else ""
+            )
             raise ConfigurationRefused(
-                f"etcd was not restarted, its configuration has errors:"
-                f" {error.problems[0]}{others}"
+                Advice(
+                    "etcd was not restarted, its configuration has errors:"
+                    f" {error.problems[0]}",
+                    others,
+                )
             ) from None
 
     def _reexec_obstacle(self) -> str | None:
@@ -390,7 +417,7 @@ class Daemon(Service):
             )
         if at_next_start and self._parts is not None:
             self._parts.reconfigure(applied)
-            later = "at the next start of etcd (`e2d restart`)"
+            later = Advice("at the next start of etcd (", Command("e2d restart"), ")")
             self._log.info(
                 "Reloaded {keys}: in effect {when}",
                 keys=", ".join(at_next_start),
@@ -413,7 +440,10 @@ def makeService(options: Options, reactor: IDaemonReactor | None = None) -> ISer
 
     :param reactor: None: the global one.
     """
-    return Daemon(reactor or _installed_reactor(), options["config"])
+    daemon = Daemon(reactor or _installed_reactor(), options["config"])
+    # twistd adds its own observer later.
+    globalLogPublisher.addObserver(cast("ILogObserver", daemon.complete_advice))
+    return daemon
 
 
 def _installed_reactor() -> IDaemonReactor:
@@ -459,14 +489,17 @@ def run_foreground(
     :param flags: flags of the original e2d, by name.
     :return: the exit code.
     """
-    line = json_line if log_format == "json" else text_line
-    observer = line_observer(sys.stderr, line, verbose=verbose)
-    globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
     # Any reactor loads OpenSSL, for ``listenSSL`` and ``startTLS``. e2d uses neither,
     # and saves a tenth of the time until etcd starts.
     import_without("twisted.internet.reactor", optional="OpenSSL")
     reactor = _installed_reactor()
     daemon = Daemon(reactor, config, flags, own_program())
+    line = json_line if log_format == "json" else text_line
+    observers = [
+        cast("ILogObserver", daemon.complete_advice),
+        line_observer(sys.stderr, line, verbose=verbose),
+    ]
+    globalLogBeginner.beginLoggingTo(observers, redirectStandardIO=False)
     daemon.startService()
     reactor.addSystemEventTrigger("before", "shutdown", daemon.stopService)
     reactor.run()

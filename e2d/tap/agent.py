@@ -121,7 +121,7 @@ class AgentComposition(BaseComposition):
             check_certificates=files.findings,
             load_keys=partial(pool.run, partial(load_keys, configuration)),
         )
-        events = event_parts(reactor, configuration, loop, lambda: view)
+        events = event_parts(reactor, configuration, loop, self.target, lambda: view)
         features: list[IFeature] = [self._process(), Feature(services), events, backups]
         features.append(_Checks([keys], files, keys))
         view: AgentReporter = AgentReporter(
@@ -135,7 +135,7 @@ class AgentComposition(BaseComposition):
             timeline=backups.timeline.current,
             jobs=self._jobs.jobs,
         )
-        features.append(api_parts(reactor, configuration, view, features))
+        features.append(api_parts(reactor, configuration, view, features, self.target))
         return AgentParts(self._services_of(features, view), events, backups, client)
 
     def _connect(self, pool: SnapshotThreads) -> AgentClient:

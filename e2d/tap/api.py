@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 
 from twisted.application.service import IService
 
+from e2d.advice.target import Target
 from e2d.api.listen_addresses import SocketLocation, link_directories, socket_location
 from e2d.config.configuration import Configuration
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
@@ -55,6 +56,7 @@ def api_parts(
     configuration: Configuration,
     view: IDaemonView,
     features: Sequence[IFeature],
+    target: Callable[[], Target],
 ) -> ApiParts:
     """Load and make the API. That takes a tenth of a second, so etcd starts first."""
     clean_up_after_start()
@@ -79,7 +81,7 @@ def api_parts(
         commands = {"/snapshot": commands["/snapshot"], "*": refusal}
     address, socket = configuration.api.addr, socket_of(configuration)
     links = link_directories(os.geteuid(), os.environ.get("XDG_RUNTIME_DIR"))
-    service = ApiService(reactor, view, commands, address, socket, links)
+    service = ApiService(reactor, view, commands, address, socket, links, target)
     return ApiParts([service, KeptCode(reactor)], service)
 
 

@@ -58,11 +58,16 @@ class DaemonParts(Parts):
     _etcd: EtcdParts
     _restorer: LazyRestorer
     _ring: RingParts | None
+    _api: LateFeature
 
     @property
     def resources(self) -> Sequence[IService]:
         """Those that do nothing by themselves: the lock, threads and connections."""
         return _resources(self._services)
+
+    def open_api(self) -> None:
+        """Open the API now, without waiting for etcd's start."""
+        self._api.start_now()
 
     def gossip_keys(self) -> NodeKeys | None:
         """The keys that gossip uses now; None: none."""
@@ -146,9 +151,16 @@ class Composition(BaseComposition):
 
         late = partial(LateFeature, reactor, etcd.server)
         maintenance, diagnosis = late(make_maintenance), late(make_diagnosis)
-        api = late(lambda: api_parts(reactor, configuration, view, features))
+        api = late(
+            lambda: api_parts(reactor, configuration, view, features, self.target)
+        )
         events = event_parts(
-            reactor, configuration, loop, lambda: view, lambda: performance.warnings
+            reactor,
+            configuration,
+            loop,
+            self.target,
+            lambda: view,
+            lambda: performance.warnings,
         )
         # The ring stops after etcd, so that the other nodes hear of that first.
         # Between them, the resources of the backups store etcd's last writes.
@@ -176,7 +188,7 @@ class Composition(BaseComposition):
         # A service that two features list has its place with the first.
         services = list(dict.fromkeys(self._services_of(features, view)))
         return DaemonParts(
-            services, events, backups, observer, recovery, etcd, restorer, ring
+            services, events, backups, observer, recovery, etcd, restorer, ring, api
         )
 
     def _current(self) -> Configuration:

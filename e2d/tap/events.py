@@ -17,6 +17,7 @@ from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.threads import deferToThreadPool
 
+from e2d.advice.target import Target
 from e2d.cluster.situation import Situation
 from e2d.config.configuration import Configuration
 from e2d.config.sections.hooks import MAX_HOOKS, Hook
@@ -44,6 +45,7 @@ class EventParts(Feature):
 
     _log: EventLog
     _hooks: HookService
+    _target: Callable[[], Target]
     _backups: Callable[[], BackupVerdict]
     _slowness: Callable[[], Sequence[StatusWarning] | None]
     _marker: Path
@@ -55,7 +57,7 @@ class EventParts(Feature):
         summary = summarize(situation, plan, self._backups())
         summary = evolve(summary, slowness=self._slowness(), failed_at=self._failed_at)
         for event in self._log.record(summary):
-            self._hooks.send(event)
+            self._hooks.send(event.completed(self._target()))
             if event.event == EventKind.BACKUP_FAILED:
                 self._in_thread(self._marker.touch)
             elif event.event == EventKind.BACKUP_RECOVERED:
@@ -79,6 +81,7 @@ def event_parts(
     reactor: IDaemonReactor,
     configuration: Configuration,
     loop: ILoop,
+    target: Callable[[], Target],
     view: Callable[[], IDaemonView],
     slowness: Callable[[], Sequence[StatusWarning] | None] = lambda: None,
 ) -> EventParts:
@@ -103,6 +106,7 @@ def event_parts(
         [ResourceService(pool.start, pool.stop_without_waiting), hooks],
         EventLog(configuration.cluster_name, secrets.token_hex(6)),
         hooks,
+        target,
         BackupVerdict if configuration.snapshot.file is None else backups,
         slowness,
         marker.absolute(),

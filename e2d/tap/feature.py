@@ -60,6 +60,10 @@ class LateFeature:
             DelayedStart(clock=clock, server=server, make_service=make_service)
         ]
 
+    def start_now(self) -> None:
+        """See `DelayedStart.start_now`."""
+        self.services[0].start_now()
+
     def report(self, report: Report) -> Report:
         """See `IFeature.report`."""
         return self._made.report(report)

@@ -10,20 +10,21 @@ from math import inf
 from sys import byteorder
 from typing import TYPE_CHECKING
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from twisted.application.service import IService
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import Logger
 
 from e2d import __version__
+from e2d.advice.target import Target
 from e2d.config.configuration import Configuration
 from e2d.config.loading import Loaded
 from e2d.etcd.client.access import password_file_warnings
 from e2d.interfaces import Command, IDaemonReactor, IDaemonView, IFeature
 from e2d.model import NodeKeys
 from e2d.model.warning_codes import WarningCode
-from e2d.status.report import NodeReport
+from e2d.status.report import NodeReport, OtherNode
 from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.support.exposure import exposure_warnings
 from e2d.support.jobs import JobRunner
@@ -64,6 +65,9 @@ class Parts:
     def service(self) -> OrderedServices:
         """The service that runs them."""
         return OrderedServices(self._services)
+
+    def open_api(self) -> None:
+        """Open the API now, if it is not open from the start."""
 
     def gossip_keys(self) -> NodeKeys | None:
         """The keys that gossip uses now; None: none."""
@@ -125,6 +129,8 @@ class BaseComposition:
     _warnings: tuple[StatusWarning, ...] | None = field(default=None, init=False)
     _check: Deferred[None] = field(factory=lambda: succeed(None), init=False)
     _checking_since: float = field(default=inf, init=False)
+    _loop: LoopState | None = field(default=None, init=False)
+    _node: NodeReport | None = field(default=None, init=False)
     _jobs: JobRunner = field(init=False)
 
     @_jobs.default
@@ -132,8 +138,17 @@ class BaseComposition:
         return JobRunner(self._reactor)
 
     def _make_loop(self, namespace: str) -> LoopState:
-        source = _absolute_source(self._loaded.source)
-        return LoopState(self._reactor, wall_clock, Logger(namespace=namespace), source)
+        self._loop = LoopState(self._reactor, wall_clock, Logger(namespace=namespace))
+        return self._loop
+
+    def target(self) -> Target:
+        """This daemon and its peers, for the commands that it advises."""
+        node = self._node = self._node or self._node_report()
+        situation = None if self._loop is None else self._loop.last_situation()
+        if situation is None:
+            return node.target(())
+        peers = (OtherNode(p.name, p.state.summary) for p in situation.peers if p.state)
+        return evolve(node, name=situation.observation.local_name).target(peers)
 
     def _process(self) -> IFeature:
         return _ProcessParts((), self.warnings, self._reexec, self._jobs)

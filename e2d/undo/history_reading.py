@@ -17,6 +17,7 @@ from attrs import define, field
 
 from twisted.internet.defer import execute
 
+from e2d.advice import Advice
 from e2d.archive.change_log import LogObject, spans_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import mark_of
@@ -129,7 +130,7 @@ class HistoryReader:
             if isinstance(error, KeyMissing):
                 why = f"{error.reason}; see --key and --unsigned"
             which = "some" if self.sources.keys() - {CLUSTER} else "the"
-            self.problems.append(f"{which} backups were not read: {why}")
+            self.problems.append(Advice(f"{which} backups were not read: ", why))
 
     async def _begin_with_store(
         self, backups: Backups, since: int | datetime, oldest: int | None

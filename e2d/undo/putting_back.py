@@ -31,6 +31,7 @@ from attrs import define, field, frozen
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from e2d.advice import Advice, Command
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.cluster.wording import mebibytes
 from e2d.etcd.client.etcd_client import EtcdClient
@@ -232,25 +233,36 @@ class Quota:
     async def require(self, size_bytes: int) -> None:
         """:raises UndoError: so many more bytes may not fit."""
         if any((await self._client.alarms()).values()):
-            raise UndoError("etcd refuses writes because of an alarm: see `e2d status`")
+            raise UndoError(
+                Advice(
+                    "etcd refuses writes because of an alarm: see ",
+                    Command("e2d status"),
+                )
+            )
         limit = await self._limit_bytes()
         largest = await self._largest_file_bytes()
         room = USABLE * limit - largest if limit > 0 else inf
         if largest < _USABLE_FOR_FEW * limit - _FEW_BYTES:
             room = max(room, _FEW_BYTES)
         if room < size_bytes:
-            quota = "etcd.quotaBackendBytes and run `e2d restart --rolling`"
-            defrag = "run `e2d defrag`"
+            quota: str = Advice(
+                "etcd.quotaBackendBytes and run ", Command("e2d restart --rolling")
+            )
+            defrag: str = Advice("run ", Command("e2d defrag"))
             if self._is_agent:
                 quota = "etcd's --quota-backend-bytes and any etcd.quotaBackendBytes"
                 defrag = "defragment it"
             raise UndoError(
-                f"the keys need about {mebibytes(size_bytes)}, but a member's database"
-                f" file takes {mebibytes(largest)} of etcd's quota of"
-                f" {mebibytes(limit)}. Raise {quota},"
-                " or restore a longer prefix at a time. Only if the backups"
-                " have the keys, wait until etcd has compacted the delete, and"
-                f" {defrag}: a compaction removes them from etcd for good"
+                Advice(
+                    f"the keys need about {mebibytes(size_bytes)}, but a member's"
+                    f" database file takes {mebibytes(largest)} of etcd's quota of"
+                    f" {mebibytes(limit)}. Raise ",
+                    quota,
+                    ", or restore a longer prefix at a time. Only if the backups have"
+                    " the keys, wait until etcd has compacted the delete, and ",
+                    defrag,
+                    ": a compaction removes them from etcd for good",
+                )
             )
         self._allowed_bytes = min(room / 2, CHECKED_BYTES)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d.api.listen_addresses import PACKAGED_SOCKET
+from e2d.advice.target import PACKAGED_SOCKET
 from e2d.cli.endpoints import _candidates, _choose, _find
 from e2d.cli.terminal import Failed, Unreachable, WrongUsage
 from e2d.etcd.client.member_search import SearchResult

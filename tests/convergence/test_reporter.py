@@ -5,6 +5,7 @@ from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
+from e2d.advice import Advice, Command
 from e2d.interfaces import IFeature
 from e2d.model.warning_codes import WarningCode
 from e2d.status.report import DiscoveryReport
@@ -75,7 +76,7 @@ class FeatureTests(NodeCase):
 
     def test_remedy_names_configuration(self) -> None:
         """Its command can be copied, also from the page of another node."""
-        node, save = self.node(), "run `e2d snapshot save -c CONFIG`"
+        node, save = self.node(), Advice("run ", Command("e2d snapshot save"))
         lost = StatusWarning(WarningCode.BACKUP, "lost", remedy=save)
         node.features.append(Warns((), lost))
         own = evolve(node.view.report().node, config="/my e2d.yaml")

@@ -32,9 +32,22 @@ def arguments(line: str) -> list[str]:
 
 def parameters(line: str) -> dict[str, Any]:
     """What e2d's own parser makes of those words."""
-    name, *words = arguments(line)
-    assert name == "e2d", line
+    return parsed(arguments(line))
+
+
+def parsed(argv: list[str]) -> dict[str, Any]:
+    """What e2d's own parser makes of a command that is split already."""
+    found, words = subcommand(argv)
+    assert not isinstance(found, click.Group), argv
+    return dict(found.make_context("e2d", words).params)
+
+
+def subcommand(argv: list[str]) -> tuple[Any, list[str]]:
+    """The command of e2d that the first words name, and the other words."""
+    name, *words = argv
+    assert name == "e2d", argv
     found: Any = program
-    while isinstance(found, click.Group):
+    while words and isinstance(found, click.Group):
         found = found.get_command(click.Context(found), words.pop(0))
-    return dict(found.make_context(name, words).params)
+        assert found is not None, argv
+    return found, words

@@ -7,6 +7,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice
+from e2d.advice.recovery import restore_command
 from e2d.cluster.policy import BORN_PAUSED
 from e2d.model import Address
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning, Paused
@@ -31,7 +33,8 @@ class SummaryTests(SynchronousTestCase):
 
     def test_plans(self):
         """Only a plan that needs an operator is sent."""
-        self.assertEqual(summary_of(starting_report()), NodeSummary(ready=False))
+        starting = NodeSummary(ready=False, socket="/run/e2d/e2d.sock")
+        self.assertEqual(summary_of(starting_report()), starting)
         (text,) = summary_of(failed_report()).warnings
         self.assertRegex(text, "^E2D-W03: .* in use .* What to do: stop that process")
 
@@ -101,7 +104,7 @@ class ValuesTests(SynchronousTestCase):
         values = [True, ["E2D-W38: late"], [["drill", "s", None]], 1893456000]
         self.assertEqual(NodeSummary.from_values(values), summary)  # from e2d 1.0
         values.append([["E2D-W38", 4, 13, None, False]])
-        values += [None, False, None, None, []]
+        values += [None, False, None, None, [], None]
         self.assertEqual(summary.values(), values)
         self.assertEqual(NodeSummary.from_values([*values, "new"]), summary)
 
@@ -134,7 +137,9 @@ class ValuesTests(SynchronousTestCase):
     def test_long_command(self):
         """No half of it is left to be pasted."""
         text = "ä" * 330 + " run "
-        whole = NodeWarning("E2D-W38", f"{text}`e2d snapshot restore --revision 1234`")
+        whole = NodeWarning(
+            "E2D-W38", Advice(text, restore_command("--revision", "1234"))
+        )
         sent = NodeSummary(ready=True, details=(whole,))
         (read,) = NodeSummary.from_values(sent.values()).details
         self.assertEqual(read.text, f"{text}...")

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import sys
 
 from e2d.cluster.etcd_keys import RESTART
 from tests.harness.lines import newest
@@ -9,7 +10,14 @@ from tests.harness.logged import LOGGED
 from tests.harness.manual import shell_at
 from tests.harness.restores import await_code, command, lose
 from tests.harness.undoing import UndoCase
+from tests.harness.watching import until
 from tests.options import long
+
+_TWISTD_WITH_LATE_API = (
+    "from e2d.support import services; services.ETCD_START_SECONDS = 3600;"
+    " from twisted.scripts.twistd import run; run()"
+)
+"""The API waits for etcd's start, usually for a second at most."""
 
 
 def shell_without_defaults(node):
@@ -22,7 +30,7 @@ class PastedTests(UndoCase):
     """With real daemons."""
 
     def test_odd_name(self) -> None:
-        """The lost node's name has a dash, a quote and a command in it."""
+        """The log's advice works at once, for a name with a quote and a command."""
         cluster = self.backed_up(requiredClusterSize=1, discovery=None)
         old, new = cluster.add("n1"), cluster.add("n4")
         old.configure(
@@ -31,9 +39,14 @@ class PastedTests(UndoCase):
         old.serve()
         self.stored(self.put(cluster, old), old)
         lose(old)
-        new.start()
-        await_code(new, "E2D-H23")
+        twistd = (sys.executable, "-c", _TWISTD_WITH_LATE_API, "-n", "--pidfile=")
+        new.start(program=(*twistd, "e2d"))
         shell, pattern = shell_without_defaults(new), r"(?<=`)e2d recover -[^`\n]*(?=`)"
+        logged = until("the advice", lambda: re.search(pattern, new.log()))[0]
+        self.assertIn("--socket", shlex.split(logged))
+        done = shell(f"{logged} --dry-run")
+        self.assertEqual(done.returncode, 0, done.stdout)
+        await_code(new, "E2D-H23")
         (line,) = re.findall(pattern, new.e2d("status").out)
         self.assertIn(str(new.config), shlex.split(line))
         self.assertIn(line, new.e2d("why").out)

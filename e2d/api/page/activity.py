@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 from twisted.web.template import Tag
 
+from e2d.advice import joined
 from e2d.api.page.elements import (
     Content,
     ago,
@@ -97,7 +98,7 @@ def _orders(status: Status) -> Iterator[Content]:
         total = len(restart.restarted) + len(restart.pending)
         name = "Defragmentation" if restart.task == "defrag" else "Rolling restart"
         bar = meter(len(restart.restarted) / total) if total else None
-        yield [element("b", name), " ", marked("; ".join(rows)), bar]
+        yield [element("b", name), " ", marked(joined("; ", rows)), bar]
     if rotation is not None and not rotation.finished:
         words = "; ".join((f"step {rotation.step}", *rotation.waits_for))
         yield [element("b", "Rotation of the CA"), " ", marked(words)]

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from twisted.web.template import Tag
 
+from e2d.advice import Advice, Command
 from e2d.api.page.elements import (
     Content,
     age_text,
@@ -112,7 +113,9 @@ def _remarks(
     for hole in reversed(holes[-_HOLES_NAMED:]):
         yield _hole(hole, now)
     if len(holes) > _HOLES_NAMED:
-        yield quiet(marked("`e2d snapshot list` shows the older holes."))
+        yield quiet(
+            marked(Advice(Command("e2d snapshot list"), " shows the older holes."))
+        )
 
 
 def _stored_text(

@@ -8,7 +8,8 @@ from typing import TypeAlias
 
 from twisted.web.template import Tag
 
-from e2d import shell
+from e2d.advice import Advice, Command, spans
+from e2d.advice.target import Target
 from e2d.cluster.wording import duration_text
 from e2d.status.text import format_time, printable
 from e2d.status.verdict import Tone
@@ -133,6 +134,19 @@ def ago(moment: datetime, now: datetime) -> Tag:
 
 
 def marked(text: str) -> Iterable[Content]:
-    """Set the text between backquotes as code."""
-    for place, part in enumerate(shell.split(text)):
-        yield element("code", part[1:-1]) if place % 2 else part
+    """Set commands, and other text between backquotes, as code."""
+    for piece, is_code in spans(text):
+        if isinstance(piece, Command):
+            yield element("code", Advice(piece))  # for `complete_commands`
+        else:
+            yield element("code", piece[1:-1]) if is_code else piece
+
+
+def complete_commands(tag: Tag, target: Target) -> None:
+    """Turn all advice in an element into text, with commands that can be pasted."""
+    for number, child in enumerate(tag.children):
+        if isinstance(child, Tag):
+            complete_commands(child, target)
+        elif isinstance(child, Advice):
+            text = target.complete(child)
+            tag.children[number] = text[1:-1] if tag.tagName == "code" else text

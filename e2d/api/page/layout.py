@@ -6,15 +6,24 @@ from collections.abc import Mapping, Sequence
 
 from twisted.web.template import Tag
 
+from e2d.advice import ELSEWHERE, Advice, Command, joined
 from e2d.api.page import activity
 from e2d.api.page.backups import backups_section
-from e2d.api.page.elements import Content, element, icon, marked, quiet, state
+from e2d.api.page.elements import (
+    Content,
+    complete_commands,
+    element,
+    icon,
+    marked,
+    quiet,
+    state,
+)
 from e2d.api.page.graphs import graphs_section
 from e2d.api.page.members import members_section
 from e2d.api.runbook import Block, blocks_of, title_of
 from e2d.cluster.wording import list_names
 from e2d.model.warning_codes import STANDING
-from e2d.status.document import Status, status_of
+from e2d.status.document import Status, status_of, target_of
 from e2d.status.report import Report
 from e2d.status.sentences import outlook, pause_rows, restored_rows
 from e2d.status.text import format_count, format_time
@@ -62,7 +71,9 @@ def page_of(
     )
     page = element("div", _top(status), main, _footer(status), id="page")
     body = element("body", _lost_banner(), page, element("script"))
-    return element("html", head, body, lang="en")
+    html = element("html", head, body, lang="en")
+    complete_commands(html, target_of(status))
+    return html
 
 
 def _lost_banner() -> Tag:
@@ -116,7 +127,7 @@ def _verdict(
     notices: Sequence[Notice],
     runbook: Mapping[str, str],
 ) -> Tag:
-    remedies = "; ".join([*verdict.remedies, *outlook(status)])
+    remedies = joined("; ", [*verdict.remedies, *outlook(status)])
     pauses = [_labelled("Paused", row) for row in pause_rows(status)]
     is_explained = bool(verdict.reason or remedies or pauses)
     # Some warnings last for months, and would push the members off the screen.
@@ -156,7 +167,8 @@ def _verdict(
 
 
 def _labelled(label: str, message: str) -> Tag:
-    sentence = message.removesuffix(".") + "."  # no capital: it may begin with a name
+    # No capital: it may begin with a name.
+    sentence = message if message.endswith(".") else message + "."
     return element("p", element("b", f"{label}: "), marked(sentence))
 
 
@@ -167,7 +179,12 @@ def _folded(
         return None
     items = [_notice(each, runbook) for each in notices[:MAX_NOTICES]]
     if len(notices) > MAX_NOTICES:
-        items.append(_labelled("More", "run `e2d status` on each node"))
+        items.append(
+            _labelled(
+                "More",
+                Advice("run ", Command("e2d status", where=ELSEWHERE), " on each node"),
+            )
+        )
     summary = element("summary", format_count(sum(len(e.texts) for e in notices), noun))
     return element("details", summary, element("div", items), id="more-warnings")
 

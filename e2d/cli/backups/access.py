@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeVar
 import click
 from attrs import evolve
 
-from e2d import shell
+from e2d.advice import Advice, Command, Place, joined
 from e2d.archive.catalogue import catalogue_of
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.history import History
@@ -20,7 +20,7 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.options import KeyOptions, Wanted, point_lines
 from e2d.cli.config import file_or_packaged, load_or_refuse, service_file
-from e2d.cli.terminal import Failed, WrongUsage, run_with_reactor
+from e2d.cli.terminal import Failed, WrongUsage, echo, run_with_reactor
 from e2d.config import needs
 from e2d.interfaces import EtcdError, SnapshotFailed, StoreError
 from e2d.snapshots.contents import answer
@@ -142,7 +142,7 @@ async def make_fetcher(
 
 
 def _print_weakness(subject: str, weakness: Weakness) -> None:
-    click.echo(f"warning: {printable(subject)} {weakness.value}", err=True)
+    echo(f"warning: {subject} " + weakness.value, err=True)
 
 
 def with_store(
@@ -195,11 +195,12 @@ def store_errors() -> Iterator[None]:
     try:
         yield
     except KeyMissing as error:
-        raise Failed(f"{error.reason}; {error.advice('e2d', *sys.argv[1:])}") from None
+        again = Command("e2d", *sys.argv[1:], where=Place.AS_TYPED)
+        raise Failed(Advice(error.reason, "; ", error.advice(again))) from None
     except NotRestorable as error:
         usable = filter(_can_take, error.choices)
         advice = (each.offer.advice(_command_for(each)) for each in usable)
-        raise Failed("; ".join([error.reason, *advice])) from None
+        raise Failed(joined("; ", [error.reason, *advice])) from None
     except (ArchiveError, StoreError, SnapshotFailed) as error:
         raise Failed(str(error)) from None
 
@@ -211,7 +212,7 @@ def _can_take(choice: Alternative) -> bool:
     return all(each in known for each in needed if getattr(choice, each) is not None)
 
 
-def _command_for(choice: Alternative) -> str:
+def _command_for(choice: Alternative) -> Command:
     """This command, with a choice in place of the state that it was asked for."""
     replaced = {"--generation"} if choice.version or choice.generation else set()
     if choice.version or choice.revision:
@@ -224,7 +225,7 @@ def _command_for(choice: Alternative) -> str:
             next(rest, None)
         elif word.partition("=")[0] not in replaced:
             words.append(word)
-    return shell.command("e2d", *words, adding=choice.arguments)
+    return Command("e2d", *words, where=Place.AS_TYPED).with_options(*choice.arguments)
 
 
 def configuration_or_packaged(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 
-from e2d import shell
+from e2d.advice import Command
 from e2d.agent.identity import own_lineage
 from e2d.archive.names import ClusterFolder
 from e2d.cli.terminal import Failed
@@ -55,12 +55,14 @@ async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str])
     flags = ["--data-dir", "restored.etcd", "--bump-revision", str(bump)]
     flags += ["--mark-compacted", "--initial-cluster-token", name]
     tool = bundled_tool("etcdutl", backup.etcd_version) or "etcdutl"
-    restore = shell.command("", tool, "snapshot", "restore", f"{name}.db", *flags)
+    restore = Command("", tool, "snapshot", "restore", f"{name}.db", *flags)
     members, lines = beat.members if beat else (), list[str]()
     cluster = ",".join(f"{e.name}={url}" for e in members for url in e.peer_urls)
     for each in members:
         flags = ["--name", each.name, "--initial-cluster", cluster]
         flags += ["--initial-advertise-peer-urls", ",".join(each.peer_urls)]
-        lines += map(printable, (f"# on {each.name}:", shell.command(restore, *flags)))
-    fetch = shell.command("e2d snapshot fetch", *given, "--output", f"{name}.db")
-    return _STEPS.format(fetch=fetch, restore="\n  ".join(lines) or restore)
+        lines += map(
+            printable, (f"# on {each.name}:", restore.with_options(*flags).line)
+        )
+    fetch = Command("e2d snapshot fetch", *given, "--output", f"{name}.db")
+    return _STEPS.format(fetch=fetch.line, restore="\n  ".join(lines) or restore.line)

@@ -11,6 +11,7 @@ from tempfile import gettempdir
 import click
 
 from e2d.archive.refusals import NotRestorable
+from e2d.cli.terminal import Failed
 from e2d.config.configuration import Configuration
 from e2d.interfaces import JobFailed, ReportProgress
 from e2d.model import JobProgress
@@ -58,7 +59,7 @@ async def drill_by_hand(
         except (DrillSkipped, JobFailed) as error:
             if configuration.is_agent and isinstance(error.__context__, NotRestorable):
                 raise error.__context__ from None  # to offer this command, no restore
-            raise click.ClickException(printable(str(error))) from None
+            raise Failed(str(error)) from None
     stored = backup.manifest is not None and not backup.copied
     if stored and (problem := await drill.mark(backup, wall_clock())):
         click.echo(
@@ -89,7 +90,7 @@ def _directory(configuration: Configuration, stack: ExitStack) -> str:
         parent = stack.enter_context(temporary_directory(gettempdir()))
     except OSError as error:
         problem = explain_error(error, "TMPDIR", "prepare the drill")
-        raise click.ClickException(printable(problem)) from None
+        raise Failed(problem) from None
     return os.path.join(parent, "drill")
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command, filled, joined
 from e2d.cli.daemon.access import DaemonLocation, ask_daemon, daemon_options
 from e2d.cli.daemon.answers import RecoveryAnswer
 from e2d.cli.daemon.following import (
@@ -26,14 +27,12 @@ from e2d.cli.terminal import (
     Unreachable,
     WrongUsage,
     confirm_with_reactor,
-    for_same_daemon,
+    echo,
     print_json,
     require_terminal,
 )
 from e2d.model.recovery import CANCELLING
-from e2d.shell import with_config
 from e2d.status.sentences import job_row
-from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -46,7 +45,12 @@ _POLL_SECONDS = 0.25
 _WITHDRAWAL_POLLS = 60
 """A second each. The restorer hears of a stop within seconds, unless it is cut off."""
 
-_ADVICE = "`e2d recover --stop` stops it, and `e2d status` shows its progress"
+_ADVICE = Advice(
+    Command("e2d recover --stop"),
+    " stops it, and ",
+    Command("e2d status"),
+    " shows its progress",
+)
 
 
 @frozen(kw_only=True)
@@ -64,9 +68,9 @@ class RecoveryOptions:
         """Their part of a request."""
         return {"gone": list(self.gone), "now": self.now}
 
-    def confirm(self, preview: RecoveryAnswer, config: str) -> bool:
+    def confirm(self, preview: RecoveryAnswer) -> bool:
         """
-        Show a preview, with this configuration file in its commands, and ask.
+        Show a preview, and ask.
 
         :return: False for a dry run.
         :raises click.ClickException: the command would be refused.
@@ -74,8 +78,7 @@ class RecoveryOptions:
         if self.dry_run and self.as_json:
             return False
         for line in preview.preview:
-            advice = for_same_daemon(with_config(line, config))
-            click.echo(printable(advice), err=not self.dry_run)
+            echo(line, err=not self.dry_run)
         if preview.refusal is not None:
             raise Failed(preview.refusal)
         if not (self.dry_run or self.yes):
@@ -88,7 +91,7 @@ class RecoveryOptions:
         if self.as_json:
             print_json(outcome)
         elif "message" in outcome:
-            click.echo(printable(outcome["message"]))
+            echo(outcome["message"])
 
 
 def recovery_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -149,13 +152,9 @@ def recover(
     body = {**options.body, "stop": stop, **({} if keep is None else {"keep": keep})}
 
     async def give(daemon: DaemonClient) -> Document:
-        config = (await daemon.status()).node.config
-        try:
-            preview = await daemon.recover("recover/preview", body)
-        except Failed as refusal:
-            raise Failed(with_config(refusal.message, config)) from None
+        preview = await daemon.recover("recover/preview", body)
         harmless = stop and not options.dry_run
-        if not harmless and not options.confirm(preview, config):
+        if not harmless and not options.confirm(preview):
             return preview.sent
         return await order_recovery(daemon, body, preview)
 
@@ -170,8 +169,11 @@ def recover(
 
 
 _TAKEN = {
-    "stop": "stopped: nothing is restored until you run `e2d recover` again, or until"
-    " quorum has returned",
+    "stop": Advice(
+        "stopped: nothing is restored until you run ",
+        Command("e2d recover"),
+        " again, or until quorum has returned",
+    ),
     "keep": "keeping the data of {keep}; the cluster that you gave up stops, and its"
     " nodes join {keep} if they are in the same gossip ring. The status may report two"
     " clusters for a few more minutes",
@@ -182,9 +184,14 @@ _TAKEN = {
 _OUTCOMES = {
     "withdrawn": "the order is withdrawn, and nothing was restored; a cluster with a"
     " quorum keeps its data, and one without waits for your next command",
-    "committed": "too late to withdraw the order: the restored cluster is committed,"
-    " and replaces the old one, whose data is set aside; see `e2d status`",
-    "replaced": f"a later command has replaced this order, and goes on; {_ADVICE}",
+    "committed": Advice(
+        "too late to withdraw the order: the restored cluster is committed, and"
+        " replaces the old one, whose data is set aside; see ",
+        Command("e2d status"),
+    ),
+    "replaced": Advice(
+        "a later command has replaced this order, and goes on; ", _ADVICE
+    ),
 }
 
 
@@ -206,9 +213,9 @@ async def order_recovery(
         taken = await await_answer(
             daemon.reactor,
             daemon.recover("recover", request),
-            advice="see `e2d status`",
+            advice=Advice("see ", Command("e2d status")),
         )
-        return {**taken.sent, "message": _TAKEN[preview.action].format_map(body)}
+        return {**taken.sent, "message": filled(_TAKEN[preview.action], body)}
     earlier = (await daemon.status()).recovery.order_id
 
     async def give() -> RecoveryAnswer:
@@ -237,7 +244,9 @@ async def _withdraw(
     from twisted.internet.task import deferLater
 
     if taken.order_id == earlier:
-        return f"the restore was ordered before this command, and goes on; {_ADVICE}"
+        return Advice(
+            "the restore was ordered before this command, and goes on; ", _ADVICE
+        )
     click.echo("withdrawing the order; Ctrl-C again exits at once", err=True)
     for _ in range(_WITHDRAWAL_POLLS):
         outcome = await daemon.withdraw_recovery(taken)
@@ -246,9 +255,11 @@ async def _withdraw(
         if outcome in _OUTCOMES:
             return _OUTCOMES[outcome]
         await deferLater(daemon.reactor, 1.0)
-    return (
-        "the order is stopped here, but the restoring node has not confirmed that"
-        " and may have committed the restore; run `e2d status` on that node"
+    return Advice(
+        "the order is stopped here, but the restoring node has not confirmed that and"
+        " may have committed the restore; run ",
+        Command("e2d status", where=ELSEWHERE),
+        " on that node",
     )
 
 
@@ -271,8 +282,8 @@ async def _follow(daemon: DaemonClient, taken: RecoveryAnswer) -> Document:
     try:
         return await poll_status(daemon, judge, every=_POLL_SECONDS)
     except Unreachable as error:
-        stands = f"e2d has saved the order and may still carry it out; {_ADVICE}"
-        raise Unreachable(f"{error.message}. {stands}") from None
+        stands = Advice("e2d has saved the order and may still carry it out; ", _ADVICE)
+        raise Unreachable(Advice(f"{error.message}. ", stands)) from None
 
 
 def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
@@ -283,8 +294,10 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     if generation <= order.after_generation:
         if recovery.order_id == order.order_id:
             return None
-        why = recovery.problem or "another order replaced this one; see `e2d status`"
-        raise Failed(f"nothing was restored: {with_config(why, status.node.config)}")
+        why = recovery.problem or Advice(
+            "another order replaced this one; see ", Command("e2d status")
+        )
+        raise Failed("nothing was restored: " + why)
     done = f"restored as generation {generation}"
     if status.ready and recovery.generation == generation:
         alarms = {each.alarm for each in status.cluster.alarms or ()}
@@ -293,8 +306,8 @@ def _outcome(status: Status, order: RecoveryAnswer) -> Document | None:
     alone = plan.code == "E2D-W25" and plan.remedy is not None
     if not (alone or plan.kind == "halt" or plan.code in _LASTING):
         return None
-    why = "; ".join(filter(None, (plan.reason, plan.remedy)))
-    message = f"{done}, but etcd does not serve here yet: {why}"
+    why = joined("; ", filter(None, (plan.reason, plan.remedy)))
+    message = Advice(f"{done}, but etcd does not serve here yet: ", why)
     return {"generation": generation, "ready": False, "message": message}
 
 

@@ -16,6 +16,7 @@ from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.defer import TimeoutError as DeferredTimeout
 
+from e2d.advice import Advice, Command
 from e2d.api.documents import preview_document
 from e2d.archive.bbolt.reader import BboltError, open_database
 from e2d.archive.database import AuthState
@@ -43,7 +44,6 @@ from e2d.interfaces import (
     StoreError,
 )
 from e2d.model import GIVEN_FILE, ClusterID, Empty, Lost, Missing, SnapshotSource
-from e2d.shell import with_config
 from e2d.snapshots.fetching import Backup, SnapshotFetcher, find_manifest
 from e2d.snapshots.restore.work_directory import WorkDirectory
 from e2d.status.document import Status
@@ -262,8 +262,7 @@ class RestoreByHand:
         try:
             outcome = await (self._through(daemon) if daemon else self._offline())
         except (ClusterChangeRefused, DataDirectoryError, JobFailed) as error:
-            why = with_config(str(error), os.path.abspath(self._loaded.source))
-            raise Failed(why) from None
+            raise Failed(str(error)) from None
         except OSError as error:
             why = explain_error(error, self._work.data_directory, "restore into it")
             raise Failed(why) from None
@@ -327,7 +326,7 @@ class RestoreByHand:
         body |= {} if self._lineage is None else {"lineage": self._lineage}
         preview = await daemon.recover("recover/preview", body)
         preview = preview.with_lines(self._users)
-        if not self._options.confirm(preview, os.path.abspath(self._loaded.source)):
+        if not self._options.confirm(preview):
             return preview.sent
         await self._fetch(preview, beside_etcd=status.ready)
         discard = self._work.remove_given
@@ -362,7 +361,7 @@ class RestoreByHand:
         )
         preview = await node.orders.preview(command)
         shown = RecoveryAnswer.read(preview_document(preview)).with_lines(self._users)
-        if not self._options.confirm(shown, os.path.abspath(self._loaded.source)):
+        if not self._options.confirm(shown):
             return shown.sent
         await self._fetch(shown)
         tell = Progress().tell
@@ -387,7 +386,9 @@ class RestoreByHand:
             node.orders.order(command, preview.premise),
             follow,
             withdraw=withdraw,
-            advice="to cancel it, start e2d here and run `e2d recover --stop`",
+            advice=Advice(
+                "to cancel it, start e2d here and run ", Command("e2d recover --stop")
+            ),
         )
 
     def _restored(self, generation: int) -> str:

@@ -6,7 +6,6 @@ import sqlite3
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 
-import click
 from attrs import evolve, frozen
 
 from twisted.internet.interfaces import IReactorTime
@@ -18,14 +17,13 @@ from e2d.cli.backups.options import KeyOptions
 from e2d.cli.backups.output import progress_bar
 from e2d.cli.config import file_or_packaged, load_or_refuse
 from e2d.cli.key_access import with_etcd
-from e2d.cli.terminal import Failed, WrongUsage, print_note
+from e2d.cli.terminal import Failed, WrongUsage, echo, print_note
 from e2d.config import needs
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.data.records import read_identity
 from e2d.etcd.page_limit import PageLimit
 from e2d.interfaces import EtcdUnavailable, ISnapshotStore, StoreError
 from e2d.model import Revision
-from e2d.status.text import printable
 from e2d.tap.backups.stores import make_store
 from e2d.tap.etcd import peers_of
 from e2d.tap.threads import SnapshotThreads
@@ -133,9 +131,7 @@ def with_session(
         except (EtcdUnavailable, Failed) as error:
             if needs_cluster or store is None:
                 raise
-            click.echo(
-                f"warning: only the backups are read: {printable(error)}", err=True
-            )
+            echo("warning: only the backups are read: " + str(error), err=True)
         if store is not None:
             fetcher = await make_fetcher(
                 configuration, opening, pool, store, only_to_open=True

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 from attrs import asdict
 
+from e2d.advice import ELSEWHERE, Advice, Command, filled
 from e2d.cli.daemon.access import (
     DaemonLocation,
     ask_daemon,
@@ -22,12 +23,12 @@ from e2d.cli.terminal import (
     NotUnderstood,
     WrongUsage,
     confirm_with_reactor,
+    echo,
     print_json,
     require_terminal,
     understood,
 )
 from e2d.status.report import RotationReport
-from e2d.status.text import printable
 
 if TYPE_CHECKING:
     from e2d.cli.daemon.client import DaemonClient
@@ -39,9 +40,10 @@ POLL_SECONDS = 0.5
 
 _PREVIEW = "certs/rotate/preview"
 
-_NO_ROTATION = (
+_NO_ROTATION = Advice(
     "No rotation is under way. Put a new CA into next/ beside caCert on each node;"
-    " then: `e2d certs rotate trust`"
+    " then: ",
+    Command("e2d certs rotate trust"),
 )
 
 _PREVIEWS = {
@@ -51,9 +53,13 @@ _PREVIEWS = {
     " trust it can no longer connect. First restart each client that reads its CA file"
     " only when it starts, such as kube-apiserver: its open connections would hide the"
     " fault until the step drop restarts etcd.",
-    "drop": "Each node drops the CA {old}, and restarts its etcd in turn. Clients with"
-    " its certificates are refused, and so are clients that have not loaded the CA"
-    " {new}. `e2d certs rotate --abort` undoes this.",
+    "drop": Advice(
+        "Each node drops the CA {old}, and restarts its etcd in turn. Clients with its"
+        " certificates are refused, and so are clients that have not loaded the CA"
+        " {new}. ",
+        Command("e2d certs rotate --abort"),
+        " undoes this.",
+    ),
     "undo": "Each node trusts the CA {old} again, restarts its etcd in turn, and goes"
     " back to certificates of that CA. Client certificates of both CAs are accepted."
     " Clients that no longer trust {old} can no longer connect.",
@@ -62,13 +68,23 @@ _PREVIEWS = {
 }
 
 _RESULTS = {
-    "trust": "Both CAs are trusted. Give all clients {ca_cert}, which holds both, and"
-    " restart those that read it only when they start, such as kube-apiserver; then:"
-    " `e2d certs rotate issue`",
-    "undo": "Both CAs are trusted, and the nodes use {old} again. When all clients are"
-    " ready: `e2d certs rotate issue`. To stop trusting {new}, run --abort again.",
-    "issue": "The nodes use the CA {new}. Give all clients certificates signed by it;"
-    " then: `e2d certs rotate drop`",
+    "trust": Advice(
+        "Both CAs are trusted. Give all clients {ca_cert}, which holds both, and"
+        " restart those that read it only when they start, such as kube-apiserver;"
+        " then: ",
+        Command("e2d certs rotate issue"),
+    ),
+    "undo": Advice(
+        "Both CAs are trusted, and the nodes use {old} again. When all clients are"
+        " ready: ",
+        Command("e2d certs rotate issue"),
+        ". To stop trusting {new}, run --abort again.",
+    ),
+    "issue": Advice(
+        "The nodes use the CA {new}. Give all clients certificates signed by it; then:"
+        " ",
+        Command("e2d certs rotate drop"),
+    ),
     "drop": "The CA is {new}. Keep a copy of its key elsewhere. Keep the key of {old}"
     " too: it is needed to restore the older backups.",
     "old": "The rotation was aborted: the CA is {old}.",
@@ -116,11 +132,11 @@ def rotate(
     if as_json:
         print_json({"ca_rotation": answer})
     elif answer is None:
-        click.echo(_NO_ROTATION)
+        echo(_NO_ROTATION)
     else:
         show = _preview if step and dry_run else _state
-        lines = show(understood(RotationReport, answer), step)
-        click.echo("\n".join(map(printable, lines)))
+        for line in show(understood(RotationReport, answer), step):
+            echo(line)
 
 
 def _text(texts: dict[str, str], rotation: RotationReport, asked: str | None) -> str:
@@ -128,7 +144,7 @@ def _text(texts: dict[str, str], rotation: RotationReport, asked: str | None) ->
     word = "undo" if (asked, rotation.step) == ("old", "trust") else rotation.step
     if word not in texts:
         raise NotUnderstood
-    return texts[word].format_map(asdict(rotation))
+    return filled(texts[word], asdict(rotation))
 
 
 def _preview(rotation: RotationReport, asked: str | None) -> list[str]:
@@ -144,17 +160,23 @@ async def _take(daemon: DaemonClient, *, step: str, yes: bool) -> Document:
     await daemon.status()  # for the size of the database, before etcd is stopped
     preview = understood(RotationReport, await daemon.post(_PREVIEW, {"step": step}))
     for line in _preview(preview, step):
-        click.echo(printable(line), err=True)
+        echo(line, err=True)
     if not yes:
         confirm_with_reactor("Go on?")
     if step in {"trust", "drop"}:
         await save_snapshot_first(daemon)
-    back = ", and `e2d certs rotate --abort` goes back to the old CA"
+    back = Advice(
+        ", and ", Command("e2d certs rotate --abort"), " goes back to the old CA"
+    )
     return await follow_order(
         daemon.reactor,
         daemon.post("certs/rotate", {"step": step}),
         partial(_follow, daemon),
-        advice="a step cannot be withdrawn; `e2d certs rotate` shows its progress"
+        advice=Advice(
+            "a step cannot be withdrawn; ",
+            Command("e2d certs rotate"),
+            " shows its progress",
+        )
         + ("" if step == "old" else back),
     )
 
@@ -165,7 +187,12 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
     def judge(status: Status) -> Document | Pending:
         rotation = status.ca_rotation or ordered
         if rotation.step != ordered.step:
-            raise Failed("another step was ordered meanwhile: see `e2d certs rotate`")
+            raise Failed(
+                Advice(
+                    "another step was ordered meanwhile: see ",
+                    Command("e2d certs rotate"),
+                )
+            )
         if _is_done(rotation):
             return dict(status.sent["ca_rotation"])
         return Pending("; ".join(rotation.waits_for))
@@ -182,8 +209,11 @@ async def _follow(daemon: DaemonClient, answer: Document) -> Document:
         news=news,
         every=POLL_SECONDS,
         limit=RESTART.limit + daemon.disk_seconds,
-        too_long="no progress: {}; see `e2d status` there. The step stays active, and"
-        " continues once that is fixed",
+        too_long=Advice(
+            "no progress: {}; see ",
+            Command("e2d status", where=ELSEWHERE),
+            " there. The step stays active, and continues once that is fixed",
+        ),
         daemon_may_restart=True,
     )
 

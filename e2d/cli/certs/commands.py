@@ -15,6 +15,7 @@ from attrs import evolve
 from cryptography import x509
 
 from e2d import config
+from e2d.advice import Advice, Command
 from e2d.cli.certs.ca_rotation import rotate
 from e2d.cli.certs.tls_migration import migration
 from e2d.cli.config import file_or_packaged, load_or_refuse
@@ -86,7 +87,7 @@ def _issuing(ca_cert: str) -> Iterator[None]:
         with locked(ca_cert):
             yield
     except CertificateError as error:
-        raise click.ClickException(printable(error)) from None
+        raise Failed(str(error)) from None
 
 
 def _configuration(
@@ -282,8 +283,11 @@ def generate(
     cert_path, key_path = _ca_files(configuration)
     if not os.path.lexists(cert_path):
         raise Failed(
-            f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
-            " create a CA with `e2d certs init`"
+            Advice(
+                f"{cert_path} does not exist; set --cert-dir to the CA's directory, or"
+                " create a CA with ",
+                Command("e2d certs init"),
+            )
         )
     if out_dir is not None and path is not None:
         raise WrongUsage("--out-dir cannot be used with -c; use it with --cert-dir")

@@ -5,17 +5,20 @@ from __future__ import annotations
 import click
 from attrs import asdict
 
+from e2d.advice import Advice, Command
 from e2d.cli.daemon.access import DaemonLocation, daemon_options, read_status
-from e2d.cli.terminal import for_same_daemon, print_json
+from e2d.cli.terminal import echo, print_json
 from e2d.cluster.trust.tls_migration import MemberStage, next_action, stage_of
 from e2d.model.tls_stage import TLSStage
 from e2d.status.document import Member, Status
 from e2d.status.json_form import Document
 from e2d.status.text import printable
 
-_UNSIGNED = (
+_UNSIGNED = Advice(
     "backups are now signed with caKey, and the older, unsigned ones can only be"
-    " restored with --unsigned: run `e2d snapshot save` once to get a signed one"
+    " restored with --unsigned: run ",
+    Command("e2d snapshot save"),
+    " once to get a signed one",
 )
 
 
@@ -33,7 +36,7 @@ def migration(where: DaemonLocation, *, as_json: bool) -> None:
         click.echo(f"{printable(each['name']):{width}}  {each['stage'] or 'unstarted'}")
     for line in document["notes"]:
         click.echo(f"note: {line}")
-    click.echo(printable(f"next: {for_same_daemon(document['next']['text'])}"))
+    echo("next: " + document["next"]["text"])
 
 
 def migration_document(status: Status) -> Document:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from attrs import evolve, frozen
 
+from e2d.advice import Advice, Command, target
 from e2d.api import listen_addresses
 from e2d.cli.daemon.finding import SocketCandidate, find_daemon
 from e2d.cli.options import config_option, path_option
@@ -127,9 +128,7 @@ def configured_candidates(
     # If there is a configuration, the command must not reach another daemon.
     configured_here = config is not None or os.path.exists(DEFAULT_FILE)
     expected = data_dir if configured_here else None
-    found.append(
-        SocketCandidate(path=listen_addresses.PACKAGED_SOCKET, data_dir=expected)
-    )
+    found.append(SocketCandidate(path=target.PACKAGED_SOCKET, data_dir=expected))
     known = {each.path for each in found}
     found.extend(
         SocketCandidate(path=path, data_dir=expected, linked=True)
@@ -179,13 +178,17 @@ def _read_locations(config: str | None) -> tuple[str, str | None]:
     except ConfigurationError as error:
         first = error.problems[0]
         more = len(error.problems) - 1
-        others = f" (and {more} more: see `e2d config check`)" if more else ""
+        others = (
+            Advice(f" (and {more} more: see ", Command("e2d config check"), ")")
+            if more
+            else ""
+        )
         hint = (
             "if the daemon uses another file, give -c FILE or --socket PATH"
             if config is None
             else "to reach the daemon without this file, omit -c or give --socket PATH"
         )
-        raise WrongUsage(f"{first}{others}; {hint}") from None
+        raise WrongUsage(Advice(first, others, f"; {hint}")) from None
     configuration = loaded.configuration
     return os.path.abspath(configuration.data_dir), configuration.api.socket
 

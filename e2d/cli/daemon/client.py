@@ -13,6 +13,7 @@ from twisted.internet.defer import TimeoutError as DeferredTimeout
 from twisted.internet.error import ConnectError
 from twisted.internet.protocol import ClientCreator, Protocol
 
+from e2d.advice import Advice, Command
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.answers import RecoveryAnswer, RestartOrder
 from e2d.cli.daemon.exchange import ANSWER_TIMEOUT_SECONDS, NoAnswer, NoSuchCommand
@@ -78,7 +79,10 @@ class DaemonClient:
         return await self._ask(request, _TIMEOUTS.get(route, of_group))
 
     async def change(
-        self, route: str, body: Document | None = None, advice: str = "see `e2d status`"
+        self,
+        route: str,
+        body: Document | None = None,
+        advice: str = Advice("see ", Command("e2d status")),
     ) -> Document:
         """Post a request that changes something, and is done once it is answered."""
         return await await_answer(self.reactor, self.post(route, body), advice=advice)

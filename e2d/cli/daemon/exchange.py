@@ -18,6 +18,8 @@ from http import HTTPStatus
 
 import click
 
+from e2d.advice import encoding, older
+from e2d.advice.target import map_texts
 from e2d.cli.terminal import (
     Failed,
     NotUnderstood,
@@ -80,6 +82,7 @@ def format_request(method: str, route: str, body: Document | None = None) -> byt
     """The bytes of a request for a route such as ``status``."""
     text = "" if body is None else json.dumps(body)
     head = f"{method} /{route} HTTP/1.0\r\nHost: e2d\r\nContent-Length: {len(text)}"
+    head += f"\r\n{encoding.HEADER}: 1"
     return f"{head}\r\n\r\n{text}".encode("ascii")
 
 
@@ -100,13 +103,20 @@ def parse_answer(answer: bytes) -> Document:
     return _parse_body(int(code[1]), body)
 
 
-def _parse_body(code: int, body: bytes) -> Document:
-    try:
-        document = json.loads(body)
-    except (ValueError, RecursionError):
-        raise NotUnderstood from None
+def _with_commands(document: object) -> Document:
     if not isinstance(document, dict):
         raise NotUnderstood
+    commands = document.pop(encoding.FIELD, None)
+    if isinstance(commands, list):
+        return encoding.document_with_commands(document, commands)
+    return dict(map_texts(document, older.read))
+
+
+def _parse_body(code: int, body: bytes) -> Document:
+    try:
+        document = _with_commands(json.loads(body))
+    except (ValueError, RecursionError):
+        raise NotUnderstood from None
     if code == HTTPStatus.OK:
         return document
     message = printable(document.get("error", f"HTTP status {code}"))

@@ -4,13 +4,21 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 
 from attrs import field, frozen
 
-from e2d import shell
+from e2d.advice import quoted
 from e2d.api.listen_addresses import CannotListen, check_owner
 from e2d.cli.daemon.exchange import NoAnswer, get, unreachable
-from e2d.cli.terminal import WrongUsage, require_agent_command
+from e2d.cli.terminal import (
+    NotUnderstood,
+    WrongUsage,
+    advise_for,
+    require_agent_command,
+    understood,
+)
+from e2d.status.document import Status, target_of
 from e2d.status.json_form import Document
 from e2d.status.text import printable
 
@@ -84,16 +92,18 @@ def find_daemon(
         raise unreachable(failures, _NOT_RUNNING if is_named else not_found)
     if len(found) > 1:
         daemons = [
-            shell.command("--socket", path)
+            quoted("--socket", path)
             + f" (configuration {_node_field(status, 'config')})"
             if has_socket_option
-            else shell.command("-c", _node_field(status, "config"))
+            else quoted("-c", _node_field(status, "config"))
             for path, status in found
         ]
         raise WrongUsage(
             f"several daemons run on this machine; choose one with {', '.join(daemons)}"
         )
     path, status = found[0]
+    with suppress(NotUnderstood):
+        advise_for(target_of(understood(Status, status)))
     if status.get("agent") is not None:
         require_agent_command(_node_field(status, "config"))
     return path, status

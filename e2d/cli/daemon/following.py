@@ -21,8 +21,8 @@ from typing import IO, TYPE_CHECKING, Any, Protocol, TypeVar
 import click
 from attrs import define, frozen
 
-from e2d.cli.terminal import Failed, Unreachable
-from e2d.status.text import printable
+from e2d.advice import Advice, filled
+from e2d.cli.terminal import Failed, Unreachable, echo
 
 if TYPE_CHECKING:
     from e2d.interfaces import IDaemonReactor
@@ -33,12 +33,12 @@ _T = TypeVar("_T")
 _R = TypeVar("_R")
 
 
-class Interrupted(click.ClickException):
+class Interrupted(Failed):
     """The command was interrupted; the message says what has become of its order."""
 
     def show(self, file: IO[Any] | None = None) -> None:
         """Print the message."""
-        click.echo(f"Interrupted: {printable(self.message)}", file, err=True)
+        click.echo("Interrupted: " + self.message, file, err=True)
 
 
 class NoProgress(Failed):
@@ -62,7 +62,7 @@ class Progress:
         """Print a line, if it is news."""
         words = re.sub(r"[\d.]+ (?:[dhms]|[kMGT]?B)\b ?", "", text)
         if words != self._last:
-            click.echo(printable(text), err=True)
+            echo(text, err=True)
         self._last = words
 
 
@@ -110,12 +110,12 @@ async def poll_status(
                 if line not in shown:
                     shown.add(line)
                     since = reactor.seconds()
-                    click.echo(printable(line), err=True)
+                    echo(line, err=True)
             state = judge(status)
         if not isinstance(state, Pending):
             return state
         if reactor.seconds() - since > limit:
-            raise NoProgress(too_long.format(state.waits_for))
+            raise NoProgress(filled(too_long, {"": state.waits_for}))
 
 
 async def follow_order(
@@ -148,14 +148,16 @@ async def follow_order(
         try:
             outcome = None if withdraw is None else await withdraw(answer)
         except CancelledError:
-            outcome = f"the order may still be carried out; {advice}"
+            outcome = Advice("the order may still be carried out; ", advice)
         except click.ClickException as error:
-            outcome = (
-                f"the order could not be withdrawn ({error.message}) and may still be"
-                f" carried out; {advice}"
+            outcome = Advice(
+                "the order could not be withdrawn (",
+                error.message,
+                ") and may still be carried out; ",
+                advice,
             )
         raise Interrupted(
-            outcome or f"the daemon still carries out the order; {advice}"
+            outcome or Advice("the daemon still carries out the order; ", advice)
         )
 
 
@@ -190,7 +192,10 @@ async def _answer_of(request: Coroutine[Any, Any, _T], advice: str) -> tuple[_T,
         return await asking, True
     except (CancelledError, Unreachable):
         raise Interrupted(
-            f"the daemon has not answered, and may still carry out the order; {advice}"
+            Advice(
+                "the daemon has not answered, and may still carry out the order; ",
+                advice,
+            )
         ) from None
 
 

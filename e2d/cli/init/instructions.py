@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from e2d import shell
+from e2d.advice import Command, quoted
 from e2d.config import Configuration
 from e2d.config.portable import SERVICE_DATA, SERVICE_DIRECTORY
 from e2d.model import Address
@@ -17,7 +17,7 @@ _VERIFY = "e2d snapshot verify -c node/e2d.yaml"
 
 
 def _pasted(fixed: str, *values: str) -> str:
-    return " " * 5 + shell.command(fixed, *values)
+    return " " * 5 + f"{fixed} {quoted(*values)}".strip()
 
 
 def _used_by_service() -> str | None:
@@ -72,7 +72,7 @@ def next_steps(directory: Path, configuration: Configuration) -> Iterator[str]:
 
 def cluster_readme() -> str:
     """The README of a cluster."""
-    issue = shell.command("e2d certs generate", "client", "--cert-dir", "node/pki")
+    issue = Command("e2d certs generate client --cert-dir node/pki").line
     return f"""\
 Keep this directory secret, and away from the machines and the store.
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from attrs import asdict
 
-from e2d import shell
+from e2d.advice import Command
 from e2d.archive.rows import Selection
 from e2d.cli.backups.options import (
     KeyOptions,
@@ -100,9 +100,9 @@ def _command(
     options = [*more, *([] if path is None else ["-c", path]), *key_arguments(opening)]
     if selection.is_prefix:
         flag = "--namespace" if isinstance(selection, Namespace) else "--prefix"
-        return shell.command("e2d keys", name, flag, key, *options)
+        return Command("e2d keys", name, flag, key, *options).line
     words = ["--", key] if key.startswith("-") else [key]
-    return shell.command("e2d keys", name, *words, adding=options)
+    return Command("e2d keys", name, *words).with_options(*options).line
 
 
 def _required_point(command: Callable[..., Any]) -> Callable[..., Any]:

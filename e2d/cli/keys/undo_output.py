@@ -18,7 +18,7 @@ from e2d.archive.rows import Selection
 from e2d.cli.backups.options import local_time, state_lines
 from e2d.cli.key_access import word
 from e2d.cli.keys.repairs import Repair
-from e2d.cli.terminal import Failed, print_json, print_lines
+from e2d.cli.terminal import Failed, echo, print_json, print_lines
 from e2d.cli.text import Line, Tone
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
 from e2d.status.text import printable
@@ -104,7 +104,7 @@ def print_history(
     own, *others = (_select(each, since, limit) for each in readers)
     others = [each for each in others if each.count]
     for problem in [each for reader in readers for each in reader.problems][:SHOWN]:
-        click.echo(f"warning: {printable(problem)}", err=True)
+        echo("warning: " + problem, err=True)
     for revision in filter(None, (reader.clock_step for reader in readers)):
         click.echo(
             f"warning: the times go backwards at revision {revision}, so some of them"

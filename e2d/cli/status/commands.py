@@ -22,7 +22,6 @@ from e2d.cli.terminal import (
     understood,
 )
 from e2d.cli.text import Line
-from e2d.shell import with_config
 from e2d.status.document import Decisions, Status
 from e2d.status.json_form import Document
 from e2d.status.text import printable
@@ -113,8 +112,7 @@ def why(where: DaemonLocation, *, member: str | None, last: int, as_json: bool) 
     if as_json:
         print_json({"decisions": [answer["decisions"][n] for n in shown[-last:]]})
     elif shown:
-        lines = decision_lines([decisions[n] for n in shown[-last:]])
-        print_lines([Line(with_config(each.text, now.node.config)) for each in lines])
+        print_lines(decision_lines([decisions[n] for n in shown[-last:]]))
     else:
         about = "" if member is None else f" about {printable(member)}"
         click.echo(f"e2d on this node has no recent decision{about}")

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from e2d.advice import Advice
 from e2d.cli.status.ring import ring_lines
 from e2d.cli.text import Line, Tone, aligned, section, truncated
 from e2d.cluster.wording import duration_text
-from e2d.shell import with_config
 from e2d.status.document import Cluster, Drill, Member, Snapshots, Status
 from e2d.status.headline import headline
 from e2d.status.health import CHILD_WORDS, voters_text
@@ -107,7 +107,7 @@ def _cluster(status: Status, *, verbose: bool) -> list[Line]:
 def plan_text(plan: PlanReport) -> str:
     """The kind of a plan, its code and its reason."""
     code = "" if plan.code is None else f" ({plan.code})"
-    return f"{PLAN_WORDS.get(plan.kind, plan.kind)}{code}: {plan.reason}"
+    return Advice(f"{PLAN_WORDS.get(plan.kind, plan.kind)}{code}: ", plan.reason)
 
 
 def steps_of(plan: PlanReport) -> tuple[str, ...]:
@@ -121,7 +121,7 @@ def steps_of(plan: PlanReport) -> tuple[str, ...]:
 def _verdict(status: Status) -> Iterator[Line]:
     verdict = verdict_of(status)
     unknown = Tone.CAUTION if status.ready else Tone.BAD
-    text = with_config(headline(status), status.node.config)
+    text = headline(status)
     yield from section("", [text], _TONES.get(verdict.tone.value, unknown), indent=0)
     code = verdict.code
     remedies = verdict.remedies
@@ -248,7 +248,7 @@ def _loop(status: Status) -> Iterator[str]:
     plan, loop = status.plan, status.loop
     if plan.code is None or loop.problem is not None:  # else the headline has it
         yield plan_text(plan)
-    yield from (f"step: {step}" for step in steps_of(plan))
+    yield from (Advice("step: ", step) for step in steps_of(plan))
     if loop.failures:
         yield f"{loop.failures} of its {loop.turns} checks failed; see e2d's log"
     age = loop.last_success_age_seconds
@@ -301,7 +301,7 @@ def member_rows(cluster: Cluster, *, verbose: bool = False) -> list[str]:
         if member.node not in (None, member.name):
             texts.append(f"  on the node {printable(member.node)}")
         if member.outlook is not None:
-            texts.append(printable(f"{member.name}: {member.outlook}"))
+            texts.append(printable(Advice(f"{member.name}: ", member.outlook)))
         if verbose:
             texts.extend(f"  {printable(url)}" for url in member.peer_urls)
     return texts
@@ -335,7 +335,7 @@ def database_rows(status: Status) -> Iterator[str]:
         yield outlook
     if space.defrag_frees_bytes is not None:
         gain = f"defragmenting would free {format_size(space.defrag_frees_bytes)}"
-        yield f"{gain}; {space.defrag_waits_for or 'waiting for its turn'}"
+        yield Advice(f"{gain}; ", space.defrag_waits_for or "waiting for its turn")
     members = space.members or ()
     if len(members) > 1:
         yield from aligned([_space_row(each) for each in members])

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from e2d.advice import Advice, Command, on_nodes
 from e2d.cluster.bootstrap.rivals import (
     cluster_exists,
     rival_proposal,
@@ -92,8 +93,11 @@ def _not_with_this_configuration(policy: Policy) -> Halt | None:
             code=Code.MUST_LISTEN_FIRST,
             reason=f"{keys} lacks a required key, so e2d cannot check whether other"
             " nodes already run this cluster and creates no new cluster",
-            remedy="add the key that `e2d config check` names, or remove discovery.type"
-            " from the configuration",
+            remedy=Advice(
+                "add the key that ",
+                Command("e2d config check"),
+                " names, or remove discovery.type from the configuration",
+            ),
         )
     return None
 
@@ -103,7 +107,7 @@ def _paused(situation: Situation) -> Wait | None:
         return Wait(
             code=Code.PAUSED,
             reason="e2d is paused, so no new cluster is created",
-            remedy="run `e2d resume`",
+            remedy=Advice("run ", Command("e2d resume")),
         )
     paused = [each.name for each in situation.peers if each.paused]
     if paused:
@@ -111,7 +115,9 @@ def _paused(situation: Situation) -> Wait | None:
             code=Code.PAUSED,
             reason=f"e2d is paused on {list_names(paused)}, so no new cluster is"
             " created",
-            remedy="run `e2d resume` there",
+            remedy=Advice(
+                "run ", Command("e2d resume", where=on_nodes(paused)), " there"
+            ),
         )
     return None
 

@@ -10,6 +10,8 @@ So a store whose listing wrongly shows nothing still refuses a second founding.
 
 from __future__ import annotations
 
+from e2d.advice import Advice
+from e2d.advice.recovery import restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.peers import bootstrap_records
@@ -32,9 +34,12 @@ def snapshots_forbid(situation: Situation) -> Halt | Wait | None:
             code=Code.SNAPSHOT_REQUIRED,
             reason="this node has no data and recovery.requireSnapshot is set, so no"
             " empty cluster is created",
-            remedy="restore a snapshot (`e2d snapshot restore FILE`), or remove"
-            " recovery.requireSnapshot from the configuration until the new cluster is"
-            " serving",
+            remedy=Advice(
+                "restore a snapshot (",
+                restore_command("FILE"),
+                "), or remove recovery.requireSnapshot from the configuration until the"
+                " new cluster is serving",
+            ),
         )
     forbids = None if situation.policy.store is None else _store_forbids(situation)
     return forbids or _backups_remembered(situation)
@@ -149,7 +154,10 @@ def claim_store(situation: Situation, proposal: BootstrapProposal) -> Step:
         return _taken(claim)
     return Halt(
         code=Code.STORE_UNCLEAR,
-        reason="cannot write to the snapshot store (snapshot.file), so no cluster is"
-        f" created: {job.problem}",
+        reason=Advice(
+            "cannot write to the snapshot store (snapshot.file), so no cluster is"
+            " created: ",
+            job.problem,
+        ),
         remedy="fix the cause of the write error; e2d retries",
     )

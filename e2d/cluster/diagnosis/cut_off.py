@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
+from e2d.advice import Advice
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, QuorumUnheard
 from e2d.cluster.diagnosis.quorum import seconds_without_quorum
@@ -121,4 +122,4 @@ def explain_cut_off(step: Wait | Halt, situation: Situation) -> Wait | Halt:
         serves = _serves_in_ring(situation)
     if serves is None:
         return step
-    return evolve(step, reason=f"{serves}; {step.reason}", remedy=RECONNECT)
+    return evolve(step, reason=Advice(f"{serves}; ", step.reason), remedy=RECONNECT)

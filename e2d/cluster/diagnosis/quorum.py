@@ -30,7 +30,8 @@ from collections.abc import Iterable, Sequence
 
 from attrs import define, evolve, field, frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command
+from e2d.advice.recovery import gone_option
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, NoQuorum
 from e2d.cluster.observation import Observation
@@ -288,15 +289,19 @@ def no_quorum(situation: Situation) -> Halt | None:
 def _too_few(situation: Situation, presence: _VoterPresence | None) -> Halt:
     heard = list_names(map(_peer_in_words, situation.peers))
     missing = "" if presence is None else list_names(presence.missing)
-    recover = shell.with_gone("e2d recover", unaccounted(fences(situation)))
+    recover = Command("e2d recover", *gone_option(unaccounted(fences(situation))))
     return Halt(
         code=Code.NOT_ENOUGH,
         reason="etcd has had no quorum for ten minutes, because too few members are"
         f" up; other nodes seen: {heard or 'none'}; unreachable:"
         f" {missing or 'no known member'}",
-        remedy="bring the missing members back with their disks; a node that has data"
-        " starts etcd automatically. If a majority is permanently lost, restore the"
-        f" cluster from the remaining data with `{recover}`; nothing is deleted",
+        remedy=Advice(
+            "bring the missing members back with their disks; a node that has data"
+            " starts etcd automatically. If a majority is permanently lost, restore the"
+            " cluster from the remaining data with ",
+            recover,
+            "; nothing is deleted",
+        ),
     )
 
 
@@ -310,9 +315,12 @@ def _all_moved(presence: _VoterPresence) -> Halt:
         reason=f"etcd has had no quorum for ten minutes, although {presence.here} of"
         f" the {presence.voters} voters are up and have their data:"
         f" {_none_in_place(presence)}",
-        remedy="run `e2d recover`. To keep the cluster ID instead, give one node its"
-        " old peer address back: see"
-        f" `e2d explain E2D-H21`{back if presence.missing else ''}",
+        remedy=Advice(
+            "run ",
+            Command("e2d recover"),
+            ". To keep the cluster ID instead, give one node its old peer address"
+            f" back: see `e2d explain E2D-H21`{back if presence.missing else ''}",
+        ),
     )
 
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import Condition, DeathUnconfirmed, NoTCPGossip
 from e2d.cluster.membership.evidence import (
@@ -86,7 +87,11 @@ def death_not_confirmed(membership: Membership) -> Wait | None:
             reason=f"member {title(view.member)} has been unreachable through both"
             f" gossip and etcd for {patience:.0f} s, but it is not removed or replaced,"
             f" because that is not confirmed by {named}",
-            remedy=f"run `e2d status` on {named} to see whether the member answers"
-            f" there; if it does not, {_REMEDY}",
+            remedy=Advice(
+                "run ",
+                Command("e2d status", where=ELSEWHERE),
+                f" on {named} to see whether the member answers there; if it does not,"
+                f" {_REMEDY}",
+            ),
         )
     return None

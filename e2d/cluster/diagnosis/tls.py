@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from e2d.advice import Advice, Command, joined
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.diagnosis.quorum import (
@@ -54,10 +55,11 @@ def remedy_of(peer_url: str) -> str:
     :param peer_url: the peer URL of that node.
     """
     if is_secure((peer_url,)):
-        return (
+        return Advice(
             "remove caCert, caKey and certs from the configuration of every node that"
             " has them, and restart e2d there: the cluster then serves as before, with"
-            " all its data. To switch to TLS afterwards, follow `e2d certs migration`"
+            " all its data. To switch to TLS afterwards, follow ",
+            Command("e2d certs migration"),
         )
     return (
         "configure caCert, caKey and certs on this node as on the other nodes, and"
@@ -137,7 +139,7 @@ def _refused(observation: Observation) -> Wait | None:
     return Wait(
         code=Code.CERTIFICATE,
         reason="; ".join(f"{each.path} {each.problem}" for each in found),
-        remedy="; ".join(dict.fromkeys(each.remedy for each in found)),
+        remedy=joined("; ", dict.fromkeys(each.remedy for each in found)),
     )
 
 

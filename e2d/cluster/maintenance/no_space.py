@@ -23,6 +23,7 @@ from math import inf
 
 from attrs import evolve, frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.guards import paused_anywhere, two_clusters
 from e2d.cluster.maintenance.compaction import CROWDED, REPAIR_STEPS, smallest_quota
 from e2d.cluster.maintenance.defrag import (
@@ -49,7 +50,9 @@ The time between two defragmentations that leave the member full doubles up to t
 Leases may expire for hours, and each raises the revision and frees almost nothing.
 """
 
-_RAISE = "or raise etcd.quotaBackendBytes and run `e2d restart --rolling`"
+_RAISE = Advice(
+    "or raise etcd.quotaBackendBytes and run ", Command("e2d restart --rolling")
+)
 
 
 @frozen(kw_only=True)
@@ -193,7 +196,13 @@ def repair_step(
     queue = [view for each in alarms if (view := membership.find(each)) and view.voter]
     if queue and not queue[0].local:
         name = title(queue[0].member)
-        return Hold(f"{name} is repaired first; if this lasts, run `e2d status` there")
+        return Hold(
+            Advice(
+                f"{name} is repaired first; if this lasts, run ",
+                Command("e2d status", where=queue[0].member.name),
+                " there",
+            )
+        )
     turn = _own_turn if queue else _for_learners
     return turn(membership, progress, compacts=compacts)
 
@@ -252,8 +261,13 @@ def _for_learners(
         return step
     names = list_names(title(each.member) for each in membership.learners)
     return (Recount if helps else Hold)(
-        f"waiting for a learner ({names}) to be defragmented; if this lasts, run `e2d"
-        " status` there, or run `e2d etcdctl member remove ID`, and e2d adds it again"
+        Advice(
+            f"waiting for a learner ({names}) to be defragmented; if this lasts, run ",
+            Command("e2d status", where=ELSEWHERE),
+            " there, or run ",
+            Command("e2d etcdctl member remove ID"),
+            ", and e2d adds it again",
+        )
     )
 
 
@@ -272,9 +286,12 @@ def _own_turn(
         return StillFull(_still_full(status, quota_bytes, compacts=compacts))
     if resting:
         return StillFull(
-            "keys or history were deleted since the last defragmentation, and e2d tries"
-            f" again within {duration_text(progress.rest_seconds)}. If the database"
-            f" stays full, delete more keys, {_RAISE}"
+            Advice(
+                "keys or history were deleted since the last defragmentation, and e2d"
+                f" tries again within {duration_text(progress.rest_seconds)}. If the"
+                " database stays full, delete more keys, ",
+                _RAISE,
+            )
         )
     step = _compaction(membership, progress) if compacts else None
     return step or _defragment(membership)
@@ -313,7 +330,11 @@ def _still_full(status: EtcdStatus, quota_bytes: int, *, compacts: bool) -> str:
     cause = (
         f"current keys take {sizes}. Delete keys that you do not need"
         if compacts
-        else f"keys and their history take {sizes}, and compactionInterval is 0. Run"
-        " `e2d etcdctl compact REVISION`, then `e2d etcdctl defrag`"
+        else Advice(
+            f"keys and their history take {sizes}, and compactionInterval is 0. Run ",
+            Command("e2d etcdctl compact REVISION"),
+            ", then ",
+            Command("e2d etcdctl defrag"),
+        )
     )
-    return f"{cause}, {_RAISE}; e2d then continues"
+    return Advice(f"{cause}, ", _RAISE, "; e2d then continues")

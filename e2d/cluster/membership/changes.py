@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from e2d.advice import Advice, Command
 from e2d.cluster.bootstrap.preconditions import END_THE_COPY
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp
@@ -230,7 +231,10 @@ def _catching_up(view: MemberView, membership: Membership) -> Wait:
         " whether it has caught up; other membership changes wait until it is promoted"
         f" or removed; it is removed after {patience:.0f} s of this, unless it is"
         " still starting",
-        remedy=f"{remedy}; or remove it with `e2d member remove`",
+        remedy=Advice(
+            f"{remedy}; or remove it with ",
+            Command("e2d member remove", format_id(view.member_id)),
+        ),
     )
 
 
@@ -314,7 +318,11 @@ def _wait_before_next_seat(membership: Membership) -> Wait | None:
         code=Code.CHANGING,
         reason=f"{peer.name} was invited but did not join; e2d will invite it again"
         " later",
-        remedy=f"run `e2d status` on {peer.name} to see why its etcd is not running",
+        remedy=Advice(
+            "run ",
+            Command("e2d status", where=peer.name),
+            f" on {peer.name} to see why its etcd is not running",
+        ),
     )
 
 
@@ -352,9 +360,13 @@ def _no_candidate(membership: Membership) -> Wait | None:
             code=Code.CHANGING,
             reason=f"{has}, and e2d does not invite {list_names(gone)} to join,"
             " because an operator removed its member",
-            remedy="start a new node; or, to let the removed node join again, stop e2d"
-            " there, move the whole data directory away, start e2d, and delete the"
-            " file that `e2d status` then names",
+            remedy=Advice(
+                "start a new node; or, to let the removed node join again, stop e2d"
+                " there, move the whole data directory away, start e2d, and delete the"
+                " file that ",
+                Command("e2d status"),
+                " then names",
+            ),
         )
     if membership.observation.gossip is None:
         return Wait(

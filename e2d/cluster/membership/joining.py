@@ -34,6 +34,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import AwaitsNextSeat, Condition
 from e2d.cluster.guards import two_clusters
@@ -53,9 +54,10 @@ from e2d.model import (
     is_lineage,
 )
 
-WHY_NOT_INVITED = (
-    "if this lasts, run `e2d status` on a serving member to see why this node is not"
-    " invited"
+WHY_NOT_INVITED = Advice(
+    "if this lasts, run ",
+    Command("e2d status", where=ELSEWHERE),
+    " on a serving member to see why this node is not invited",
 )
 """What a person can do while a node waits for a seat."""
 

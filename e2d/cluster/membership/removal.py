@@ -21,6 +21,7 @@ from collections.abc import Container
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import CaughtUp, LearnerUnreached, RemovalEvidence
 from e2d.cluster.etcd_keys import JoiningRecord
@@ -34,7 +35,7 @@ from e2d.cluster.quota import disk_seconds
 from e2d.cluster.situation import Membership
 from e2d.cluster.steps import MoveLeader, RemovalReason, RemoveMember, Step, Wait
 from e2d.cluster.wording import duration_text
-from e2d.model import DataKind, MemberID, NodeID, NodeStatus
+from e2d.model import DataKind, MemberID, NodeID, NodeStatus, format_id
 
 _REQUESTED = frozenset({RemovalReason.SURPLUS, RemovalReason.ASKED})
 
@@ -195,7 +196,7 @@ def _wait(case: _Removal, forbidden: str | None) -> Wait:
     return Wait(
         code=Code.CHANGING,
         reason=f"member {title(case.view.member)} {what} ({case.reason.value}:"
-        f" {evidence}){'' if because is None else f'; {because}'}",
+        f" {evidence})" + ("" if because is None else "; " + because),
         due=case.remaining_seconds if case.remaining_seconds > 0.0 else None,
     )
 
@@ -220,11 +221,13 @@ def _forbidden(case: _Removal, membership: Membership) -> str | None:
         )
     floor = membership.size // 2 + 1
     if case.reason not in _REQUESTED and left < floor:
-        return (
+        return Advice(
             f"the removal is blocked, because {left} voters would be less than a"
             f" majority of the target size {membership.size}: if the member is"
-            " permanently gone, run `e2d member remove`, or lower the size with"
-            " `e2d scale`"
+            " permanently gone, run ",
+            Command("e2d member remove", format_id(case.view.member_id)),
+            ", or lower the size with ",
+            Command("e2d scale N"),
         )
     return None
 

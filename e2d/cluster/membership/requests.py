@@ -17,6 +17,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import frozen
 
+from e2d.advice import Advice, Command
 from e2d.cluster.etcd_keys import MAX_SIZE
 from e2d.cluster.membership.members import MemberReport
 from e2d.cluster.wording import list_names
@@ -120,8 +121,11 @@ def size_refusal(
         )
     if in_force is None and not unclear:
         return Refusal(
-            "e2d has not read the target size from etcd yet: check `e2d status`, and"
-            " try again"
+            Advice(
+                "e2d has not read the target size from etcd yet: check ",
+                Command("e2d status"),
+                ", and try again",
+            )
         )
     return None
 
@@ -149,11 +153,15 @@ def members_to_remove(
     going = dict.fromkeys(each for each in (*first, *first_to_go) if each in voters)
     over = max(0, len(voters) - size)
     if len({*first} & {*voters}) > over or {*first} - {*voters}:
+        listed = _list_members([m for m in members if m.member_id in first])
         return Refusal(
-            f"a size of {size} removes {over} of the {len(voters)} voters, so --remove"
-            " cannot name"
-            f" {_list_members([each for each in members if each.member_id in first])}:"
-            " use `e2d member remove` to remove a member regardless of the size"
+            Advice(
+                f"a size of {size} removes {over} of the {len(voters)} voters, so"
+                " --remove cannot name"
+                f" {listed}: use ",
+                Command("e2d member remove NAME"),
+                " to remove a member regardless of the size",
+            )
         )
     return tuple(voters[each] for each in [*going][:over])
 

@@ -13,6 +13,7 @@ the configured number changes.
 
 from __future__ import annotations
 
+from e2d.advice import Advice, Command
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.peers import own_lineage
 from e2d.cluster.situation import Membership
@@ -86,11 +87,12 @@ def size_warning(membership: Membership) -> str | None:
     if set(configured.values()) <= {keys.size.size}:
         return None
     listed = ", ".join(f"{name} {size}" for name, size in sorted(configured.items()))
-    return (
+    return Advice(
         f"the cluster's target size is {keys.size.size}, but requiredClusterSize on its"
         f" nodes is: {listed} (after a change of that setting, the cluster grows once a"
-        " majority has the new number and shrinks once all have it; `e2d scale` sets"
-        " the size at once)"
+        " majority has the new number and shrinks once all have it; ",
+        Command("e2d scale N"),
+        " sets the size at once)",
     )
 
 

@@ -15,7 +15,8 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command, joined
+from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.bootstrap.preconditions import restore_forbidden
 from e2d.cluster.bootstrap.rivals import cluster_exists, withdrawal_check
 from e2d.cluster.codes import Code
@@ -72,9 +73,12 @@ def _ordered(view: RecoveryView, order: RecoveryOrder) -> Choice | Wait:
         names = list_names(each.name for each in holders if not each.state.last_entry)
         return Wait(
             code=Code.RESTORING,
-            reason="the surviving members stop etcd and compare their logs for the"
-            f" restore; waiting for {names or 'all of them'}; if this lasts, update e2d"
-            " there, or stop it there and run `e2d recover --gone NAME`",
+            reason=Advice(
+                "the surviving members stop etcd and compare their logs for the"
+                f" restore; waiting for {names or 'all of them'}; if this lasts, update"
+                " e2d there, or stop it there and run ",
+                Command("e2d recover --gone NAME"),
+            ),
         )
     last_entry, _, winner = max(logs, key=lambda each: each[:2])
     return Choice(winner, SurvivorSource(order.cluster_id, last_entry))
@@ -103,16 +107,25 @@ def not_by_itself(view: RecoveryView, why: str, command: str) -> Halt:
     there_is = view.store.words or f"the snapshot store of {holders} is not empty"
     return Halt(
         code=Code.STORE_HOLDS,
-        reason=f"{there_is}, so no empty cluster is created; nothing is restored"
-        f" automatically: {why}",
-        remedy=f"{command}; to create a new, empty cluster instead, set snapshot.file"
-        " to an empty location and restart e2d",
+        reason=Advice(
+            f"{there_is}, so no empty cluster is created; nothing is restored"
+            " automatically: ",
+            why,
+        ),
+        remedy=Advice(
+            command,
+            "; to create a new, empty cluster instead, set snapshot.file to an empty"
+            " location and restart e2d",
+        ),
     )
 
 
-_RECOVER = "run `e2d recover` to restore the newest snapshot"
-_NAME_ONE = (
-    "choose a snapshot from `e2d snapshot list` and run `e2d snapshot restore VERSION`"
+_RECOVER = Advice("run ", Command("e2d recover"), " to restore the newest snapshot")
+_NAME_ONE = Advice(
+    "choose a snapshot from ",
+    Command("e2d snapshot list"),
+    " and run ",
+    restore_command("VERSION"),
 )
 
 
@@ -120,24 +133,30 @@ def log_advice(cause: FailureCause) -> str | None:
     """What to do if the cause is a broken change log. A snapshot alone has less."""
     if not cause.before_gap:
         return None
-    return (
+    return Advice(
         "put the missing or damaged object back if you have a copy, or accept the loss"
-        f" of the later changes and run `{shell.restore(*cause.before_gap)}`"
+        " of the later changes and run ",
+        restore_command(*cause.before_gap),
     )
 
 
 def store_advice(situation: Situation) -> str | None:
     """The commands that restore what e2d does not restore by itself, if any."""
     store, unreachable = situation.recovery.store, unaccounted(fences(situation))
-    ways = "; ".join(
-        each.advice(shell.with_gone(shell.restore(*each.arguments), unreachable))
-        for each in filter(None, (*store.choices, store.advice))
+    ways = joined(
+        "; ",
+        (
+            offer.advice(restore_command(*offer.arguments, *gone_option(unreachable)))
+            for offer in filter(None, (*store.choices, store.advice))
+        ),
     )
     if not ways or not unreachable:
         return ways or None
     here = {each.name for each in situation.recovery.nodes}
     old = (f"the other machine named {n}" if n in here else n for n in unreachable)
-    return f"make sure that {list_names(old)} will never run again; then, {ways}"
+    return Advice(
+        f"make sure that {list_names(old)} will never run again; then, ", ways
+    )
 
 
 def _needs_a_person(situation: Situation) -> Halt | None:
@@ -150,7 +169,7 @@ def _needs_a_person(situation: Situation) -> Halt | None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
         return not_by_itself(view, why, _NAME_ONE)
     if order is not None and order.kind is OrderKind.STOP:
-        why = order.problem or f"{order.by} ran `e2d recover --stop`"
+        why = order.problem or Advice(f"{order.by} ran ", Command("e2d recover --stop"))
         return not_by_itself(view, why, log_advice(order.cause) or _RECOVER)
     if not policy.restores_snapshots:
         return not_by_itself(view, "recovery.mode is manual", _RECOVER)

@@ -7,7 +7,8 @@ from hashlib import sha256
 
 from attrs import evolve, frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command
+from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import RECONNECT, serves_elsewhere
 from e2d.cluster.guards import recovery_forbidden
 from e2d.cluster.membership.requests import Refusal
@@ -100,10 +101,11 @@ class RecoveryPreview:
         """Why the command is not taken as it is; None if it is."""
         if not self.unnamed:
             return None
-        return (
+        return Advice(
             "some voters are unreachable and may still be running:"
             f" {list_names(self.unnamed)}; start them or, if they are gone for good,"
-            f" add `{shell.with_gone('', self.unnamed)}`"
+            " add ",
+            Command("", *gone_option(self.unnamed)),
         )
 
 
@@ -144,7 +146,7 @@ def _not_now(situation: Situation) -> Refusal | None:
     forbidden = recovery_forbidden(situation)
     if forbidden is not None:
         return Refusal(
-            f"{forbidden.reason}; {forbidden.remedy or 'try again after that'}"
+            Advice(f"{forbidden.reason}; ", forbidden.remedy or "try again after that")
         )
     suspects = [
         p.name for p in situation.peers if p.gossip_state is GossipState.SUSPECT
@@ -176,7 +178,10 @@ def _unusable_disk(situation: Situation) -> Refusal | None:
     usable = situation.recovery.local.data in CAN_PROMISE and observation.node_id
     if problem is None and usable:
         return None
-    return Refusal(problem or "the data directory is not ready: see `e2d status`")
+    return Refusal(
+        problem
+        or Advice("the data directory is not ready: see ", Command("e2d status"))
+    )
 
 
 def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | Refusal:
@@ -185,14 +190,21 @@ def _stop(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | R
         n.has_quorum or n.state.record.phase for n in view.nodes
     ):
         return Refusal(
-            "there is no recovery to stop: the cluster is running; see `e2d status`"
+            Advice(
+                "there is no recovery to stop: the cluster is running; see ",
+                Command("e2d status"),
+            )
         )
     order = new_order(situation, OrderKind.STOP, command.by)
     return RecoveryPreview(
         record=evolve(view.record, order=order),
         action=order.kind.value,
         lines=(
-            "Nothing will be restored until you run `e2d recover` or quorum returns.",
+            Advice(
+                "Nothing will be restored until you run ",
+                Command("e2d recover"),
+                " or quorum returns.",
+            ),
         ),
     )
 
@@ -202,13 +214,19 @@ def _serve(situation: Situation, command: RecoveryCommand) -> RecoveryPreview | 
     cleared = keys and record.committed and keys.restored == record.committed.cluster_id
     if not cleared:
         return Refusal(
-            "the restored cluster is still starting on this node: see `e2d status`"
+            Advice(
+                "the restored cluster is still starting on this node: see ",
+                Command("e2d status"),
+            )
         )
     if not command.now:
         return Refusal(
-            "the cluster is restored and waits for a second voter before it accepts"
-            " clients: start e2d on a node with an empty data directory, or run `e2d"
-            " recover --now` to accept clients with one voter"
+            Advice(
+                "the cluster is restored and waits for a second voter before it accepts"
+                " clients: start e2d on a node with an empty data directory, or run ",
+                Command("e2d recover --now"),
+                " to accept clients with one voter",
+            )
         )
     return RecoveryPreview(
         record=evolve(record, phase=RestorePhase.COMPARE),
@@ -289,14 +307,22 @@ def _survivors(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Re
     view = situation.recovery
     if len(view.held) > 1 or view.successor(view.held[0]):
         return Refusal(
-            f"the cluster has more than one generation; {_held(situation)}: choose one"
-            " with `e2d recover --keep CLUSTER`, or run `e2d snapshot restore`"
+            Advice(
+                f"the cluster has more than one generation; {_held(situation)}: choose"
+                " one with ",
+                Command("e2d recover --keep CLUSTER"),
+                ", or run ",
+                restore_command(),
+            )
         )
     serving = list_names(each.name for each in view.nodes if each.has_quorum)
     if serving:
         return Refusal(
-            f"there is nothing to recover: the cluster has quorum on {serving}, or had"
-            " it seconds ago; to roll it back to a backup, run `e2d snapshot restore`"
+            Advice(
+                f"there is nothing to recover: the cluster has quorum on {serving}, or"
+                " had it seconds ago; to roll it back to a backup, run ",
+                restore_command(),
+            )
         )
     return evolve(order, kind=OrderKind.SURVIVORS, cluster_id=view.held[0])
 
@@ -315,11 +341,15 @@ def _newest(situation: Situation, order: RecoveryOrder) -> RecoveryOrder | Refus
         why = "snapshot.file is not set"
     elif newest is not None:
         why = f"the snapshots belong to the cluster {newest.cluster_name!a}"
-    advice = (
-        store_advice(situation) or "name one with `e2d snapshot restore VERSION|FILE`"
+    advice = store_advice(situation) or Advice(
+        "name one with ", restore_command("VERSION")
     )
     return Refusal(
-        f"no reachable node has data, and e2d cannot choose a snapshot: {why}; {advice}"
+        Advice(
+            "no reachable node has data, and e2d cannot choose a snapshot: ",
+            why,
+            f"; {advice}",
+        )
     )
 
 
@@ -399,7 +429,7 @@ def _what_is_lost(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
         # A command that brings its own file has judged its keys itself.
         has_keys = order.snapshot.name == GIVEN_FILE and view.store.advice
         if view.store.doubt is not None and not has_keys:
-            yield f"The snapshot store has a problem: {view.store.doubt}."
+            yield Advice("The snapshot store has a problem: ", view.store.doubt, ".")
     elif order.cluster_id is not None and order.kind is OrderKind.SURVIVORS:
         yield (
             "The member with the newest log is the source for restoring"
@@ -420,7 +450,7 @@ def _survivors_or_backup(situation: Situation, order: RecoveryOrder) -> Iterator
         yield "Users, roles and authentication then go back to that snapshot."
     elif stored is not None:
         why = unusable_backup(view, stored.backup_revision)
-        yield f"WARNING: nothing is restored if {why}"
+        yield Advice("WARNING: nothing is restored if ", why)
     elif order.chosen and (newest := view.store.newest):
         yield f"The backup (revision {newest.revision}) is not used, even if newer."
     names = list_names(sorted(n.name for n in view.holders(order.cluster_id)))
@@ -440,7 +470,11 @@ def _shared_log(
 def _last_failure(situation: Situation, order: RecoveryOrder) -> Iterator[str]:
     """Damage inside an object shows only when that is read."""
     view = situation.recovery
-    own = (f"{e.name} failed: {e.state.problem}" for e in view.nodes if e.state.problem)
+    own = (
+        Advice(f"{e.name} failed: ", e.state.problem)
+        for e in view.nodes
+        if e.state.problem
+    )
     problem = next(own, None) or (view.order and view.order.problem)
     if problem and view.store.newest and view.store.newest.source == order.snapshot:
         yield f"WARNING: in the last attempt, {problem}."

@@ -6,12 +6,12 @@ They come from other nodes, so the decoders check every value. Unknown keys are 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import TypeVar
 
 from e2d import fields as check
-from e2d import shell
+from e2d.advice import converted, cut, older
+from e2d.advice.encoding import encode_commands, with_commands
 from e2d.cluster.etcd_keys import MAX_GENERATION, MAX_SIZE
 from e2d.fields import Fields, InvalidDocument
 from e2d.model import (
@@ -39,9 +39,6 @@ MAX_ITEMS = 32
 MAX_TEXT = 512
 """Characters of a name, a URL or a message."""
 
-_LOG_RESTORE = "e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
-_LOG_COMMAND = f"({_LOG_RESTORE} -c CONFIG)"
-"""It is sent without its backquotes, because an older e2d would not find it."""
 
 _number = check.number((1 << 64) - 1)
 _generation = check.number(MAX_GENERATION)
@@ -65,8 +62,11 @@ _Document = dict[str, object]
 
 def as_text(message: str) -> str:
     """A message in the form that the decoders accept."""
-    short = shell.cut(message, MAX_TEXT)
-    return "".join(c if c.isprintable() else "?" for c in short) or "?"
+    short = cut(message, MAX_TEXT)
+    clean = converted(
+        short, lambda t: "".join(c if c.isprintable() else "?" for c in t)
+    )
+    return clean or "?"
 
 
 def proposal_to_json(proposal: RestoreProposal) -> _Document:
@@ -189,7 +189,7 @@ def state_from_json(value: object) -> RecoveryState:
         has_backups=fields.required("has_backups", check.boolean),
         failures=fields.required("failures", _number),
         quota_bytes=fields.optional("quota_bytes", _number),
-        problem=_optional(fields.optional("problem", _text), _marked),
+        problem=_problem(fields),
         cause=_cause(fields),
     )
 
@@ -229,7 +229,7 @@ def _order(value: object) -> RecoveryOrder:
         now=fields.required("now", check.boolean),
         chosen=fields.document.get("chosen") is True,
         lineage=fields.optional("lineage", _short_id),
-        problem=_optional(fields.optional("problem", _text), _marked),
+        problem=_problem(fields),
         cause=_cause(fields),
     )
     subject = order.snapshot if order.kind is OrderKind.SNAPSHOT else order.cluster_id
@@ -239,13 +239,23 @@ def _order(value: object) -> RecoveryOrder:
 
 
 def _problem_to_json(problem: str | None, cause: FailureCause) -> _Document:
-    details = {"lacks_key": cause.lacks_key, "before_gap": list(cause.before_gap)}
-    bare = problem and re.sub(f"(?<=changes, run )`{_LOG_COMMAND}`", r"\1", problem)
-    return {"problem": bare, **(details if problem else {})}
+    if not problem:
+        return {"problem": problem}
+    return {
+        "problem": older.unmark_gap(problem),
+        "commands": encode_commands(problem),
+        "lacks_key": cause.lacks_key,
+        "before_gap": list(cause.before_gap),
+    }
 
 
-def _marked(problem: str) -> str:
-    return re.sub(f"(?<=changes, run ){_LOG_COMMAND}", r"`\1`", problem)
+def _problem(fields: Fields) -> str | None:
+    problem = fields.optional("problem", _text)
+    if problem is None:
+        return None
+    if "commands" not in fields.document:
+        return as_text(older.read(problem))
+    return with_commands(older.mark_gap(problem), fields.document["commands"])
 
 
 def _cause(fields: Fields) -> FailureCause:
@@ -254,11 +264,7 @@ def _cause(fields: Fields) -> FailureCause:
         return FailureCause(fields.required("lacks_key", check.boolean), before_gap)
     # An older e2d writes only the text.
     problem = fields.optional("problem", _text) or ""
-    found = re.search(f"changes, run {_LOG_RESTORE}", problem)
-    return FailureCause(
-        lacks_key="--key" in problem or "--unsigned" in problem,
-        before_gap=tuple(found[1].split()) if found else (),
-    )
+    return FailureCause(older.lacks_key(problem), older.before_gap(problem))
 
 
 def _source_to_json(source: SnapshotSource | SurvivorSource) -> _Document:

@@ -6,6 +6,7 @@ from math import ceil
 
 from attrs import evolve
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.quota import why_too_large
 from e2d.cluster.recovery.fencing import fences, seconds_to_watch
@@ -31,10 +32,15 @@ def keep_unreachable(
     if claim is None or not set(view.held) <= set(claim.replaces):
         here = " and ".join(generation_of(situation, c).title for c in view.held)
         return Refusal(
-            f"{kept} is not in this gossip ring, and the snapshot store does not show"
-            f" that it replaces {here}. To keep cluster {format_id(kept.cluster_id)},"
-            f" stop e2d on all nodes of {here}. Then run `e2d status` on a node of"
-            f" {kept.title}; if that still shows two clusters, run this command there"
+            Advice(
+                f"{kept} is not in this gossip ring, and the snapshot store does not"
+                f" show that it replaces {here}. To keep cluster"
+                f" {format_id(kept.cluster_id)}, stop e2d on all nodes of {here}. Then"
+                " run ",
+                Command("e2d status", where=ELSEWHERE),
+                f" on a node of {kept.title}; if that still shows two clusters, run"
+                " this command there",
+            )
         )
     return evolve(order, kind=OrderKind.KEEP, cluster_id=kept.cluster_id)
 

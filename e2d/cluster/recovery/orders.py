@@ -14,7 +14,8 @@ from datetime import timedelta
 
 from attrs import evolve
 
-from e2d import shell
+from e2d.advice import Advice, Command, cut
+from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.diagnosis.cut_off import serves_elsewhere
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
 from e2d.cluster.guards import recovery_forbidden
@@ -63,7 +64,7 @@ def give_up(
     """See Note [An order that fails]."""
     stop = new_order(situation, OrderKind.STOP, order.by)
     stop = evolve(stop, problem=as_text(why), cause=cause)
-    return _record(situation, stop, f"{CANCELLING}: {why}")
+    return _record(situation, stop, Advice(f"{CANCELLING}: ", why))
 
 
 def _record(
@@ -208,30 +209,31 @@ def other_history(situation: Situation) -> str | None:
         for each in found[-2:]
     )
     why = "a backup and the survivors have different generations: either may be newer"
-    return or_keep(view, f"{why} (see `e2d snapshot list`)", *offers)
+    return or_keep(
+        view, Advice(why, " (see ", Command("e2d snapshot list"), ")"), *offers
+    )
 
 
 def unusable_backup(view: RecoveryView, revision: int) -> str:
     """Why nothing is restored if the survivors are behind, and what to do."""
     store = view.store
     why = f"the survivors are behind a backup (revision {revision}) that is unusable"
-    return or_keep(view, f"{why}: {store.doubt or store.words}", *store.choices)
+    return or_keep(view, Advice(why, ": ", store.doubt or store.words), *store.choices)
 
 
 def or_keep(view: RecoveryView, reason: str, *offers: RestoreOffer) -> str:
     """A reason, the commands for its offers, and the one for the survivors' data."""
     order = view.order
     assert order is not None
-    gone = ["--gone", ",".join(order.gone)] if order.gone else []
-    flags = ["--now"] if order.now else gone
-    keep = shell.keep(view.holders(order.cluster_id)[0].name)
-    advice = f"; for the surviving data, run `{shell.command(keep, *flags)}`"
+    flags = ("--now",) if order.now else gone_option(order.gone)
+    keep = Command("e2d recover --keep", view.holders(order.cluster_id)[0].name, *flags)
+    advice = Advice("; for the surviving data, run ", keep)
     problem = reason
     for each in offers:
-        problem += f"; {each.advice(shell.restore(*flags, *each.arguments))}"
+        problem += "; " + each.advice(restore_command(*flags, *each.arguments))
     room = MAX_TEXT - len(advice)
     if len(problem) > room:  # half a command would be worse than none
-        problem = shell.cut(reason, room)
+        problem = cut(reason, room)
     return problem + advice
 
 

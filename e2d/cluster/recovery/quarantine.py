@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.jobs import job_for, start_when_due
 from e2d.cluster.quota import is_full
@@ -143,14 +144,17 @@ def tell_quarantine(situation: Situation, step: Step | None) -> Step | None:
     waits = step is None or (isinstance(step, Wait) and step.code is Code.CHANGING)
     if not waits or not is_quarantined(situation):
         return step
-    detail = f": {step.reason}" if isinstance(step, Wait) else ""
+    detail = Advice(": ", step.reason) if isinstance(step, Wait) else ""
     alone = not situation.recovery.others
     return Wait(
         code=Code.QUARANTINED,
         reason="the cluster is restored, and accepts clients once two voters have the"
         f" data{detail}",
-        remedy="start e2d on the other nodes with empty data directories, or run `e2d"
-        " recover --now` to serve from this one disk"
+        remedy=Advice(
+            "start e2d on the other nodes with empty data directories, or run ",
+            Command("e2d recover --now"),
+            " to serve from this one disk",
+        )
         if alone
         else None,
     )

@@ -15,7 +15,8 @@ from math import ceil
 
 from attrs import evolve
 
-from e2d import shell
+from e2d.advice import Advice, Command, on_nodes
+from e2d.advice.recovery import gone_option, restore_command
 from e2d.cluster.codes import Code
 from e2d.cluster.conditions import PromisesAwaited
 from e2d.cluster.diagnosis.quorum import REPORTED_AFTER, seconds_without_quorum
@@ -158,20 +159,27 @@ def _not_fenced(situation: Situation, found: Sequence[Fence]) -> Halt:
     instances = situation.observation.instances
     if instances.gone and instances.unreachable:
         why += f", and its disks may be on {list_names(instances.unreachable)}"
-    recover = shell.with_gone("e2d recover", unaccounted(found))
+    recover = Command("e2d recover", *gone_option(unaccounted(found)))
     if situation.recovery.has_work:
         return Halt(
             code=Code.RESTORE_FAILED,
             reason=f"the recovery cannot continue: {why}",
-            remedy="start the unreachable nodes or, if they are gone for good, run"
-            f" `{recover}`; to cancel the recovery, run `e2d recover --stop`",
+            remedy=Advice(
+                "start the unreachable nodes or, if they are gone for good, run ",
+                recover,
+                "; to cancel the recovery, run ",
+                Command("e2d recover --stop"),
+            ),
         )
     return not_by_itself(
         situation.recovery,
         why,
-        "start the old nodes, or empty nodes at their addresses (a node that waits for"
-        " its disk counts as unreachable: see `e2d explain E2D-W06`); if they are gone"
-        f" for good, run `{recover}`",
+        Advice(
+            "start the old nodes, or empty nodes at their addresses (a node that waits"
+            " for its disk counts as unreachable: see `e2d explain E2D-W06`); if they"
+            " are gone for good, run ",
+            recover,
+        ),
     )
 
 
@@ -191,8 +199,11 @@ def _nodes_missing(situation: Situation) -> Wait | None:
         code=Code.RESTORE_DUE,
         reason=f"waiting for {size} empty nodes before a snapshot is restored;"
         f" reachable so far: {list_names(each.name for each in view.nodes)}",
-        remedy="start e2d on the other nodes, or run `e2d recover` to restore without"
-        " them",
+        remedy=Advice(
+            "start e2d on the other nodes, or run ",
+            Command("e2d recover"),
+            " to restore without them",
+        ),
     )
 
 
@@ -206,8 +217,11 @@ def _store_missing(situation: Situation) -> Wait | None:
         code=Code.RESTORE_DUE,
         reason="the restore waits because e2d cannot check in the snapshot store that"
         f" the old cluster has stopped: {view.store.words}",
-        remedy="fix the access to the snapshot store, or run `e2d recover --now` to"
-        " skip this check",
+        remedy=Advice(
+            "fix the access to the snapshot store, or run ",
+            Command("e2d recover --now"),
+            " to skip this check",
+        ),
     )
 
 
@@ -230,8 +244,13 @@ def _countdown(
         f" unless {', or '.join(signs)}{why and f' ({why})'}; it will use"
         f" {describe_source(situation, choice.source)}; old voters:"
         f" {describe_fences(found)}",
-        remedy="wait, or run `e2d recover --now` to restore at once, or `e2d recover"
-        " --stop` to prevent the restore",
+        remedy=Advice(
+            "wait, or run ",
+            Command("e2d recover --now"),
+            " to restore at once, or ",
+            Command("e2d recover --stop"),
+            " to prevent the restore",
+        ),
         due=0.0 if seconds <= _LAST_SECONDS else None,
     )
 
@@ -243,7 +262,11 @@ def _another_restores(situation: Situation, choice: Choice) -> Wait | Halt:
     source = describe_source(situation, choice.source)
     return Wait(
         code=Code.RESTORING,
-        reason=f"waiting for {name} to restore {source}: see `e2d status` there",
+        reason=Advice(
+            f"waiting for {name} to restore {source}: see ",
+            Command("e2d status", where=name),
+            " there",
+        ),
     )
 
 
@@ -251,13 +274,18 @@ def _failed(name: str, problem: str, cause: FailureCause) -> Halt:
     other = (
         "run the command above"
         if cause.lacks_key
-        else "choose an older snapshot from `e2d snapshot list` and run `e2d snapshot"
-        " restore VERSION`"
+        else Advice(
+            "choose an older snapshot from ",
+            Command("e2d snapshot list"),
+            " and run ",
+            restore_command("VERSION"),
+        )
     )
     return Halt(
         code=Code.RESTORE_FAILED,
-        reason=f"{name} could not restore the cluster: {problem}",
-        remedy=log_advice(cause) or f"fix the cause, and e2d retries; or {other}",
+        reason=Advice(f"{name} could not restore the cluster: ", problem),
+        remedy=log_advice(cause)
+        or Advice("fix the cause, and e2d retries; or ", other),
     )
 
 
@@ -290,9 +318,9 @@ def _prepare(situation: Situation, choice: Choice) -> RestoredData | Step:
     if problem is not None and order is not None:
         failure = job.failure if job and job.failure else RestoreFailure(problem)
         who = f"{view.local.name} failed"
-        why = f"{who}: {problem}"
+        why: str = Advice(f"{who}: ", problem)
         if order.cluster_id and order.snapshot:
-            why = or_keep(view, f"{who}: {failure.reason}", *failure.offers)
+            why = or_keep(view, Advice(f"{who}: ", failure.reason), *failure.offers)
         return give_up(situation, order, why, failure.cause)
     if problem is not None:
         halt = _failed(view.local.name, problem, view.local.state.cause)
@@ -409,9 +437,10 @@ def _await_promises(situation: Situation, proposal: RestoreProposal) -> Step | N
     order = situation.recovery.order if proposal.ordered else None
     waited = situation.observation.lasted(PromisesAwaited(proposal.proposal_id)) or 0.0
     if order is not None and waited >= PROMISE_SECONDS:
-        why = (
-            f"{list_names(missing)} did not agree to the restore in time: run `e2d why`"
-            " there"
+        why = Advice(
+            f"{list_names(missing)} did not agree to the restore in time: run ",
+            Command("e2d why", where=on_nodes(missing)),
+            " there",
         )
         return give_up(situation, order, why)
     return Wait(
@@ -451,9 +480,11 @@ def _claim(situation: Situation, proposal: RestoreProposal) -> Step | None:
         if hurried and (job.problem or observation.now - job.since >= STORE_PATIENCE):
             return None
         if job.problem:
-            reason += (
-                ", which failed (e2d retries; `e2d recover --now` skips this step):"
-                f" {job.problem}"
+            reason += Advice(
+                ", which failed (e2d retries; ",
+                Command("e2d recover --now"),
+                " skips this step): ",
+                job.problem,
             )
     return start_when_due(observation, claim) or Wait(
         code=Code.RESTORING, reason=reason

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from e2d import shell
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.describing import plan_of
 from e2d.cluster.guards import must_not_run, two_clusters
@@ -103,7 +103,7 @@ def report_other_cluster(decided: Plan, situation: Situation) -> Plan:
     own = generation_of(situation, view.local.holds)
     also = ""
     if isinstance(last, Wait | Halt):
-        also = f"; also {last.code.value}: {last.reason}"
+        also = Advice(f"; also {last.code.value}: ", last.reason)
     halt = Halt(
         code=Code.TWO_IN_STORE,
         reason="two clusters use the snapshot store, so no snapshots are pruned: this"
@@ -124,14 +124,17 @@ def _remedy(situation: Situation, *both: Generation) -> str:
         )
         if not situation.recovery.store.rivals and old_id != new_id:
             return stop
-        return (
-            f"{stop}. Then run `{shell.keep_elsewhere('NODE')}` on a node of the"
-            " cluster that you keep, with that node's name"
+        return Advice(
+            f"{stop}. Then run ",
+            Command("e2d recover --keep", "NODE", where=ELSEWHERE),
+            " on a node of the cluster that you keep, with that node's name",
         )
-    return (
-        "choose one cluster; the writes that only the other has are lost."
-        f" To keep {new_id}, run `{shell.keep_elsewhere(new_id)}` on"
-        f" a node of {old.title}. To keep {old_id}, first stop e2d on all nodes of"
-        f" {new.title}, then run `{shell.keep_elsewhere(old_id)}` on a node of"
-        f" {old.title}, and name the stopped nodes with --gone"
+    return Advice(
+        "choose one cluster; the writes that only the other has are lost. To keep"
+        f" {new_id}, run ",
+        Command("e2d recover --keep", new_id, where=ELSEWHERE),
+        f" on a node of {old.title}. To keep {old_id}, first stop e2d on all nodes of"
+        f" {new.title}, then run ",
+        Command("e2d recover --keep", old_id, where=ELSEWHERE),
+        f" on a node of {old.title}, and name the stopped nodes with --gone",
     )

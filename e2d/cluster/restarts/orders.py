@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.maintenance.defrag import (
     disk_needed,
@@ -20,7 +21,10 @@ from e2d.cluster.situation import Membership, Situation
 from e2d.cluster.wording import list_names, mebibytes
 
 _NOT_KNOWN = Refusal(
-    "this node cannot read the member list from etcd at the moment: see `e2d status`"
+    Advice(
+        "this node cannot read the member list from etcd at the moment: see ",
+        Command("e2d status"),
+    )
 )
 
 
@@ -74,28 +78,32 @@ def _refusal(record: RestartRecord, task: Task, membership: Membership) -> str |
     if record.undecodable:
         return UNDECODABLE
     if record.due:
-        other = "restart --rolling" if record.task is Task.RESTART else "defrag"
-        return (
-            f"a {record.task.noun} is under way: wait until it has ended, or run `e2d"
-            f" {other} --cancel`"
+        cancel = Command("e2d defrag --cancel")
+        if record.task is Task.RESTART:
+            cancel = Command("e2d restart --rolling --cancel")
+        return Advice(
+            f"a {record.task.noun} is under way: wait until it has ended, or run ",
+            cancel,
         )
     effect = "etcd is not restarted" if task is Task.RESTART else "nothing is changed"
     paused = paused_anywhere(membership.situation, effect)
     if paused is not None:
-        return f"{paused.reason}; {paused.remedy}"
+        return Advice(f"{paused.reason}; ", paused.remedy)
     voters = membership.voters
     for view in voters:
         # It would count as restarted, with the configuration from before the order.
         if view.member_id == record.holder and record.holder_task is Task.RESTART:
-            return (
-                f"{title(view.member)} is not back from an earlier restart: run `e2d"
-                " status` on that node"
+            return Advice(
+                f"{title(view.member)} is not back from an earlier restart: run ",
+                Command("e2d status", where=view.member.name),
+                " on that node",
             )
     missing = [title(view.member) for view in voters if _follows(view) is None]
     if missing:
-        return (
+        return Advice(
             f"e2d is unreachable on {list_names(missing)}: start it there, or remove"
-            " the member with `e2d member remove`"
+            " the member with ",
+            Command("e2d member remove NAME"),
         )
     return None
 
@@ -112,12 +120,15 @@ def _older_nodes(
     if not older or (task is Task.RESTART and not record.read_only):
         return None
     if task is Task.RESTART:
-        what, way = "a rolling restart under the alarm NOSPACE", "e2d restart"
+        what = "a rolling restart under the alarm NOSPACE"
+        way = Command("e2d restart", where=ELSEWHERE)
     else:
-        what, way = "`e2d defrag`", "etcdctl defrag"
-    return (
-        f"{what} needs a newer e2d on {list_names(older)}: update it there, or run"
-        f" `{way}` on one node at a time"
+        what = "`e2d defrag`"
+        way = Command("etcdctl defrag", where=ELSEWHERE)
+    return Advice(
+        f"{what} needs a newer e2d on {list_names(older)}: update it there, or run ",
+        way,
+        " on one node at a time",
     )
 
 
@@ -125,9 +136,10 @@ def _cannot_defragment(membership: Membership) -> str | None:
     for view in membership.voters:
         report = report_of(view, membership)
         if view.answer is None:
-            return (
+            return Advice(
                 f"{title(view.member)} does not answer, and all voters must be healthy"
-                " for a defragmentation: see `e2d status`"
+                " for a defragmentation: see ",
+                Command("e2d status"),
             )
         if report is not None and not report.has_room:
             needed = mebibytes(disk_needed(in_use(view.answer)))

@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import evolve
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.maintenance import defrag
 from e2d.cluster.membership.evidence import is_close_to_leader
@@ -42,9 +42,10 @@ For how long a restarted etcd serves before the next one stops. Clients connect 
 meanwhile, and an etcd that ends right after its start stops the rolling restart.
 """
 
-UNDECODABLE = (
+UNDECODABLE = Advice(
     f"the key {RESTART.decode()} cannot be decoded: update e2d on this node or, once"
-    f" all members are serving, run `{shell.etcdctl('del', RESTART.decode())}`"
+    " all members are serving, run ",
+    Command("e2d etcdctl del", RESTART.decode()),
 )
 
 
@@ -149,8 +150,10 @@ def _take_turn(
             return StopForRestart(**turn, least_quota_bytes=least)
         return Wait(
             code=Code.RESTART_DUE,
-            reason=f"etcd is waiting for its turn to restart ({reasons[0].value}):"
-            f" {obstacle}",
+            reason=Advice(
+                f"etcd is waiting for its turn to restart ({reasons[0].value}): ",
+                obstacle,
+            ),
         )
     ordered = RestartReason.DEFRAG_ORDERED in reasons
     no_room = defrag.disk_problem(observation, in_use)
@@ -165,7 +168,9 @@ def _take_turn(
         or ("no other member can lead" if leads and not turn["successor"] else None)
     )
     if obstacle is not None:
-        reason = f"this member is waiting for its turn to be defragmented: {obstacle}"
+        reason = Advice(
+            "this member is waiting for its turn to be defragmented: ", obstacle
+        )
         return Wait(code=Code.DEFRAGMENTING, reason=reason) if ordered else None
     request = DefragRequest(
         offline=defrag.goes_offline(local, membership),
@@ -236,9 +241,9 @@ def restart_obstacle(
     if record.holder is None and membership.keys.change is not None:
         return f"a membership change is under way ({membership.keys.change})"
     if membership.observation.alarms != () and not record.read_only:
-        return (
-            "etcd has an active alarm, or its alarms cannot be read: see `e2d etcdctl"
-            " alarm list`"
+        return Advice(
+            "etcd has an active alarm, or its alarms cannot be read: see ",
+            Command("e2d etcdctl alarm list"),
         )
     needed = _needed_for_quorum if task is Task.RESTART else defrag.cluster_obstacle
     return _unconfirmed(record, membership) or needed(view, membership)
@@ -291,9 +296,11 @@ def _needed_for_quorum(view: MemberView, membership: Membership) -> str | None:
     down = list_names(title(other.member) for other in behind)
     # Only that member's own node knows whether its port is restricted.
     if not view.local and all(lacks_name(other.peer, other.answer) for other in behind):
-        return (
+        return Advice(
             f"{name} is needed for quorum while {down} cannot serve, and restarts only"
-            " if its peer port is the cause: run `e2d status` there"
+            " if its peer port is the cause: run ",
+            Command("e2d status", where=view.member.name),
+            " there",
         )
     reason = f"the cluster would lose quorum without {name}; down or behind: {down}"
     if opens:

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Mapping
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice, Command
 from e2d.cluster.conditions import NoQuorum
 from e2d.cluster.guards import paused_anywhere
 from e2d.cluster.membership.members import title
@@ -93,8 +94,10 @@ class Rotation:
             lines.append("a member is not back from its restart")
         if not self._is_backed(order.goal) and not lines:
             lines.append(
-                f"the rotation continues when {self.name} has quorum again: see `e2d"
-                " status`"
+                Advice(
+                    f"the rotation continues when {self.name} has quorum again: see ",
+                    Command("e2d status"),
+                )
             )
         return [self.paused, *lines] if lines and self.paused else lines
 
@@ -148,7 +151,10 @@ class Rotation:
         return Refusal(
             f"the rotation step {order.goal.word} is not finished: {waits[0]}"
             if waits
-            else f"the next step of the rotation is `e2d certs rotate {following.word}`"
+            else Advice(
+                "the next step of the rotation is ",
+                Command("e2d certs rotate", following.word),
+            )
         )
 
     def _abort(self, order: RotationOrder, serial: int) -> RotationOrder:
@@ -176,11 +182,18 @@ class Rotation:
         old = self.own.issuer
         if goal is not Stage.TRUST or new is None:
             return Refusal(
-                "no rotation of the CA is under way, or its last step has already been"
-                " requested; to begin one, run `e2d certs rotate trust`"
+                Advice(
+                    "no rotation of the CA is under way, or its last step has already"
+                    " been requested; to begin one, run ",
+                    Command("e2d certs rotate trust"),
+                )
             )
         if not self.quorum or old is None:
-            return Refusal("this node is not serving with quorum: see `e2d status`")
+            return Refusal(
+                Advice(
+                    "this node is not serving with quorum: see ", Command("e2d status")
+                )
+            )
         if new == old:
             return Refusal(
                 f"the CA {new} in next/ is already the current CA: put a new CA there"
@@ -188,8 +201,11 @@ class Rotation:
         for name, each in self.nodes.items():
             if each and (not each.loaded or (each.stage and each.stage.trusts_both)):
                 return Refusal(
-                    f"{name} has not finished the last change of the CA: see `e2d"
-                    " status` there"
+                    Advice(
+                        f"{name} has not finished the last change of the CA: see ",
+                        Command("e2d status", where=name),
+                        " there",
+                    )
                 )
         return RotationOrder(serial=serial, old=old, new=new, goal=goal)
 

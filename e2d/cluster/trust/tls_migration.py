@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.cluster.wording import list_names
 from e2d.model import EtcdMember, MemberID
 from e2d.model.tls_stage import TLSStage
@@ -119,9 +119,10 @@ def next_action(members: Sequence[MemberStage]) -> tuple[str, str | None, str]:
 def _obstacle(member: MemberStage) -> tuple[str, str, str] | None:
     name = member.name
     if member.url_outdated and member.learner:
-        line = (
-            f"{name} is a learner, whose peer URL cannot be changed: run"
-            f" `{shell.etcdctl('member remove', member.member_id)}`; it then rejoins"
+        line: str = Advice(
+            f"{name} is a learner, whose peer URL cannot be changed: run ",
+            Command("e2d etcdctl member remove", member.member_id),
+            "; it then rejoins",
         )
         return "remove", name, line
     if member.stage is None or not member.serves:

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from attrs import define, field
 
+from e2d.advice import Advice, Command
 from e2d.cluster.situation import Situation
 from e2d.cluster.trust.peer_names import (
     known_elsewhere,
@@ -98,7 +99,7 @@ class PeerPort(PeriodicService):
                 WarningCode.OPEN_PEER_PORT,
                 "cannot check whether clients can use etcd's peer port, because the"
                 " flags of the running etcd are not known",
-                remedy="run `e2d restart`",
+                remedy=Advice("run ", Command("e2d restart")),
                 is_choice=True,
             )
         if access is PeerAccess.OPEN_BY_OPERATOR:
@@ -114,7 +115,7 @@ class PeerPort(PeriodicService):
             WarningCode.OPEN_PEER_PORT,
             "any client certificate can use etcd's peer port, because"
             f" {why or 'etcd was started before that could be restricted'}",
-            remedy=None if why else "run `e2d restart --rolling`",
+            remedy=None if why else Advice("run ", Command("e2d restart --rolling")),
             is_choice=True,
         )
 

@@ -13,6 +13,7 @@ from hashlib import sha256
 
 from cryptography import x509
 
+from e2d.advice import Advice, Command
 from e2d.model.trust import TrustedCAs
 from e2d.pki.certificate_checks import CertificateFile
 from e2d.pki.certificates import EXTENSION_ERRORS, certificates_in, names_of
@@ -29,7 +30,7 @@ class CertificateError(Exception):
     """A file can't be used or made. The message is one line, and says what to do."""
 
     def __init__(self, problem: str, remedy: str = "") -> None:
-        super().__init__(f"{problem}; {remedy}" if remedy else problem)
+        super().__init__(Advice(f"{problem}; ", remedy) if remedy else problem)
         self.problem, self.remedy = problem, remedy
 
 
@@ -127,7 +128,10 @@ def load_authority(cert_path: str, key_path: str, now: datetime) -> Authority:
     if certificate.not_valid_after_utc <= now:
         raise CertificateError(
             f"{cert_path} has expired",
-            "check this machine's clock, or renew the CA with `e2d certs init --renew`",
+            Advice(
+                "check this machine's clock, or renew the CA with ",
+                Command("e2d certs init --renew"),
+            ),
         )
     if not may_sign(certificate):
         raise _unusable(cert_path, "is not a CA certificate")

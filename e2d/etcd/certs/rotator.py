@@ -13,6 +13,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.membership.requests import Refusal
 from e2d.cluster.trust.peer_names import refused_nodes
@@ -122,17 +123,19 @@ class CARotator(PeriodicService):
         if situation is not None:
             yield from coded(Code.CA_NOT_LOADED, *reload_warnings(situation))
         if isinstance(self._child(), Serving) and self._started_with() is None:
-            remedy = "run `e2d restart` once"
+            remedy = Advice("run ", Command("e2d restart"), " once")
             yield StatusWarning(Code.CA_NOT_LOADED, _UNKNOWN_CAS, remedy=remedy)
         problem = None if self._file is None else self._file.report.problem
         if problem is None and report is not None and not report.finished:
-            problem = (
-                "; ".join(report.waits_for[:3])
-                or f"the step {report.step} is done; run `e2d certs rotate` to see the"
-                " next step"
+            problem = "; ".join(report.waits_for[:3]) or Advice(
+                f"the step {report.step} is done; run ",
+                Command("e2d certs rotate"),
+                " to see the next step",
             )
         if problem is not None:
-            yield StatusWarning(Code.CA_ROTATION, f"the CA is being rotated: {problem}")
+            yield StatusWarning(
+                Code.CA_ROTATION, Advice("the CA is being rotated: ", problem)
+            )
 
     async def preview(self, goal: Stage) -> RotationReport:
         """See `IRotationControl.preview`."""

@@ -15,7 +15,7 @@ import os
 import re
 from datetime import datetime
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.etcd.data.disk import disk_errors, list_names
 from e2d.etcd.data.record_store import (
     read_field,
@@ -82,9 +82,12 @@ def _count_below_limit(aside: str) -> int:
     count = len(list_names(aside, "list the data that was set aside"))
     if count >= MAXIMUM_ASIDE:
         raise DataDirectoryError(
-            f"{aside}: {count} old copies of etcd's data are already set aside, which"
-            " is the limit; find out in e2d's log why, then remove the copies that"
-            f" you do not need: `{shell.command('rm -r', f'{aside}/NAME')}`"
+            Advice(
+                f"{aside}: {count} old copies of etcd's data are already set aside,"
+                " which is the limit; find out in e2d's log why, then remove the copies"
+                " that you do not need: ",
+                Command("rm -r", f"{aside}/NAME"),
+            )
         )
     return count
 

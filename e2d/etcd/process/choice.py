@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 
 from attrs import define, field
 
+from e2d.advice import Advice, Command
 from e2d.cluster.wording import list_names
 from e2d.etcd.bundled import bundled_etcds, lasting_path
 from e2d.etcd.data.database import read_stored_line
@@ -140,7 +141,11 @@ class BinaryChooser:
         if not lines:
             raise _refusal(
                 "cannot join: no member has announced which etcd it runs",
-                "check etcd on the members with `e2d status`, or set etcd.binary here",
+                Advice(
+                    "check etcd on the members with ",
+                    Command("e2d status"),
+                    ", or set etcd.binary here",
+                ),
             )
         return await self.for_line(min(lines))
 
@@ -173,7 +178,9 @@ class BinaryChooser:
                 if version.line == present and version < required:
                     raise _refusal(
                         f"{name} runs etcd {version}, and needs {required} or later",
-                        f"first {stay}, and run `e2d restart --rolling`",
+                        Advice(
+                            f"first {stay}, and run ", Command("e2d restart --rolling")
+                        ),
                     )
         return await self.for_line(line)
 
@@ -199,15 +206,20 @@ class BinaryChooser:
         if options.line in {None, version.line}:
             return _mixed_line_warnings(version, peers)
         if self.chooses:
-            advice = (
-                "set it on all nodes, and run `e2d restart --rolling` once for each"
-                " minor version"
+            advice: str = Advice(
+                "set it on all nodes, and run ",
+                Command("e2d restart --rolling"),
+                " once for each minor version",
             )
         elif options.binary is not None:
             advice = "etcd.binary takes precedence, so remove one of the two keys"
         else:
             advice = "this e2d has no bundled etcd, and takes the one on PATH"
-        return [f"etcd.version is {options.version}, but etcd is {version}: {advice}"]
+        return [
+            Advice(
+                f"etcd.version is {options.version}, but etcd is {version}: ", advice
+            )
+        ]
 
 
 def _mixed_line_warnings(version: EtcdVersion, peers: Iterable[PeerEtcd]) -> list[str]:
@@ -218,9 +230,11 @@ def _mixed_line_warnings(version: EtcdVersion, peers: Iterable[PeerEtcd]) -> lis
     )
     if not others:
         return []
-    warning = (
+    warning = Advice(
         f"etcd is {version} here, but {list_names(others)}: give all nodes the same"
-        " minor version, and run `e2d restart --rolling` unless it is under way"
+        " minor version, and run ",
+        Command("e2d restart --rolling"),
+        " unless it is under way",
     )
     return [warning]
 

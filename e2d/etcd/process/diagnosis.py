@@ -15,7 +15,7 @@ from collections.abc import Collection, Sequence
 
 from attrs import evolve, frozen
 
-from e2d import shell
+from e2d.advice import Advice, Command, converted
 from e2d.etcd.process.log_lines import LogLevel, LogLine
 from e2d.etcd.process.versions import GOOD_ETCD
 from e2d.model import ChildProblem, EtcdVersion, ProblemKind
@@ -37,7 +37,7 @@ class Exit:
 _QUOTE_LIMIT = 300
 
 _DATA_DIR = "{data_dir}"
-"""In a remedy: the data directory's path, quoted for a shell."""
+"""In a remedy: the data directory's path."""
 
 _ETCD = "{etcd}"
 """In a message: etcd with its version, as far as that is known."""
@@ -48,10 +48,11 @@ _FULL_REMEDY = (
     f" {_DATA_DIR}/e2d, etcd needs neither changes/ (the change log's spool) nor aside/"
     " (old data), drill/ or etcd.log.1"
 )
-_CORRUPT_REMEDY = (
+_CORRUPT_REMEDY = Advice(
     "delete nothing, and check the disk. If the other members are serving, make this"
-    f" node rejoin as a new member: `mv {_DATA_DIR}/member {_DATA_DIR}/member.damaged`;"
-    " if it is the only member, restore a snapshot: see `e2d explain E2D-H01`"
+    " node rejoin as a new member: ",
+    Command("mv", f"{_DATA_DIR}/member", f"{_DATA_DIR}/member.damaged"),
+    "; if it is the only member, restore a snapshot: see `e2d explain E2D-H01`",
 )
 
 
@@ -126,7 +127,11 @@ _RULES = (
         r"flocked by another process|file already locked|cannot lock",
         ProblemKind.DATA_LOCKED,
         "another process has the data directory open: {line}",
-        f"find it with `fuser -v {_DATA_DIR}/member/snap/db` and stop it",
+        Advice(
+            "find it with ",
+            Command("fuser -v", f"{_DATA_DIR}/member/snap/db"),
+            " and stop it",
+        ),
     ),
     _REMOVED,
     _Rule(
@@ -135,8 +140,11 @@ _RULES = (
         r"|error=version \"[\d.]+\" is not supported",
         ProblemKind.DATA_TOO_NEW,
         "the data was written by a newer etcd than this one: {line}",
-        "install the etcd version that wrote it; etcd can be downgraded by one minor"
-        " version at most, and only after `e2d etcdctl downgrade enable VERSION`",
+        Advice(
+            "install the etcd version that wrote it; etcd can be downgraded by one"
+            " minor version at most, and only after ",
+            Command("e2d etcdctl downgrade enable VERSION"),
+        ),
     ),
     _Rule(
         r"disallowed (?:v2 WAL|custom content)|non-metadata legacy v2 request",
@@ -188,7 +196,10 @@ _RULES = (
         r"permission denied|operation not permitted",
         ProblemKind.PERMISSION_DENIED,
         "etcd is not permitted to access its files: {line}",
-        f"make e2d's user the owner of the data directory: `chown -R USER {_DATA_DIR}`",
+        Advice(
+            "make e2d's user the owner of the data directory: ",
+            Command("chown -R USER", _DATA_DIR),
+        ),
     ),
     _Rule(
         r"crc mismatch|invalid database|freepages|Page expected to be|page \d+ already"
@@ -256,7 +267,9 @@ def diagnose(
     return evolve(
         problem,
         message=problem.message.replace(_ETCD, etcd),
-        remedy=problem.remedy.replace(_DATA_DIR, shell.command("", data_dir)),
+        remedy=converted(
+            problem.remedy, lambda text: text.replace(_DATA_DIR, data_dir)
+        ),
     )
 
 

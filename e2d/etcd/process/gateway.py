@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from e2d.advice import Advice, Command
 from e2d.etcd.process.command_line import GATEWAY_FLAG, EtcdSettings
 from e2d.model import EtcdVersion
 
@@ -44,7 +45,11 @@ def gateway_warnings(settings: EtcdSettings, command: Sequence[str]) -> tuple[st
     if tls is None or not is_missed or gateway_in(command):
         return ()
     return (
-        f"etcd's JSON gateway is off, because {tls.cert} was not usable as a client"
-        " certificate when etcd started: replace it if e2d has not done so (`e2d certs"
-        " generate server --json-gateway`), then run `e2d restart`",
+        Advice(
+            f"etcd's JSON gateway is off, because {tls.cert} was not usable as a client"
+            " certificate when etcd started: replace it if e2d has not done so (",
+            Command("e2d certs generate server --json-gateway"),
+            "), then run ",
+            Command("e2d restart"),
+        ),
     )

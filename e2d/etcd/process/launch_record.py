@@ -20,6 +20,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import evolve, frozen
 
+from e2d.advice import Advice, Command
 from e2d.etcd.bundled import is_bundled
 from e2d.etcd.process.command_line import (
     LAUNCH_VARIABLE,
@@ -258,9 +259,11 @@ def settings_warning(
     :return: one line, None if nothing differs.
     """
     if launch.version is not None and launch.version != str(version):
-        return (
+        return Advice(
             f"etcd {launch.version} is still running, but {version} is installed:"
-            " restart to apply (`e2d restart`)"
+            " restart to apply (",
+            Command("e2d restart"),
+            ")",
         )
     assert is_supported(version), version
     running = next(iter(launch.command), "")
@@ -281,9 +284,11 @@ def settings_warning(
     if not changed:
         return None
     flags = list(dict.fromkeys(each.partition("=")[0] for each in sorted(changed)))
-    return (
+    return Advice(
         "etcd is running with settings that differ from the configuration"
-        f" ({', '.join(flags[:5])}): restart to apply (`e2d restart`)"
+        f" ({', '.join(flags[:5])}): restart to apply (",
+        Command("e2d restart"),
+        ")",
     )
 
 

@@ -19,6 +19,7 @@ from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
+from e2d.advice import Advice, Command
 from e2d.etcd.data.database import DataFormat, read_data_format
 from e2d.etcd.data.record_store import RecordStore
 from e2d.etcd.process.binary import Binary, BinaryFinder, LaunchFailed
@@ -289,7 +290,9 @@ class Launcher:
             problem = await self._run_in_pool(self._new_port_problem)
         except LaunchFailed as error:
             problem = error.problem
-        return None if problem is None else f"{problem.message}; {problem.remedy}"
+        return (
+            None if problem is None else Advice(f"{problem.message}; ", problem.remedy)
+        )
 
     def _new_port_problem(self) -> ChildProblem | None:
         """Try the ports that the running etcd is known not to use. Blocks."""
@@ -532,7 +535,7 @@ class Launcher:
         try:
             binary = await self._chooser.for_data(data_dir)
         except LaunchFailed as error:
-            return f"etcd is running, but a restart would fail: {error}"
+            return Advice("etcd is running, but a restart would fail: ", error)
         self._set_version(running or binary.version)
         if not is_supported(binary.version):
             return (
@@ -540,9 +543,10 @@ class Launcher:
                 f" {binary.version} is not supported; install a supported version"
             )
         if launch is None:
-            return (
-                "etcd is running with unknown settings: run `e2d restart` to apply the"
-                " current configuration"
+            return Advice(
+                "etcd is running with unknown settings: run ",
+                Command("e2d restart"),
+                " to apply the current configuration",
             )
         return settings_warning(launch, self.settings, binary.path, binary.version)
 

@@ -12,7 +12,7 @@ import errno
 import socket
 from collections.abc import Iterable
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.etcd.process.diagnosis import LISTEN_RULES
 from e2d.etcd.process.procfs import Processes, RunningProcess
 from e2d.interfaces import DataDirectoryError
@@ -63,12 +63,12 @@ def bind_obstacle(
 
 def data_in_use_problem(data_dir: str, user: RunningProcess) -> ChildProblem:
     """The problem that another process uses the data."""
-    find = shell.command("fuser -v", data_dir)
-    way = f"stop it: `kill {user.pid}`" if user.pid else f"find it: `{find}`"
+    find = Command("fuser -v", data_dir)
+    way = f"stop it: `kill {user.pid}`" if user.pid else Advice("find it: ", find)
     return ChildProblem(
         kind=ProblemKind.DATA_LOCKED,
         message=f"{data_dir} is in use by {user}, which this e2d did not start",
-        remedy=f"{way}; or configure another dataDir",
+        remedy=Advice(way, "; or configure another dataDir"),
     )
 
 

@@ -25,6 +25,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from e2d.advice import Advice, Command
 from e2d.etcd.data.disk import is_disk_full
 from e2d.etcd.process.binary import LaunchFailed
 from e2d.etcd.process.child import Child
@@ -200,11 +201,14 @@ class EtcdSupervisor:
         where = self.quarantine_address() or self._settings.client.listen
         why = "stop the process that listens there (`ss -ltnp` shows it)"
         if self._process.adopted:
-            why = (
-                "etcd is not running with the configured addresses: run `e2d restart`"
-                " to apply them"
+            why = Advice(
+                "etcd is not running with the configured addresses: run ",
+                Command("e2d restart"),
+                " to apply them",
             )
-        return f"etcd {who} answers on {where}, but is not this node's member; {why}"
+        return Advice(
+            f"etcd {who} answers on {where}, but is not this node's member; ", why
+        )
 
     async def restart_problem(self, *, upgrade: bool = False) -> str | None:
         """See `Launcher.restart_problem`."""
@@ -350,7 +354,8 @@ class EtcdSupervisor:
             self._log.failure(
                 "The running etcd's settings could not be compared with the"
                 " configuration because of a bug in e2d. etcd keeps running; if you"
-                " have changed its settings, run `e2d restart`",
+                " have changed its settings, run {restart}",
+                restart=Advice(Command("e2d restart")),
                 failure=failure,
             )
 

@@ -31,6 +31,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.etcd.data.database import DataFormat
 from e2d.model import ChildProblem, EtcdVersion, NodeName, ProblemKind
 from e2d.model.etcd import MinorVersion, line_text
@@ -182,17 +183,23 @@ def _data_format_problem(
         return version_problem(
             f"etcd {version} would mistake voters for learners: up to 3.5.19, etcd"
             " does not record in its database that a learner was promoted",
-            f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " then run `e2d restart` on each",
+            Advice(
+                f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first,"
+                " and then run ",
+                Command("e2d restart", where=ELSEWHERE),
+                " on each",
+            ),
         )
     stale = data.has_stale_schemes and data.member_count > 1
     if reads_members_from_database(version) and stale:
         return version_problem(
             f"etcd {version} would use the peer URLs from before the switch to TLS: up"
             " to 3.5.19, etcd does not record a new peer URL in its database",
-            f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first, and"
-            " set each voter's peer URL again: `e2d etcdctl member update ID"
-            " --peer-urls=URL`",
+            Advice(
+                f"run etcd {_WRITES_PROMOTIONS} or a later 3.5 on every member first,"
+                " and set each voter's peer URL again: ",
+                Command("e2d etcdctl member update ID --peer-urls=URL"),
+            ),
         )
     return None
 
@@ -254,14 +261,20 @@ def _skipped_version_problem(
 def _too_old_problem(version: EtcdVersion, line: MinorVersion) -> ChildProblem:
     major, minor = line
     back = f"{major}.{minor - 1}"
-    how = f"`e2d etcdctl downgrade enable {back}`, which takes effect within seconds"
+    how: str = Advice(
+        Command("e2d etcdctl downgrade enable", back),
+        ", which takes effect within seconds",
+    )
     if line == (3, 5):
         how = f"etcd.extraArgs {{{_DOWNGRADE_FLAG}: true}}, in 3.4.32 or later"
     return version_problem(
         f"the data was written by etcd {line_text(line)}, and the installed etcd"
         f" {version} is older",
-        f"run etcd {line_text(line)} here; a downgrade goes one minor version at a"
-        f" time, first to {back} with {how}",
+        Advice(
+            f"run etcd {line_text(line)} here; a downgrade goes one minor version at a"
+            f" time, first to {back} with ",
+            how,
+        ),
     )
 
 

@@ -6,6 +6,7 @@ import fcntl
 import os
 from collections.abc import Iterator
 
+from e2d.advice import Advice, Command
 from e2d.etcd.data.wal import WalError, log_files, read_newest_head
 from e2d.etcd.data.wal_commit import commit_whole_log
 from e2d.etcd.data.wal_tail import read_tail
@@ -54,18 +55,29 @@ def _check(member: str, source: SurvivorSource) -> None:
     cluster_id = read_newest_head(wal).cluster_id
     if cluster_id != source.cluster_id:
         raise JobFailed(
-            f"{member} belongs to cluster {format_id(cluster_id)}, not to"
-            f" {format_id(source.cluster_id)}: check `e2d status`, then run"
-            " `e2d recover` again"
+            Advice(
+                f"{member} belongs to cluster {format_id(cluster_id)}, not to"
+                f" {format_id(source.cluster_id)}: check ",
+                Command("e2d status"),
+                ", then run ",
+                Command("e2d recover"),
+                " again",
+            )
         )
     last, expected = read_tail(wal), source.last_entry
     if last is None:
         raise WalError("the end of the write-ahead log can't be read")
     if last != expected:
         raise JobFailed(
-            f"{member}: the write-ahead log ends at entry {last.index} of term"
-            f" {last.term}, but the recovery expected entry {expected.index} of term"
-            f" {expected.term}: check `e2d status`, then run `e2d recover` again"
+            Advice(
+                f"{member}: the write-ahead log ends at entry {last.index} of term"
+                f" {last.term}, but the recovery expected entry {expected.index} of"
+                f" term {expected.term}: check ",
+                Command("e2d status"),
+                ", then run ",
+                Command("e2d recover"),
+                " again",
+            )
         )
 
 

@@ -11,6 +11,7 @@ from attrs import define, field
 
 from zope.interface import implementer
 
+from e2d.advice import Advice
 from e2d.archive.bbolt.reader import BboltError
 from e2d.archive.bbolt.writer import open_for_writing
 from e2d.archive.bump import bump_revision
@@ -196,7 +197,7 @@ class EtcdTools:
             flags=flags,
         )
         if problem is not None:
-            raise JobFailed(f"{problem.message}; {problem.remedy}")
+            raise JobFailed(Advice(f"{problem.message}; ", problem.remedy))
 
     async def _summarize(self, path: str) -> DatabaseSummary:
         with _as_job_failure(path, "read"):
@@ -213,7 +214,7 @@ async def _chosen(choice: Awaitable[Binary]) -> Binary:
     try:
         return await choice
     except LaunchFailed as error:
-        raise JobFailed(f"{error}; {error.problem.remedy}") from None
+        raise JobFailed(Advice(f"{error}; ", error.problem.remedy)) from None
 
 
 def _raise_revision(database: str, revision: int) -> None:

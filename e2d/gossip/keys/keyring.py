@@ -24,7 +24,7 @@ from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from e2d import shell
+from e2d.advice import Advice, Command
 from e2d.gossip.keys.messages import KeyOperation, KeyRequest
 from e2d.interfaces import KeyChangeRefused
 from e2d.model import KeyChange, KeyName, NodeKeys, name_key
@@ -88,15 +88,21 @@ class KeyringState:
         change = KeyChange(new=name_key(key), old=old_name)
         if self.change is not None and self.change != change:
             raise KeyChangeRefused(
-                f"a change to the gossip key {self.change.new} is under way: finish it"
-                f" with `{shell.command('e2d gossip keys use', self.change.new)}` or"
-                " run `e2d gossip keys abort`"
+                Advice(
+                    f"a change to the gossip key {self.change.new} is under way: finish"
+                    " it with ",
+                    Command("e2d gossip keys use", self.change.new),
+                    " or run ",
+                    Command("e2d gossip keys abort"),
+                )
             )
         keys = self.keys if key in self.keys else (*self.keys, key)
         if len(keys) > MAX_KEYS:
             raise KeyChangeRefused(
-                f"there are {MAX_KEYS} gossip keys already: remove one with `e2d gossip"
-                " keys remove`"
+                Advice(
+                    f"there are {MAX_KEYS} gossip keys already: remove one with ",
+                    Command("e2d gossip keys remove NAME"),
+                )
             )
         retiring = {n: at for n, at in self.retires_at.items() if n != change.new}
         return evolve(self, keys=keys, retires_at=retiring, change=change)
@@ -111,8 +117,11 @@ class KeyringState:
         key = self._key_named(name)
         if key is None:
             raise KeyChangeRefused(
-                f"the gossip key {name} is not known on this node: run `e2d gossip keys"
-                " add` first"
+                Advice(
+                    f"the gossip key {name} is not known on this node: run ",
+                    Command("e2d gossip keys add"),
+                    " first",
+                )
             )
         if key == self.keys[0]:
             return self
@@ -129,8 +138,11 @@ class KeyringState:
         """
         if name == name_key(self.keys[0]):
             raise KeyChangeRefused(
-                f"the gossip key {name} is in use: first switch to another one with"
-                " `e2d gossip keys use`"
+                Advice(
+                    f"the gossip key {name} is in use: first switch to another one with"
+                    " ",
+                    Command("e2d gossip keys use NAME"),
+                )
             )
         keys = tuple(each for each in self.keys if name_key(each) != name)
         retiring = {n: at for n, at in self.retires_at.items() if n != name}

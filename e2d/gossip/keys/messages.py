@@ -7,6 +7,8 @@ from enum import IntEnum
 
 from attrs import frozen
 
+from e2d.advice import cut, older
+from e2d.advice.encoding import encode_commands, with_commands
 from e2d.gossip.codec.arrays import pack, read_bytes, read_text, unpack
 from e2d.gossip.codec.errors import PayloadError
 from e2d.model import KeyChange, KeyName, NodeKeys
@@ -103,16 +105,17 @@ def pack_key_message(message: KeyRequest | KeyAnswer) -> bytes:
         )
     keys = message.keys
     change = keys.change
+    refusal = cut(message.refusal, _MAX_REFUSAL_CHARACTERS)
     return pack(
         (
             TOPIC,
             _ANSWER,
             message.request_id,
-            message.refusal[:_MAX_REFUSAL_CHARACTERS],
+            refusal,
             list(keys.names[:_MAX_KEYS]),
             None if change is None else change.new,
             None if change is None else change.old,
-            None,
+            encode_commands(refusal) or None,
         )
     )
 
@@ -157,15 +160,16 @@ def _read_request(request_id: bytes, values: list[object]) -> KeyRequest:
 
 
 def _read_answer(request_id: bytes, values: list[object]) -> KeyAnswer:
-    refusal, names, new, old, _ = values
+    refusal, names, new, old, commands = values
     if not isinstance(names, list) or not names:
         raise PayloadError("the answer lists no gossip keys")
     change = None
     if new is not None or old is not None:
         change = KeyChange(new=_read_key_name(new), old=_read_key_name(old))
+    text = read_text(refusal, "the refusal") if refusal else ""
     return KeyAnswer(
         request_id=request_id,
-        refusal=read_text(refusal, "the refusal") if refusal else "",
+        refusal=with_commands(text, commands) if commands else older.read(text),
         keys=NodeKeys(names=tuple(map(_read_key_name, names)), change=change),
     )
 

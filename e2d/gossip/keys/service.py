@@ -28,6 +28,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice, Command, joined
 from e2d.gossip.codec.errors import PayloadError
 from e2d.gossip.keys.keyring import KeyringStore
 from e2d.gossip.keys.messages import (
@@ -148,8 +149,12 @@ class RingKeysService(PeriodicService):
         lacking = survey.lacking(name)
         if lacking:
             raise KeyChangeRefused(
-                f"the gossip key {name} is not accepted by {', '.join(lacking)}: run"
-                " `e2d gossip keys add` first"
+                Advice(
+                    f"the gossip key {name} is not accepted by {', '.join(lacking)}:"
+                    " run ",
+                    Command("e2d gossip keys add"),
+                    " first",
+                )
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, name)
         await self._apply_on_all(lock_owner, KeyOperation.FINISH, name)
@@ -159,8 +164,11 @@ class RingKeysService(PeriodicService):
         using = survey.using(name)
         if using:
             raise KeyChangeRefused(
-                f"the gossip key {name} is in use by {', '.join(using)}: first switch"
-                " to another one with `e2d gossip keys use`"
+                Advice(
+                    f"the gossip key {name} is in use by {', '.join(using)}: first"
+                    " switch to another one with ",
+                    Command("e2d gossip keys use NAME"),
+                )
             )
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, name)
 
@@ -173,16 +181,22 @@ class RingKeysService(PeriodicService):
             raise KeyChangeRefused(
                 "no change of gossip keys is under way"
                 if not changes
-                else "several changes of gossip keys are under way: first choose one"
-                " of their keys with `e2d gossip keys use`"
+                else Advice(
+                    "several changes of gossip keys are under way: first choose one of"
+                    " their keys with ",
+                    Command("e2d gossip keys use NAME"),
+                )
             )
         (change,) = changes
         lacking = survey.lacking(change.old)
         if lacking:
             raise KeyChangeRefused(
-                f"the previous gossip key {change.old} is not accepted by"
-                f" {', '.join(lacking)}: run `e2d gossip keys use` with {change.new} or"
-                " another key instead"
+                Advice(
+                    f"the previous gossip key {change.old} is not accepted by"
+                    f" {', '.join(lacking)}: run ",
+                    Command("e2d gossip keys use", change.new),
+                    " instead, or choose another key",
+                )
             )
         await self._apply_on_all(lock_owner, KeyOperation.USE, change.old)
         await self._apply_on_all(lock_owner, KeyOperation.REMOVE, change.new)
@@ -232,8 +246,12 @@ class RingKeysService(PeriodicService):
         survey = await self._ask_all(request)
         if survey.silent:
             raise KeyChangeRefused(
-                f"no answer from {', '.join(survey.silent)}: repeat the command when"
-                " they are reachable, or when `e2d gossip members` shows them as dead"
+                Advice(
+                    f"no answer from {', '.join(survey.silent)}: repeat the command"
+                    " when they are reachable, or when ",
+                    Command("e2d gossip members"),
+                    " shows them as dead",
+                )
             )
         return survey
 
@@ -258,12 +276,12 @@ class RingKeysService(PeriodicService):
         )
         answers = dict(zip(nodes, results, strict=True))
         refusals = [
-            f"{node}: {answer}"
+            Advice(f"{node}: ", answer)
             for node, answer in answers.items()
             if isinstance(answer, str)
         ]
         if refusals:
-            raise KeyChangeRefused("; ".join(refusals))
+            raise KeyChangeRefused(joined("; ", refusals))
         return {
             node: answer
             for node, answer in answers.items()

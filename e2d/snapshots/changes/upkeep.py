@@ -19,6 +19,7 @@ from attrs import define, field
 
 from twisted.logger import Logger
 
+from e2d.advice import Advice
 from e2d.archive.change_log import (
     LogName,
     LogObject,
@@ -337,4 +338,4 @@ class LogTidier:
         if state.unfound is None and not await self._taker.is_stored(last, state):
             return "the last snapshot is missing from the store"
         broken = await self._upkeep.examine(state.folder, last.revision)
-        return broken and f"the change log in the store is broken: {broken}"
+        return broken and Advice("the change log in the store is broken: ", broken)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from attrs import frozen
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.snapshots.restore.work_directory import LOG_BYTES
 from e2d.support.files import ETCD_RESERVE_BYTES
 
@@ -55,9 +56,13 @@ class Room:
         ]:
             if free is not None and need is not None and free < need:
                 raise DrillSkipped(
-                    f"a restore drill needs {need // _MIB} MiB of free {what}, but"
-                    f" only {max(0, free) // _MIB} MiB are free: add {what}, or run"
-                    " `e2d snapshot verify --drill` on another machine"
+                    Advice(
+                        f"a restore drill needs {need // _MIB} MiB of free {what}, but"
+                        f" only {max(0, free) // _MIB} MiB are free: add {what}, or run"
+                        " ",
+                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                        " on another machine",
+                    )
                 )
 
 

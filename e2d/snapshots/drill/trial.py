@@ -14,6 +14,7 @@ from attrs import frozen
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
 from e2d.archive.manifest import decode_manifest, mark_drilled
 from e2d.archive.names import MANIFEST_SUFFIX, SnapshotName
@@ -95,9 +96,12 @@ class Drill:
         try:
             if (await self._run_in_pool(self._keys)).only_seals:
                 raise DrillSkipped(
-                    "this node has no key that decrypts snapshots: run `e2d snapshot"
-                    " verify --drill` on a machine with the private key, and set"
-                    " snapshot.drill.enabled to false"
+                    Advice(
+                        "this node has no key that decrypts snapshots: run ",
+                        Command("e2d snapshot verify --drill", where=ELSEWHERE),
+                        " on a machine with the private key, and set"
+                        " snapshot.drill.enabled to false",
+                    )
                 )
             await self._check_tools(version)
             await self._require(room_to_restore(database_bytes))
@@ -188,7 +192,11 @@ class Drill:
             sealed = backup.manifest.keys
             header = await keys_in(self._store, backup.object_name) if sealed else ()
             if await self._run_in_pool(partial(keys.is_weakened, header)):
-                return "its passphrase was misread: run `e2d snapshot rekey` first"
+                return Advice(
+                    "its passphrase was misread: run ",
+                    Command("e2d snapshot rekey"),
+                    " first",
+                )
             # Read it again: it may have been removed or rekeyed during the drill.
             content = await read_document(self._store, name)
             stored = decode_manifest(content, ()).settled(header)

@@ -32,6 +32,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from e2d.advice import Advice
+from e2d.advice.recovery import restore_command
 from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.refusals import Alternative
 from e2d.archive.segments import Segment
@@ -157,7 +159,9 @@ class Restorer:
         if fetched:
             written_by, as_of = await self._fetch(source, progress)
         elif not os.path.isfile(path):
-            raise JobFailed(f"{path} is missing: run `e2d snapshot restore` again")
+            raise JobFailed(
+                Advice(f"{path} is missing: run ", restore_command(), " again")
+            )
         if request.old_serves:
             await self._check_pages(path, progress)
         size = await self._threads.run(partial(os.path.getsize, path))
@@ -213,7 +217,7 @@ class Restorer:
                 lambda done: progress(JobProgress("checking the pages", done, total)),
             )
         except ArchiveError as error:
-            raise JobFailed(f"{error}; choose another snapshot") from None
+            raise JobFailed(Advice(error, "; choose another snapshot")) from None
 
     async def _try(
         self, request: RestoreRequest, progress: ReportProgress

@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
+from e2d.advice import converted, cut
+from e2d.advice.target import Target
 from e2d.status.json_form import Document, to_json
 
 MAX_EVENTS = 100
@@ -22,8 +24,9 @@ MAX_TEXT = 600
 
 def one_line(text: str) -> str:
     """A text without line breaks and control characters, cut to `MAX_TEXT`."""
-    line = "".join(each if each.isprintable() else " " for each in text[:MAX_TEXT])
-    return line if len(text) <= MAX_TEXT else f"{line[:-3]}..."
+    if len(text) > MAX_TEXT:
+        text = cut(text, MAX_TEXT - 3) + "..."
+    return converted(text, lambda t: "".join(c if c.isprintable() else " " for c in t))
 
 
 @frozen(kw_only=True)
@@ -48,6 +51,11 @@ class Event:
     cluster: str = ""
     node: str = ""
     details: Mapping[str, object] = field(factory=dict, metadata={"json": False})
+
+    def completed(self, target: Target) -> Event:
+        """This event with commands that can be pasted."""
+        details = target.complete_all(dict(self.details))
+        return evolve(self, text=target.complete(self.text), details=details)
 
 
 def event_document(event: Event) -> Document:

@@ -14,6 +14,7 @@ from math import inf
 
 from attrs import frozen
 
+from e2d.advice import Advice, Command
 from e2d.cluster.codes import Code
 from e2d.cluster.restarts.record import RestartRecord
 from e2d.cluster.wording import list_names
@@ -78,7 +79,7 @@ def _event(
     return Event(
         at=now.at,
         event=kind.value,
-        text=f"{text.rstrip('.')}.",
+        text=text if text.endswith(".") else text + ".",
         problem=problem,
         node=now.node,
         details=more,
@@ -86,7 +87,9 @@ def _event(
 
 
 def _failure(now: Summary, kind: EventKind, text: str, code: str | None) -> Event:
-    return _event(now, kind, f"{text} (`e2d explain {code}`)", problem=True, code=code)
+    return _event(
+        now, kind, Advice(text, f" (`e2d explain {code}`)"), problem=True, code=code
+    )
 
 
 def _earlier(before: Summary | None, now: ClusterSummary) -> ClusterSummary | None:
@@ -228,7 +231,9 @@ def _halt(before: Summary | None, now: Summary) -> Change | None:
     if code == old:
         return None
     if code is not None:
-        text = f"{now.node} has halted, and needs an operator: {now.plan.reason}"
+        text: str = Advice(
+            f"{now.node} has halted, and needs an operator: ", now.plan.reason
+        )
         return Change((_failure(now, EventKind.HALT_BEGAN, text, code),))
     text = f"{now.node} is no longer halted (the code was {old})"
     event = _event(now, EventKind.HALT_ENDED, text, code=old)
@@ -266,10 +271,14 @@ def _restore_cancelled(now: Summary) -> Change:
 
 def _restore_due(now: Summary) -> Event:
     if now.plan.code == Code.RESTORE_DUE.value:
-        text = f"The cluster is lost, and a restore is due: {now.plan.reason}"
+        text = Advice("The cluster is lost, and a restore is due: ", now.plan.reason)
         return _failure(now, EventKind.RESTORE_DUE, text, now.plan.code)
     # Not the plan: its advice is for a wait that lasts, and is dangerous before that.
-    text = "A restore of the cluster has begun; `e2d status` shows its progress"
+    text = Advice(
+        "A restore of the cluster has begun; ",
+        Command("e2d status"),
+        " shows its progress",
+    )
     return _failure(now, EventKind.RESTORE_DUE, text, Code.RESTORING.value)
 
 
@@ -306,7 +315,7 @@ def _drill(before: Summary | None, now: Summary) -> Change | None:
     old = before and before.keys
     had_failed = bool(old and old.drill and old.drill.problem is not None)
     if record.problem is not None and not had_failed:
-        text = f"A restore drill failed: {record.problem}"
+        text: str = Advice("A restore drill failed: ", record.problem)
         event = _failure(now, EventKind.DRILL_FAILED, text, WarningCode.DRILL.value)
     elif record.problem is None and record.verified is not None and had_failed:
         text = f"A restore drill passed again, with the backup {record.verified}"
@@ -375,7 +384,7 @@ def _defrag(before: Summary | None, now: Summary) -> Change | None:
         events.append(_event(now, EventKind.MAINTENANCE_BEGAN, text, task="defrag"))
     if not job.running:
         failed = job.problem is not None
-        how = f"failed: {job.problem}" if failed else "is done"
+        how = Advice("failed: ", job.problem) if failed else "is done"
         text = f"The defragmentation on {now.node} {how}"
         kind = EventKind.MAINTENANCE_ENDED
         events.append(_event(now, kind, text, problem=failed, task="defrag"))

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 
 from attrs import asdict, define, evolve, frozen
 
+from e2d import advice
+from e2d.advice import Advice
 from e2d.cluster.backups.change_log import (
     backup_conditions,
     lasting_doubt,
@@ -49,9 +51,11 @@ _GAPS = (
     "the change log keeps having gaps ({} so far), probably because something compacts"
     " etcd at its current revision"
 )
-_SAVE = (
-    "run `e2d snapshot save -c CONFIG` on the node with this warning, and check"
-    " whether something else deletes files in the store"
+_SAVE = advice.Advice(
+    "run ",
+    advice.Command("e2d snapshot save"),
+    " on the node with this warning, and check whether something else deletes files in"
+    " the store",
 )
 
 
@@ -197,9 +201,9 @@ class BackupParts(Feature):
 
     def _backup_problems(self, own: SnapshotReport) -> Iterator[str | None]:
         if own.unrestorable is not None:
-            yield f"the newest backup cannot be restored: {own.unrestorable}"
+            yield Advice("the newest backup cannot be restored: ", own.unrestorable)
         if own.problem is not None:
-            yield f"no snapshot was taken: {own.problem}"
+            yield Advice("no snapshot was taken: ", own.problem)
             return
         if (situation := self._loop.last_situation()) is not None:
             yield snapshots_are_late(

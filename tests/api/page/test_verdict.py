@@ -4,6 +4,8 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.advice import Advice
+from e2d.advice.recovery import restore_command
 from e2d.model import Voter
 from e2d.model.summary import JobSummary, NodeSummary, NodeWarning
 from e2d.model.warning_codes import WarningCode
@@ -119,9 +121,11 @@ class SentenceTests(SynchronousTestCase):
 
     def test_no_quorum(self):
         """The remedy comes with its page of the runbook."""
-        report = waiting("E2D-W05", remedy="run `e2d recover -c CONFIG`")
+        report = waiting("E2D-W05", remedy=Advice("run ", restore_command()))
         page = self.says(report, "This node has no quorum, and does not serve.")
-        self.assertIn("run e2d recover -c /etc/e2d/config.yaml.", page["remedy"])
+        self.assertIn(
+            "run e2d snapshot restore -c /etc/e2d/config.yaml.", page["remedy"]
+        )
         self.assertIn("Runbook E2D-W05: no quorum What happened", page["remedy"])
 
     def test_cut_off(self):

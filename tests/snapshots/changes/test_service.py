@@ -8,7 +8,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from e2d import shell
+from e2d.advice.recovery import restore_command
 from e2d.archive.errors import ArchiveError
 from e2d.archive.packing import OpeningKeys
 from e2d.archive.recipients import Secret
@@ -371,7 +371,7 @@ class DamageTests(LogCase):
         answer = self.log.survey()
         self.assertIsNone(answer.newest)
         [offer] = answer.choices
-        command = shell.restore(*offer.arguments)
+        command = restore_command(*offer.arguments).line
         self.assertEqual(
             command, f"e2d snapshot restore --revision {self.good} -c CONFIG"
         )

@@ -1,18 +1,21 @@
-"""Printed commands work when they are pasted, and `e2d.shell` makes all of them."""
+"""Printed commands work when they are pasted."""
 
-import ast
+import json
 import re
-from pathlib import Path
+import warnings
+from importlib import import_module
 
 from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
-import e2d.shell
+from e2d.advice import ELSEWHERE, HERE, Advice, Command, commands_of, older
+from e2d.advice.encoding import with_commands
+from e2d.advice.older import split
+from e2d.advice.target import PACKAGED_SOCKET, Target
 from e2d.archive.errors import KeyMissing
 from e2d.archive.refusals import Alternative, NotRestorable
 from e2d.cli.backups.recover import recover
-from e2d.cli.program import COMMANDS
 from e2d.cli.terminal import Failed
 from e2d.cli.text import section
 from e2d.cluster.recovery.choosing import log_advice
@@ -25,20 +28,24 @@ from e2d.cluster.recovery.documents import (
 from e2d.etcd.process.diagnosis import Exit, diagnose
 from e2d.etcd.process.log_lines import parse_line
 from e2d.model import RecoveryState
-from e2d.shell import split, with_config
+from e2d.model.summary import NodeSummary, NodeWarning
 from tests.cluster.restores import HEALTHY, SOURCE, typed
 from tests.harness.pasting import ODD_NAMES, ODD_PATH, arguments, parameters
-from tests.options import thorough
 
 
 def last_command(text):
     """What an operator copies from between the last backquotes."""
-    return split(text)[-2][1:-1]
+    return commands_of(text)[-1].line
+
+
+def keep(name, where=HERE):
+    """The command that chooses between two clusters."""
+    return Command("e2d recover --keep", name, where=where)
 
 
 def advised(text):
     """The parameters of the command at the end of the daemon's message."""
-    return parameters(last_command(with_config(text, ODD_PATH)))
+    return parameters(last_command(Target(config=ODD_PATH).complete(text)))
 
 
 class PastedTests(SynchronousTestCase):
@@ -72,7 +79,7 @@ class PastedTests(SynchronousTestCase):
         """They may have any name."""
         error = KeyMissing("no key", to_check=True)
         error.key_files = (*ODD_NAMES, ODD_PATH)
-        given = advised(error.advice("e2d snapshot verify"))
+        given = advised(error.advice(Command("e2d snapshot verify")))
         self.assertEqual(given["key"], error.key_files)
 
     def test_data_directory(self):
@@ -91,34 +98,43 @@ class PastedTests(SynchronousTestCase):
     def test_keep(self):
         """A name that begins with a dash is not taken for an option."""
         for name in ODD_NAMES:
-            self.assertEqual(parameters(e2d.shell.keep(name))["keep"], name)
+            self.assertEqual(parameters(keep(name).line)["keep"], name)
 
     def test_key_after_two_dashes(self):
         """Options that are added after ``--`` would be arguments."""
         error = KeyMissing("no key", to_check=True)
-        given = advised(error.advice("e2d keys diff", "--revision=5", "--", "-a"))
+        given = advised(
+            error.advice(Command("e2d keys diff", "--revision=5", "--", "-a"))
+        )
         self.assertEqual((given["name"], given["unsigned"]), ("-a", True))
 
     def test_same_daemon(self):
         """The advice leads to the daemon that was asked, as there may be several."""
         for option in ("config", "socket"):
             with recover.make_context("recover", [f"--{option}={ODD_PATH}"]):
-                for words in ("recover --keep n1", "gossip keys use 0badf00d"):
+                for words in (
+                    "recover --keep n1",
+                    "gossip keys use 0badf00d",
+                    "recover",
+                    "member remove n1",
+                    "resume",
+                    "restart --rolling",
+                ):
                     message = last_command(
-                        Failed(Failed(f"`e2d {words}`").message).message
+                        Failed(Failed(Advice(Command(f"e2d {words}"))).message).message
                     )
                     self.assertEqual(parameters(message)[option], ODD_PATH)
                     self.assertEqual(arguments(message).count(ODD_PATH), 1)
 
     def test_another_node(self):
         """This node's file is not advised there, and prose is not completed."""
-        text = f"e2d etcdctl fails; run `{e2d.shell.keep_elsewhere('c2')}` there"
+        text = Advice("`e2d etcdctl` fails; run ", keep("c2", ELSEWHERE), " there")
         with recover.make_context("recover", ["-c", "here.yaml"]):
             self.assertEqual(Failed(text).message, text)
         self.assertEqual(advised(text)["keep"], "c2")
 
     def test_split(self):
-        """Only the marks tell where a command is."""
+        """In an older node's message, only the marks tell where a command is."""
         self.assertEqual(
             split("run e2d status (see `e2d why`), or n1's `ls '/a b'`."),
             ["run e2d status (see ", "`e2d why`", "), or n1's ", "`ls '/a b'`", "."],
@@ -127,8 +143,8 @@ class PastedTests(SynchronousTestCase):
     def test_backquote_in_a_value(self):
         """It does not end the command, even if the rest has been cut off."""
         for name in (*ODD_NAMES, "'`", "a` `"):
-            text = f"run `{e2d.shell.keep(name)}`"
-            self.assertEqual(advised(text)["keep"], name)
+            text = f"run {keep(name)}"
+            self.assertEqual(advised(older.read(text))["keep"], name)
             for end in range(len(text)):
                 self.assertEqual(split(f"{text[:end]}...")[1:], [])
 
@@ -145,7 +161,7 @@ class PastedTests(SynchronousTestCase):
     def test_cut(self):
         """A problem that is too long for gossip does not end with half a command."""
         prose = "x" * (MAX_TEXT - 20) + " run "
-        self.assertEqual(as_text(f"{prose}`e2d recover --keep n1`"), prose)
+        self.assertEqual(as_text(Advice(prose, keep("n1"))), prose)
 
     def test_problem_for_an_older_node(self):
         """It finds the command for a broken change log only without the marks."""
@@ -179,128 +195,65 @@ class PastedTests(SynchronousTestCase):
                 self.assertIn(whole, "\n".join(each.text for each in lines))
 
 
-_PROGRAMS = (
-    f"e2d (?:{'|'.join(COMMANDS)})|etcdctl|etcdutl|systemctl|journalctl|openssl|curl"
-    "|chown|chmod|chgrp|mkdir|mv|cp|rm|ln|kill|fuser|lsof|ss|sudo|df|du"
-)
-_PROSE = "on|there|and|or|to|with|for|it|shows|may"
-_BY_HAND = re.compile(
-    rf"(?<![\w-])(?:(?:{_PROGRAMS})(?: (?!(?:{_PROSE}) )[\w=-]+)* [:'\"]?"
-    r"|(?:--[a-z][a-z-]*|-c)[ =]['\"]?)(?:\{(?!shell\.)|%s)"
-)
-_HARMLESS = re.compile(
-    r"e2d explain \{[\w.]*code\}|e2d certs rotate \{following.word\}"  # e2d's own words
-    r"|\{[\w.]+\.(?:pid|port)\}|--revision \{end\}|enable \{back\}"  # numbers
-    r"|\{_DATA_DIR\}"  # replaced with a quoted path: see test_data_directory
-)
-_NOT_PRINTED = {"shell.py", "etcd/scratch/restore_tool.py", "etcd/scratch/tools.py"}
-"""Apart from the first, they make lists of arguments, which no shell reads."""
+class OutputTests(SynchronousTestCase):
+    """Commands on their way from a rule to an operator."""
 
+    def test_backquote_is_not_wrapped(self):
+        """A value cannot end its command."""
+        command = keep("a` b `c d")
+        for column in range(70):
+            lines = section("do:", [Advice("x" * column, " ", command, " and wait")])
+            self.assertIn(command.line, "\n".join(line.text for line in lines))
 
-def _template(node):
-    match node:
-        case ast.Constant(value=str(text)):
-            return text
-        case ast.JoinedStr(values=parts):
-            return "".join(map(_template, parts))
-        case ast.BinOp(op=ast.Add()):
-            return _template(node.left) + _template(node.right)
-        case ast.FormattedValue():
-            return _template(node.value)
-    return f"{{{ast.unparse(node)}}}"
+    def test_named_node(self):
+        """Its own socket is advised, and none if that is not known or the default."""
+        sockets = {"n2": "/2.sock", "n3": PACKAGED_SOCKET, "n4": "/\x1b[2J"}
+        target = Target(socket="/1.sock", config="/1.yaml", sockets=sockets)
+        for node in ("n2", "n3", "n4", "n5"):
+            text = target.complete(Advice(Command("e2d resume", where=node)))
+            option = " --socket /2.sock" if node == "n2" else ""
+            self.assertEqual(text, f"`e2d resume{option}`")
 
+    def test_warning_of_another_node(self):
+        """Its command keeps that node's socket."""
+        remedy = Target(socket="/2.sock").complete(Advice("run ", keep("n1")))
+        sent = NodeSummary(ready=True, details=(NodeWarning("E2D-H25", "a", remedy),))
+        (read,) = NodeSummary.from_values(json.loads(json.dumps(sent.values()))).details
+        shown = Target(socket="/1.sock").complete(str(read))
+        self.assertEqual(parameters(last_command(shown))["socket"], "/2.sock")
 
-def made_by_hand(source):
-    """The texts in which a value follows a command or an option without `e2d.shell`."""
-    nodes = list(ast.walk(ast.parse(source)))
-    docstrings = {each.value for each in nodes if isinstance(each, ast.Expr)}
-    kinds = ast.Constant | ast.JoinedStr | ast.BinOp
-    texts = (
-        _template(e) for e in nodes if isinstance(e, kinds) and e not in docstrings
-    )
-    found = [each for each in texts if _BY_HAND.search(_HARMLESS.sub("", each))]
-    return found + re.findall(r"shlex\.(?:quote|join)|from shlex", source)
+    def test_problem_of_a_restore(self):
+        """Each node that shows it completes it for itself."""
+        state = RecoveryState(problem=Advice("run ", Command("e2d recover")))
+        read = state_from_json(json.loads(json.dumps(state_to_json(state))))
+        self.assertEqual(advised(read.problem)["config"], ODD_PATH)
 
+    def test_config_of_older_daemons(self):
+        """The file takes the place of CONFIG, with or without backquotes."""
+        line = "e2d snapshot restore v1 -c CONFIG --key KEYFILE"
+        for text in (f"run {line}; or wait", f"run `{line}`"):
+            given = advised(older.read(text))
+            self.assertEqual((given["config"], given["key"]), (ODD_PATH, ("KEYFILE",)))
 
-class OnePlaceTests(SynchronousTestCase):
-    """No other module puts a value into a command."""
+    def test_deprecated_module(self):
+        """Programs that import it keep working."""
+        with warnings.catch_warnings(action="ignore"):
+            shell = import_module("e2d.shell")
+        text = f"run `{shell.with_gone(shell.keep('a b'), ['n2'])}`"
+        given = parameters(shell.split(shell.for_daemon(text, "-c", "f"))[1][1:-1])
+        self.assertEqual(
+            (given["keep"], given["gone"], given["config"]), ("a b", ("n2",), "f")
+        )
+        self.assertEqual(shell.cut(text, 9), "run ")
 
-    @thorough
-    def test_source(self):
-        """If this fails, use `e2d.shell.command`."""
-        root = Path(e2d.__file__).parent
-        found = [
-            f"{path.relative_to(root)}: {text}"
-            for path in root.rglob("*.py")
-            if str(path.relative_to(root)) not in _NOT_PRINTED
-            for text in made_by_hand(path.read_text())
-        ]
-        self.assertFalse(found, "\n".join(found))
-
-    def test_noticed(self):
-        """The check knows each way to format a text."""
-        for source in (
-            'x = f"run e2d member remove {name}"',
-            "x = f\"add --gone '{name}'\"",
-            'x = "chown -R USER " + path',
-            'x = "etcdctl del %s" % key',
-            'log.warn("run rm -r {path}", path=path)',
-            "x = shlex.quote(path)",
+    def test_wrong_commands(self):
+        """Whatever comes with a text, it does not change the text."""
+        text = "run `e2d why`"
+        for item in (
+            [4, ["e2d", "recover"], [], 0],
+            [-9, ["e2d", "why"], [], 0],
+            [4, [1], [], 0],
+            [4, [], [], 0],
+            None,
         ):
-            self.assertTrue(made_by_hand(source), source)
-
-
-_WORD = r"""(?:'[^']*'|"'"|[^\s';`])+(?<![.,:)])"""
-_SWITCH = r"--(?:abort|drill|json-gateway|now|renew|rolling|stop|unsigned)\b"
-_ARGUMENT = rf" (?:{_SWITCH}|-[\w-]+ (?!-){_WORD}|(?=[-/'A-Z]|[a-f]*\d){_WORD})"
-_GROUP = "certs|config|gossip keys|gossip|keys|member|snapshot"
-_NOUNS = {"run", "version"}
-_COMMAND = re.compile(
-    r"\b(e2d etcdctl [^;,`]*(?<!\.)"
-    rf"|e2d (?:(?:{_GROUP}) [a-z]+|{'|'.join(sorted(set(COMMANDS) - _NOUNS))}"
-    rf"|(?:[a-z]+ )?[a-z]+(?= -))\b(?:{_ARGUMENT})*"
-    rf"|(?:mv|rm|chown|fuser|kill)(?:{_ARGUMENT})+)"
-    r"|\{shell\..*\}"
-)
-_NO_MESSAGE = re.compile(r" v1$|\(\?:")
-"""Labels for deriving keys, and patterns."""
-
-
-def _messages(node):
-    """The texts in a piece of code, without docstrings and help texts."""
-    match node:
-        case ast.Expr(value=ast.Constant()) | ast.keyword(arg="help" | "epilog"):
-            pass
-        case ast.Constant(value=str()) | ast.JoinedStr():
-            yield _template(node)
-        case _:
-            for child in ast.iter_child_nodes(node):
-                yield from _messages(child)
-
-
-def unmarked(source):
-    """The texts that have a command without backquotes within a sentence."""
-    return [
-        text
-        for text in _messages(ast.parse(source))
-        if not _NO_MESSAGE.search(text)
-        and _COMMAND.search(re.sub("`+[^`]+`+", "", text))
-        and not _COMMAND.fullmatch(re.sub(r"\{[\w.]+\}", "VALUE", text))
-    ]
-
-
-class MarkedTests(SynchronousTestCase):
-    """Messages mark their commands."""
-
-    @thorough
-    def test_source(self):
-        """If this fails, put the command between backquotes."""
-        paths = Path(e2d.__file__).parent.rglob("*.py")
-        found = [text for path in paths for text in unmarked(path.read_text())]
-        self.assertFalse(found, "\n".join(found))
-
-    def test_noticed(self):
-        """The check finds commands that are written out, and those that are made."""
-        self.assertTrue(unmarked('x = "run `e2d why` or e2d" " status"'))
-        self.assertTrue(unmarked('x = f"run {shell.keep(name)} there"'))
-        self.assertFalse(unmarked('x = f"e2d explain {code}"'))
+            self.assertIs(with_commands(text, [item]), text)

@@ -1,0 +1,200 @@
+"""
+Messages that advise commands. Pure.
+
+Note [Advice]
+-------------
+The author of a message knows which command helps, and on which node. Only the output
+knows how that command finds its daemon. So a command stays a value until the terminal,
+the log, the page or the API completes it with `e2d.advice.target.Target`.
+
+`Advice` is a string, so it passes through exceptions and through every field that holds
+a message. ``+`` and ``str()`` keep its commands. An f-string, ``join``, ``format``
+and a slice lose them: use `Advice`, `joined`, `filled` and `cut` instead.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import Enum
+from string import Formatter
+from typing import Self
+
+from attrs import frozen
+
+
+class Place(Enum):
+    """Where a command is to be run, unless that is one node with a known name."""
+
+    HERE = 0
+    """For the daemon that gives the advice."""
+    ELSEWHERE = 1
+    """On the machines that the sentence names, such as every node or any machine."""
+    AS_TYPED = 2
+    """Here, with the options that the user has typed. No output adds any."""
+
+
+HERE = Place.HERE
+ELSEWHERE = Place.ELSEWHERE
+
+
+def on_nodes(names: Iterable[str]) -> Place | str:
+    """The place for a command that is to be run on each of these nodes."""
+    listed = list(names)
+    return listed[0] if len(listed) == 1 else ELSEWHERE
+
+
+def quoted(*words: str) -> str:
+    """Quote words for a shell."""
+    return shlex.join(words)
+
+
+@frozen(init=False)
+class Command:
+    """
+    A command that an operator can paste.
+
+    :param fixed: its first words, separated by spaces.
+    :param values: further words, which may have any characters.
+    :param where: a place, or the name of a node.
+    :param selector: the ``-c FILE`` or ``--socket PATH`` that an output has chosen.
+    """
+
+    argv: tuple[str, ...]
+    where: Place | str
+    selector: tuple[str, ...]
+
+    def __init__(
+        self,
+        fixed: str,
+        *values: str,
+        where: Place | str = HERE,
+        selector: tuple[str, ...] = (),
+    ) -> None:
+        self.__attrs_init__((*fixed.split(), *values), where, selector)
+
+    def with_options(self, *options: str) -> Command:
+        """This command with more of e2d's options."""
+        end = self.argv.index("--") if "--" in self.argv else len(self.argv)
+        if self.argv[:2] == ("e2d", "etcdctl"):
+            end = 2  # all later words are for etcdctl
+        argv = (*self.argv[:end], *options, *self.argv[end:])
+        return Command("", *argv, where=self.where, selector=self.selector)
+
+    @property
+    def line(self) -> str:
+        """The command as it is typed."""
+        return quoted(*self.with_options(*self.selector).argv)
+
+    def __str__(self) -> str:
+        """The command as it stands in a sentence."""
+        return f"`{self.line}`"
+
+
+class Advice(str):
+    """
+    A message of texts and commands; see Note [Advice].
+
+    :param parts: commands, and anything else as ``str()`` shows it.
+    """
+
+    parts: tuple[str | Command, ...]
+
+    def __new__(cls, *parts: object) -> Self:
+        """Join the parts, and keep the commands of those that are advice."""
+        flat = tuple(inner for part in parts for inner in parts_of(part))
+        advice = super().__new__(cls, "".join(map(str, flat)))
+        advice.parts = flat
+        return advice
+
+    def __str__(self) -> str:
+        """The advice itself, so that ``str(error)`` keeps the commands."""
+        return self
+
+    def __add__(self, other: str) -> Advice:
+        """This advice, followed by a text."""
+        return Advice(self, other)
+
+    def __radd__(self, other: str) -> Advice:
+        """A text, followed by this advice."""
+        return Advice(other, self)
+
+
+def parts_of(message: object) -> tuple[str | Command, ...]:
+    """The texts and commands of a message."""
+    if isinstance(message, Command):
+        return (message,)
+    text = str(message)
+    return text.parts if isinstance(text, Advice) else (text,)
+
+
+def commands_of(message: object) -> list[Command]:
+    """The commands that a message advises."""
+    return [part for part in parts_of(message) if isinstance(part, Command)]
+
+
+def joined(separator: str, messages: Iterable[object]) -> Advice:
+    """Join messages as ``str.join`` does."""
+    parts = [part for message in messages for part in (separator, message)]
+    return Advice(*parts[1:])
+
+
+def filled(template: str, values: Mapping[str, object]) -> Advice:
+    """Put values in place of the ``{names}`` in the texts of a message."""
+    parts: list[object] = []
+    for part in parts_of(template):
+        if isinstance(part, Command):
+            parts.append(part)
+            continue
+        for text, name, _spec, _conversion in Formatter().parse(part):
+            parts += [text, "" if name is None else values[name]]
+    return Advice(*parts)
+
+
+def cut(message: str, limit: int) -> str:
+    """At most so many characters. A command that does not fit is left out."""
+    if len(message) <= limit:
+        return message
+    kept: list[str | Command] = []
+    for part in parts_of(message):
+        length = len(str(part))
+        if length > limit:
+            kept.append("" if isinstance(part, Command) else part[:limit])
+            break
+        kept.append(part)
+        limit -= length
+    return Advice(*kept)
+
+
+def converted(message: str, convert: Callable[[str], str]) -> str:
+    """Convert each text of a message, and each word of its commands."""
+    if not isinstance(message, Advice):
+        return convert(message)
+
+    def converted_part(part: str | Command) -> str | Command:
+        if isinstance(part, str):
+            return convert(part)
+        selector = tuple(map(convert, part.selector))
+        return Command(
+            "", *map(convert, part.argv), where=part.where, selector=selector
+        )
+
+    return Advice(*map(converted_part, message.parts))
+
+
+_CODE = re.compile(r"((?<!\w)`[^`\s][^`\n]*`)")
+
+
+def spans(message: str) -> Iterator[tuple[str | Command, bool]]:
+    """
+    Split a message for its layout, and say of each piece whether it is code.
+
+    Code is a command, or text between backquotes, such as the name of a key.
+    """
+    for part in parts_of(message):
+        if isinstance(part, Command):
+            yield part, True
+        else:
+            for number, text in enumerate(_CODE.split(part)):
+                yield text, number % 2 == 1

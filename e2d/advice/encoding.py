@@ -1,0 +1,75 @@
+"""
+Sends the commands of a message beside its text, which older versions read alone.
+
+Each command is ``[offset, argv, selector, where]``. It counts only if the text has that
+very command at that offset, so the list cannot change what a message says.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from e2d.advice import ELSEWHERE, HERE, Advice, Command, parts_of
+from e2d.advice.target import map_texts
+
+HEADER = "e2d-commands"
+"""A request with this header gets the commands of its answer in the field `FIELD`."""
+
+FIELD = "commands"
+
+
+def encode_commands(message: str) -> list[object]:
+    """The commands of a message as plain values."""
+    encoded: list[object] = []
+    offset = 0
+    for part in parts_of(message):
+        if isinstance(part, Command):
+            where = part.where if isinstance(part.where, str) else part.where.value
+            encoded.append([offset, list(part.argv), list(part.selector), where])
+        offset += len(str(part))
+    return encoded
+
+
+def with_commands(text: str, encoded: object, *, is_foreign: bool = False) -> str:
+    """
+    A received text with its commands. Those that do not fit it are ignored.
+
+    :param is_foreign: whether another node has completed them for its own daemon.
+    """
+    parts: list[str | Command] = []
+    end = 0
+    for item in encoded if isinstance(encoded, list) else ():
+        match item:
+            case [int(offset), [_, *_] as argv, list(selector), where, *_] if all(
+                isinstance(word, str) for word in (*argv, *selector)
+            ):
+                if not isinstance(where, str):
+                    is_here = where == HERE.value and not is_foreign
+                    where = HERE if is_here else ELSEWHERE
+                command = Command("", *argv, where=where, selector=tuple(selector))
+                if offset >= end and text.startswith(str(command), offset):
+                    parts += [text[end:offset], command]
+                    end = offset + len(str(command))
+            case _:
+                continue
+    return Advice(*parts, text[end:]) if parts else text
+
+
+def document_commands(document: dict[str, Any]) -> list[object]:
+    """The commands of each string in a JSON object, in the order of the strings."""
+    found: list[object] = []
+
+    def collect(text: str) -> str:
+        found.append(encode_commands(text))
+        return text
+
+    map_texts(document, collect)
+    return found
+
+
+def document_with_commands(
+    document: dict[str, Any], encoded: list[object]
+) -> dict[str, Any]:
+    """A received JSON object with the result of `document_commands` put back."""
+    rest = iter(encoded)
+    return dict(map_texts(document, lambda text: with_commands(text, next(rest, None))))

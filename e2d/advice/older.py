@@ -1,0 +1,95 @@
+"""Finds commands in the messages of e2d 1.1 and earlier, which sends only text."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from itertools import pairwise
+
+from e2d.advice import ELSEWHERE, HERE, Advice, Command, quoted, spans
+from e2d.advice.target import UNKNOWN_CONFIG
+
+_UNMARKED = re.compile(r"(e2d (?:recover|snapshot restore) [-\d][^;`]*)")
+"""e2d 1.0 writes no backquotes. Half of one of these commands could do harm."""
+
+_QUOTED = r""""'"|(?<!\w)'[^'\n]*'?"""
+_MARKED = re.compile(rf"(?<!\w)`((?:{_QUOTED}|[^`\n])*)((?<![ `])`(?!\w))?")
+"""The closing backquote is optional, so that no text is read twice."""
+
+_FOR_ITS_DAEMON = re.compile(
+    r"e2d (recover --(gone|keep) |gossip keys use \w|etcdctl|.* -c CONFIG\b)"
+)
+"""The commands that are known not to be meant for another node."""
+
+_UNMARKED_WITH_CONFIG = re.compile(
+    r"(?<!`)e2d snapshot (?:restore|save)(?: [\w-]+){0,8} -c CONFIG"
+    r"(?: --unsigned| --(?:key|gone) [^\s;]+)*"
+)
+
+_BEFORE_GAP = "e2d snapshot restore((?: --[a-z]{1,20} [0-9]{1,20}){1,2})"
+"""The command that restores what precedes a gap in the change log."""
+
+
+def split(text: str) -> list[str]:
+    """Prose and what is between backquotes in turn. Prose is first and last."""
+    parts = []
+    end = 0
+    for found in _MARKED.finditer(text):
+        if found[2]:
+            parts += [text[end : found.start()], found[0]]
+            end = found.end()
+    return [*parts, text[end:]]
+
+
+def read(text: str) -> str:
+    """A message with its commands as values."""
+    pieces = split(_UNMARKED_WITH_CONFIG.sub(r"`\g<0>`", text))
+    parts: list[str | Command] = [*pieces]
+    parts[1::2] = [_command(piece[1:-1]) or piece for piece in pieces[1::2]]
+    return Advice(*parts) if len(parts) > 1 else text
+
+
+def _command(line: str) -> Command | None:
+    try:
+        argv = tuple(shlex.split(line))
+    except ValueError:
+        return None
+    if not argv or quoted(*argv) != line:
+        return None
+    where = HERE if _FOR_ITS_DAEMON.match(line) else ELSEWHERE
+    if UNKNOWN_CONFIG not in pairwise(argv):
+        return Command("", *argv, where=where)
+    words = (word for word in argv if word not in UNKNOWN_CONFIG)
+    return Command("", *words, where=where, selector=UNKNOWN_CONFIG)
+
+
+def spans_with_unmarked(message: str) -> Iterator[tuple[str | Command, bool]]:
+    """The same as `spans`, and the commands of e2d 1.0 count as code too."""
+    for piece, is_code in spans(message):
+        if is_code:
+            yield piece, True
+        else:
+            for number, text in enumerate(_UNMARKED.split(str(piece))):
+                yield text, number % 2 == 1
+
+
+def before_gap(problem: str) -> tuple[str, ...]:
+    """The arguments that a failed restore advises for a broken change log, if any."""
+    found = re.search(f"changes, run {_BEFORE_GAP}", problem)
+    return tuple(found[1].split()) if found else ()
+
+
+def lacks_key(problem: str) -> bool:
+    """Whether a restore has failed for lack of a key."""
+    return "--key" in problem or "--unsigned" in problem
+
+
+def unmark_gap(problem: str) -> str:
+    """Remove the backquotes with which e2d 1.0 would not find `before_gap`."""
+    return re.sub(f"(?<=changes, run )`({_BEFORE_GAP} -c CONFIG)`", r"\1", problem)
+
+
+def mark_gap(problem: str) -> str:
+    """Undo `unmark_gap`."""
+    return re.sub(f"(?<=changes, run )({_BEFORE_GAP} -c CONFIG)", r"`\1`", problem)

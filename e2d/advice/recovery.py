@@ -1,0 +1,18 @@
+"""The commands of a recovery, which many rules advise."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from e2d.advice import Command
+from e2d.advice.target import UNKNOWN_CONFIG
+
+
+def gone_option(voters: Sequence[str]) -> tuple[str, ...]:
+    """The option that says that these voters are gone, if there are any."""
+    return ("--gone", ",".join(voters)) if voters else ()
+
+
+def restore_command(*arguments: str) -> Command:
+    """The command that restores a backup."""
+    return Command("e2d snapshot restore", *arguments, selector=UNKNOWN_CONFIG)

@@ -1,0 +1,94 @@
+"""Completes advised commands with the option by which they find their daemon."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from attrs import field, frozen
+
+from e2d.advice import HERE, Advice, Command
+
+PACKAGED_SOCKET = "/run/e2d/e2d.sock"
+"""The control socket of the packaged service, which commands find without an option."""
+
+UNKNOWN_CONFIG = ("-c", "CONFIG")
+"""The selector of a command that has no default file, until the file is known."""
+
+_TAKE_SOCKET = {
+    "certs migration",
+    "certs rotate",
+    "defrag",
+    "etcdctl",
+    "gossip",
+    "member",
+    "pause",
+    "recover",
+    "reexec",
+    "restart",
+    "resume",
+    "scale",
+    "status",
+    "why",
+}
+_TAKE_NO_CONFIG = {"completion", "config schema", "explain", "init", "version"}
+
+
+@frozen(kw_only=True)
+class Target:
+    """
+    The daemon that an output speaks of; see Note [Advice] in `e2d.advice`.
+
+    :param socket: its control socket; None if commands are to use the file.
+    :param config: its configuration file; None if it has none, or that is not known.
+    :param sockets: the control sockets of nodes, by name.
+    """
+
+    socket: str | None = None
+    config: str | None = None
+    sockets: Mapping[str, str | None] = field(factory=dict)
+
+    def complete(self, message: str) -> str:
+        """A message with commands that can be pasted."""
+        if not isinstance(message, Advice):
+            return message
+        return Advice(*map(self._complete_part, message.parts))
+
+    def complete_all(self, document: Mapping[str, Any]) -> dict[str, Any]:
+        """A JSON object with `complete` applied to each message in it."""
+        return dict(map_texts(document, self.complete))
+
+    def _complete_part(self, part: str | Command) -> str | Command:
+        if isinstance(part, str):
+            return part
+        selector = self._selector(part)
+        if not all(word.isprintable() for word in selector):
+            return part  # another node may have chosen that path
+        return Command("", *part.argv, where=part.where, selector=selector)
+
+    def _selector(self, command: Command) -> tuple[str, ...]:
+        program, *words = command.argv
+        names = {" ".join(words[:1]), " ".join(words[:2])}
+        if program != "e2d" or names & _TAKE_NO_CONFIG:
+            return ()
+        socket = self.socket if command.where is HERE else None
+        if isinstance(command.where, str):
+            socket = self.sockets.get(command.where)
+        if socket is not None and names & _TAKE_SOCKET:
+            return () if socket == PACKAGED_SOCKET else ("--socket", socket)
+        if command.where is HERE and self.config is not None:
+            return ("-c", self.config)
+        return command.selector
+
+
+def map_texts(value: Any, convert: Callable[[str], str]) -> Any:  # noqa: ANN401 - JSON
+    """Convert each string in a value of JSON, except the keys of objects."""
+    match value:
+        case str():
+            return convert(value)
+        case list() | tuple():
+            return [map_texts(item, convert) for item in value]
+        case dict():
+            return {key: map_texts(item, convert) for key, item in value.items()}
+        case _:
+            return value
