@@ -129,6 +129,7 @@ class LastWrites(RepeatingService):
     _folder: ClusterFolder | None = field(default=None, init=False)
     _logged: ClusterFolder | None = field(default=None, init=False)
     _has_served: bool = field(default=False, init=False)
+    _stops_with_quorum: bool = field(default=False, init=False)
     _needs_snapshot: bool = field(default=False, init=False)
     _deadline: float = field(default=0.0, init=False)
 
@@ -191,7 +192,7 @@ class LastWrites(RepeatingService):
         return self._folder in {self._logged, self._taker.generations.checked}
 
     async def _prepare(self) -> None:
-        has_quorum = self._note_cluster()
+        has_quorum = self._stops_with_quorum = self._note_cluster()
         if self._folder is None:
             self._log.info(
                 "e2d has not seen this member serve, so it does not check whether the"
@@ -208,10 +209,19 @@ class LastWrites(RepeatingService):
         """Check the folder, and look for changes that the log cannot hold."""
         state = await self._taker.observe()
         self._folder = state.folder
-        await self._taker.unlogged.look()
-        self._needs_snapshot = self._taker.unlogged.needs_snapshot or bool(
-            self._changes and (self._changes.has_gap or state.last_snapshot is None)
+        unlogged = self._taker.unlogged
+        await unlogged.look()
+        lacks_base = self._changes and (
+            self._changes.has_gap or not state.last_snapshot
         )
+        self._needs_snapshot = bool(
+            lacks_base or unlogged.needs_snapshot or unlogged.users_unknown
+        )
+        # A clone may have written here, which the next heartbeat would have found.
+        if not await self._taker.generations.confirm(state.folder):
+            self._logged = None
+            self._folder = (await self._taker.observe()).folder
+            self._needs_snapshot = True
 
     async def _keep_trying(self, folder: ClusterFolder, progress: _Progress) -> None:
         for attempt in range(_ATTEMPTS):
@@ -267,7 +277,10 @@ class LastWrites(RepeatingService):
     async def _last_snapshot(self, folder: ClusterFolder) -> Manifest:
         catalogue = await catalogue_in(self._store)
         histories = Histories(contents_of(self._store, catalogue))
-        if await answer(partial(histories.is_replaced, folder)):
+        # A clone does not replace a live cluster: see Note [Successors and forks].
+        is_claimed = max(catalogue.claimed, default=0) > folder.generation
+        is_live = self._stops_with_quorum and not is_claimed
+        if not is_live and await answer(partial(histories.is_replaced, folder)):
             raise Gap("a later generation has replaced this cluster")
         if (name := catalogue.newest_in(folder)) is None:
             raise Gap("it has no snapshot of this cluster")

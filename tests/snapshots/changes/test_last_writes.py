@@ -10,8 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.archive.manifest import heartbeat_path
 from simulation.backups.product import Parts
+from simulation.backups.running import moves_of, run
 from simulation.backups.states import Users
 from simulation.backups.world import World
+from tests.options import thorough
 
 
 class LastWritesTests(SynchronousTestCase):
@@ -133,10 +135,52 @@ class LastWritesTests(SynchronousTestCase):
         """No segment needs another key than its snapshot."""
         self.assertRegex(self.stop(self.world.change_key), "5 up to 6 .*keys")
 
+    def test_beside_a_clone(self) -> None:
+        """A later generation without a claim does not end the original's log."""
+        later = evolve(self.cluster.daemon.folder, generation=2)
+        self.world.bucket.content[heartbeat_path(later)] = b""
+        self.assertEqual(self.stop(), "")
+        self.assertEqual(self.world.ask().restore(None, 1).revision, 6)
+
     def test_replaced(self) -> None:
         """A late segment would look like a second cluster."""
         later = evolve(self.cluster.daemon.folder, generation=2)
         self.world.bucket.content[heartbeat_path(later)] = b""
+        self.world.bucket.content[f"{later.lineage}/000002.json"] = b""
         before = set(self.world.bucket.content)
         self.assertIn("replaced", self.stop())
         self.assertEqual(set(self.world.bucket.content), before)
+
+
+class SeedTests(SynchronousTestCase):
+    """Runs of the state machine that once failed."""
+
+    @thorough
+    def test_users_not_told(self) -> None:
+        """A stop takes a snapshot if etcd does not tell whether users have changed."""
+        kinds = [
+            "stop",
+            "stop",
+            "slow snapshots",
+            "prune",
+            "silent",
+            "held saves",
+            "users",
+        ]
+        self.assertEqual(run(452, moves_of(452, kinds)).kinds, [])
+
+    @thorough
+    def test_folder_shared_with_a_clone(self) -> None:
+        """A stop does not hide the fork behind more segments."""
+        kinds = [
+            "stop",
+            "stop",
+            "stop",
+            "clone",
+            "store",
+            "silent",
+            "leap",
+            "clone",
+            "clone",
+        ]
+        self.assertEqual(run(639, moves_of(639, kinds)).kinds, [])
