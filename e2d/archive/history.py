@@ -118,6 +118,7 @@ class Point:
     :param held_at: up to when it has all writes, if that is before ``reached_at``.
     :param is_replaced: whether the store has a later generation.
     :param other_users: the next snapshot, if its users or roles differ.
+    :param unchecked: an unreadable later snapshot, which may have had authentication.
     """
 
     base: SnapshotName
@@ -129,6 +130,7 @@ class Point:
     held_at: datetime | None = None
     is_replaced: bool = False
     other_users: SnapshotName | None = None
+    unchecked: SnapshotName | None = None
 
     @property
     def after_hole(self) -> Mark | None:
@@ -430,8 +432,14 @@ class History:
         :raises NotRestorable: it lacks authentication, which may have been on by then.
         """
         base = point.base
-        later = (e for e in self.snapshots if e > base and e.revision >= point.revision)
+        later = [e for e in self.snapshots if e > base and e.revision >= point.revision]
         after = next(filter(self._manifest_if_valid, later), None)
+        # Only a manifest with an end also tells of the time before its snapshot.
+        if later and not (after and self.manifest(after).ended_at):
+            own = self._auth(base)
+            is_on = own and own.enabled
+            if not is_on and (after != later[0] or self._auth(later[0]) is None):
+                point = evolve(point, unchecked=later[0])
         if after is None:
             self.require_auth(point)
             return point

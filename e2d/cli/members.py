@@ -113,7 +113,7 @@ def scale(
         require_terminal(f"resizing the cluster to {size} may remove members")
 
     async def change(daemon: DaemonClient) -> Document:
-        preview = await daemon.members_to_remove(body)
+        preview = await daemon.post("scale/leaving", body)
         leaving = understood(tuple[_Named, ...], preview.get("leaving"))
         if not yes:
             body.update(_confirm_size(size, leaving))

@@ -142,6 +142,7 @@ class Observer:
     _last_name: NodeName | None = field(default=None, init=False)
     _data_at_start: HoldsMember | None = field(default=None, init=False)
     _identity: ClusterFolder | None = field(default=None, init=False)
+    _place_problem: str | None = field(default=None, init=False)
     _started_empty: bool = field(default=False, init=False)
     _last_node_id: NodeID | None = field(default=None, init=False)
     _timers: ConditionTimers = field(factory=ConditionTimers, init=False)
@@ -413,7 +414,13 @@ class Observer:
     async def _wal_is_in_place(self) -> bool:
         try:
             return await self._directory.wal_is_in_place()
-        except DataDirectoryError:
+        except DataDirectoryError as error:
+            if error.message != self._place_problem:
+                self._log.warn(
+                    "Cannot check whether etcd's data is still in place: {reason}",
+                    reason=error.message,
+                )
+            self._place_problem = error.message
             return True
 
     async def _node_id(self, data: DataState | None) -> NodeID | None:

@@ -7,7 +7,6 @@ While there is no alarm, it compacts early instead. So the two never overlap.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from math import inf
 from typing import assert_never
 
@@ -65,6 +64,8 @@ RETRY_SECONDS = 10.0
 
 SAVE_SECONDS = 30.0
 """How long a compaction waits for a snapshot. A slower one goes on meanwhile."""
+
+_UNSAVED = "The repair of the full database continues without a snapshot: {why}"
 
 
 @define(eq=False, repr=False, kw_only=True)
@@ -191,17 +192,16 @@ class SpaceRepair(RepeatingService):
         self._tell("taking a snapshot")
         self._unrecorded = True
         saving = Deferred.fromCoroutine(self._try_to_save(self._snapshots))
-        with suppress(defer.TimeoutError):
+        try:
             await shielded(saving).addTimeout(SAVE_SECONDS, self._clock)
+        except defer.TimeoutError:
+            self._log.warn(_UNSAVED, why=f"it takes more than {SAVE_SECONDS:.0f} s")
 
     async def _try_to_save(self, snapshots: ISnapshotControl) -> None:
         try:
             await snapshots.save_changes()
         except SnapshotFailed as error:
-            self._log.warn(
-                "The repair of the full database continues without a snapshot: {why}",
-                why=str(error),
-            )
+            self._log.warn(_UNSAVED, why=str(error))
 
     async def _compact(self, step: Compact) -> None:
         part = "the older part of the history" if step.keep else "all history"

@@ -20,7 +20,12 @@ from e2d.archive.database import AuthState
 from e2d.archive.errors import ArchiveError, KeyMissing, bad_snapshot
 from e2d.archive.histories import Histories
 from e2d.archive.history import Contents, Point
-from e2d.archive.manifest import Manifest, decode_manifest
+from e2d.archive.manifest import (
+    Manifest,
+    decode_heartbeat,
+    decode_manifest,
+    heartbeat_path,
+)
 from e2d.archive.names import (
     MANIFEST_SUFFIX,
     SNAPSHOT_SUFFIX,
@@ -43,12 +48,7 @@ from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import SnapshotKeys
 from e2d.snapshots.log_reading import LogReader, append_checksum
 from e2d.snapshots.protection import Warn, Weakness, examine, log_weakness
-from e2d.snapshots.stores.listing import (
-    all_catalogues,
-    catalogue_in,
-    heartbeat_in,
-    outline_of,
-)
+from e2d.snapshots.stores.listing import all_catalogues, catalogue_in, outline_of
 from e2d.snapshots.stores.objects import keys_in, pieces_of, read_document
 from e2d.support.files import RunInPool, explain_error
 from e2d.support.temporary import new_file
@@ -58,6 +58,12 @@ _T = TypeVar("_T")
 _NOT_FOUND = Advice(
     "there is no snapshot {version} and no file of that name: see ",
     Command("e2d snapshot list"),
+)
+
+_UNREADABLE_HEARTBEAT = (
+    "WARNING: the cluster's heartbeat in the store is unreadable. So e2d cannot check"
+    " whether later backups are missing, authentication was switched on, or a clone"
+    " also wrote to this change log."
 )
 
 _MAX_CANDIDATES = 8
@@ -212,11 +218,13 @@ class SnapshotFetcher:
         source = SnapshotSource.up_to(str(point.base), point.revision)
         backup = await self.named(source.name)
         try:
-            beat = await heartbeat_in(self.store, point.base.folder)
-        except StoreError:  # a named snapshot is restored without it
-            doubt = "e2d cannot check whether a clone also wrote to this change log"
-            return evolve(backup, warning=f"WARNING: {doubt}: the store failed.")
-        return evolve(backup, warning=SHARED_LOG) if beat and beat.is_shared else backup
+            content = await read_document(self.store, heartbeat_path(point.base.folder))
+            beat = decode_heartbeat(content, point.base.folder, ())
+        except ObjectMissing:
+            return backup
+        except (ArchiveError, StoreError):
+            return evolve(backup, warning=_UNREADABLE_HEARTBEAT)
+        return evolve(backup, warning=SHARED_LOG) if beat.is_shared else backup
 
     @property
     def log(self) -> LogReader:

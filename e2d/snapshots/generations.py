@@ -17,12 +17,12 @@ from functools import partial
 from attrs import define, evolve, field
 
 from twisted.internet.defer import DeferredLock, execute
-from twisted.logger import Logger
+from twisted.logger import Logger, LogLevel
 
 from e2d.advice import Advice, Command
 from e2d.archive.catalogue import Catalogue
 from e2d.archive.change_log import LogName
-from e2d.archive.errors import ArchiveError
+from e2d.archive.errors import ArchiveError, KeyMissing
 from e2d.archive.histories import Histories, LiveState
 from e2d.archive.history import Table
 from e2d.archive.manifest import (
@@ -80,6 +80,7 @@ class GenerationCheck:
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
     _compared: int = field(default=0, init=False)
     _until: int = field(default=0, init=False)
+    _logged_levels: set[object] = field(factory=set, init=False)
 
     async def check(self, folder: ClusterFolder) -> None:
         """Accept a folder, or begin the next generation."""
@@ -93,6 +94,7 @@ class GenerationCheck:
         must_move = await self._must_move(histories, folder)
         end = history.last_revision
         self._compared, self._until = max(1, end - _BEFORE), end + _AFTER
+        self._logged_levels.clear()
         if must_move or await self._differs(folder):
             await self.move(folder)
         else:
@@ -116,11 +118,18 @@ class GenerationCheck:
         """Both clusters may have written here, so the other one has to leave, too."""
         keys = await self._keys()
         path = heartbeat_path(folder)
-        with suppress(ArchiveError, StoreError):
+        try:
             content = await read_document(self._store, path)
             beat = decode_heartbeat(content, folder, keys.required)
             beat = evolve(beat, is_shared=True)
             await self._store.write(path, encode_heartbeat(beat, keys.signing_key))
+        except (ArchiveError, StoreError) as error:
+            self._log.warn(
+                "A clone may also have written to generation {old}, but a restore will"
+                " not warn of it, because the heartbeat cannot be updated: {why}",
+                old=folder.generation,
+                why=str(error),
+            )
 
     async def is_replaced(self, folder: ClusterFolder) -> bool:
         """Whether the store tells of a later generation."""
@@ -202,13 +211,15 @@ class GenerationCheck:
         try:
             listed = await list_log(self._store, folder, after, any_object)
             stored = await self._changes_in(each.name for each in listed)
-        except StoreError:
+        except StoreError as error:
+            self._log_unchecked(str(error))
             return False
         last = max((each.name.last for each in listed), default=after)
         revision = await source.revision()
         if last > revision:
             return True
         if revision - after > MAX_BACKLOG:
+            self._log_unchecked("etcd is too far ahead of the revisions to compare")
             self._compared = self._until
             return False
         last = min(last, self._until)
@@ -216,19 +227,28 @@ class GenerationCheck:
         try:
             while after < last and not await source.has_history(after):
                 after += 1
+            if stored and all(at <= after for at, _ in stored):
+                self._log_unchecked("etcd has compacted the revisions to compare")
             stored = {(at, total) for at, total in stored if at > after}
             differs = bool(stored) and await _lacks_any(source, after, last, stored)
         except EtcdRefused as error:
-            if error.code != "OUT_OF_RANGE":  # else it is compacting them
-                self._log.warn(
-                    "Cannot check whether the change log has this cluster's history:"
-                    " {why}",
-                    why=error.message,
-                )
+            is_compacting = error.code == "OUT_OF_RANGE"
+            self._log_unchecked(error.message, is_fault=not is_compacting)
         # See Note [A watch for each tick] in `e2d.snapshots.changes.recording`.
         differs = differs and await source.has_history(after)
         self._compared = after if differs else last
         return differs
+
+    def _log_unchecked(self, why: str, *, is_fault: bool = False) -> None:
+        """Log once for a folder. Most causes also occur in a healthy cluster."""
+        level = LogLevel.warn if is_fault else LogLevel.info
+        if level not in self._logged_levels:
+            self._logged_levels.add(level)
+            self._log.emit(
+                level,
+                "Cannot check whether the change log has this cluster's history: {why}",
+                why=why,
+            )
 
     async def _changes_in(self, names: Iterable[LogName]) -> set[tuple[int, int]]:
         """The revisions that are still to be compared, with their sums."""
@@ -249,8 +269,11 @@ class GenerationCheck:
 
         for name in names:
             if name.first <= until:
-                with suppress(ArchiveError):
+                try:
                     await reader.read(name, take, is_near)
+                except ArchiveError as error:
+                    is_damaged = not isinstance(error, KeyMissing)
+                    self._log_unchecked(str(error), is_fault=is_damaged)
         return found
 
 

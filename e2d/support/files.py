@@ -95,14 +95,15 @@ def spare_bytes(directory: str | int) -> int:
     return shutil.disk_usage(directory).free - reserve_bytes(directory)
 
 
-def require_room(directory: str, size_bytes: int) -> None:
+def require_room(directory: str, size_bytes: int, remark: str = "") -> None:
     """:raises NoRoom: so many bytes are more than `spare_bytes`."""
     if (spare := spare_bytes(directory)) < size_bytes:
         reserve = reserve_bytes(directory)
         raise NoRoom(
             errno.ENOSPC,
             f"only {(spare + reserve) // _MIB} MiB are free, but e2d needs"
-            f" {size_bytes // _MIB + 1} MiB and leaves {reserve // _MIB} MiB to etcd",
+            f" {size_bytes // _MIB + 1} MiB and leaves {reserve // _MIB} MiB to etcd"
+            f"{remark}",
             directory,
         )
 
@@ -114,12 +115,17 @@ def etcd_directories(data_directory: str) -> tuple[str, ...]:
 
 
 def require_room_beside(data_directory: str, directory: str, size_bytes: int) -> None:
-    """As `require_room`, but only on a file system with data of etcd."""
+    """As `require_room`, but only on a file system that may have data of etcd."""
     for path in etcd_directories(data_directory):
         with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
-            if os.stat(directory).st_dev == os.stat(path).st_dev:
-                require_room(directory, size_bytes)
-                return
+            device = os.stat(directory).st_dev
+            try:
+                if device == os.stat(path).st_dev:
+                    require_room(directory, size_bytes)
+                    return
+            except PermissionError:
+                doubt = f" (this user cannot check which disk has {path})"
+                require_room(directory, size_bytes, doubt)
 
 
 def sync_directory(path: str) -> None:

@@ -35,6 +35,7 @@ from e2d.advice import Advice, Command
 from e2d.cluster.quota import DEFAULT_QUOTA_BYTES
 from e2d.cluster.wording import mebibytes
 from e2d.etcd.client.etcd_client import EtcdClient
+from e2d.etcd.client.peers import EtcdPeers
 from e2d.etcd.recount import COMMIT_SECONDS
 from e2d.interfaces import (
     Compare,
@@ -43,7 +44,6 @@ from e2d.interfaces import (
     EtcdRefused,
     EtcdUnavailable,
     IEtcdClient,
-    IEtcdPeers,
     Put,
 )
 from e2d.model import LeaseID
@@ -82,12 +82,15 @@ _SMALL_BYTES = 800
 _SMALL_FACTOR = 1.3
 """Small rows fill their pages so well. Larger ones may leave half of a page empty."""
 
+_QUOTA = b"etcd_server_quota_backend_bytes"
 _TOO_MANY = "too many operations"
 _TOO_LARGE = ("request is too large", "message larger than max")
 _NO_LEASE = "requested lease not found"
 
 _INDEX_ENTRY = re.compile(rb"(/e2db/[^/]+/tables/[^/]+/)index/([^/]+/)[^#]+#(.+#)")
 """Its groups are the table, its generation and the row: see docs/e2db/storage.rst."""
+
+_COUNTER = re.compile(rb"/e2db/[^/]+/(counters/[^/]+|tables/[^/]+/last-id)")
 
 
 class Fate(StrEnum):
@@ -119,11 +122,13 @@ class Tally:
     How many keys have each fate, and the first of them.
 
     :ivar marked: the objects of Kubernetes that would be put with a mark for deletion.
+    :ivar counters: the keys that e2db takes numbers from, if they would be written.
     """
 
     counts: Counter[Fate] = field(factory=Counter)
     keys: dict[Fate, list[bytes]] = field(factory=lambda: {each: [] for each in Fate})
     marked: list[bytes] = field(factory=list)
+    counters: list[bytes] = field(factory=list)
 
     def add(self, fate: Fate, key: bytes) -> None:
         """Count a key."""
@@ -174,6 +179,8 @@ class UndoPlan:
                 size += _room_for(each)
                 if each.key.startswith(ROOTS) and is_marked(each.was):
                     tally.marked.append(each.key)
+                if _COUNTER.fullmatch(each.key):
+                    tally.counters.append(each.key)
         return tally, size
 
     def fates(self) -> Iterator[_Write]:
@@ -223,7 +230,7 @@ class Quota:
 
     _clock: IReactorTime
     _client: EtcdClient
-    _peers: IEtcdPeers
+    _peers: EtcdPeers
     _quota_bytes: int | None
     _is_agent: bool
     _note: Callable[[str], None]
@@ -239,11 +246,8 @@ class Quota:
                     Command("e2d status"),
                 )
             )
-        limit = await self._limit_bytes()
-        largest = await self._largest_file_bytes()
-        room = USABLE * limit - largest if limit > 0 else inf
-        if largest < _USABLE_FOR_FEW * limit - _FEW_BYTES:
-            room = max(room, _FEW_BYTES)
+        largest, limit = await self._fullest_member(await self._limit_bytes())
+        room = _room_bytes(largest, limit)
         if room < size_bytes:
             quota: str = Advice(
                 "etcd.quotaBackendBytes and run ", Command("e2d restart --rolling")
@@ -266,27 +270,31 @@ class Quota:
             )
         self._allowed_bytes = min(room / 2, CHECKED_BYTES)
 
-    async def _largest_file_bytes(self) -> int:
+    async def _fullest_member(self, own_limit: int) -> tuple[int, int]:
+        """The bytes of the file and of the quota of the member with the least room."""
         own = await self._client.status()
         sizes = {own.member_id: own.db_size_bytes}
+        limits = {own.member_id: own_limit}
         for member in await self._client.members_serializable():
             with suppress(EtcdError):  # a member that is down prevents no undo
                 peer = self._peers.client(member.client_urls)
                 if peer is not None and member.member_id != own.member_id:
                     sizes[member.member_id] = (await peer.status()).db_size_bytes
-            if member.started and member.member_id not in sizes:
+                    limits[member.member_id] = await peer.gauge(_QUOTA) or own_limit
+            if member.started and member.member_id not in limits:
                 self._note_once(
                     f"cannot check whether the keys fit on {member.name}, which does"
                     " not answer; a member that exceeds its quota stops all writes"
                 )
-        return max(sizes.values())
+        pairs = [(size, limits.get(key, own_limit)) for key, size in sizes.items()]
+        return min(pairs, key=lambda pair: _room_bytes(*pair))
 
     async def _limit_bytes(self) -> int:
         """The quota that etcd runs with, which may not be the configured one yet."""
         default = None if self._is_agent else DEFAULT_QUOTA_BYTES
         assumed = self._quota_bytes or default
         try:
-            told = await self._client.gauge(b"etcd_server_quota_backend_bytes")
+            told = await self._client.gauge(_QUOTA)
         except EtcdUnavailable as error:
             problem = f"cannot read etcd's quota ({error})"
             if assumed is None:
@@ -301,6 +309,9 @@ class Quota:
                 "etcd's metrics do not tell its quota, which the keys must not exceed:"
                 " set etcd.quotaBackendBytes to it; etcd's default is 2GiB"
             )
+        if told is None:
+            size = mebibytes(self._quota_bytes)
+            self._note_once(f"etcd's metrics do not tell its quota; assuming {size}")
         return self._quota_bytes
 
     def _note_once(self, text: str) -> None:
@@ -413,6 +424,12 @@ class Writer:
         if found is None:
             return each.was is None
         return (found.value, found.lease or 0) == (each.was, each.lease)
+
+
+def _room_bytes(size: int, limit: int) -> float:
+    room = USABLE * limit - size if limit > 0 else inf
+    takes_few = size < _USABLE_FOR_FEW * limit - _FEW_BYTES
+    return max(room, _FEW_BYTES) if takes_few else room
 
 
 def _revisions(writes: Iterable[_Write]) -> Iterator[tuple[list[_Write], int]]:

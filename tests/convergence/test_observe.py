@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from attrs import define, evolve, field
 
 from twisted.internet.defer import Deferred
+from twisted.logger import capturedLogs, formatEvent
 
 from e2d.cluster.conditions import NoQuorum, RemovalEvidence
 from e2d.cluster.observation import Observation
@@ -15,7 +16,7 @@ from e2d.cluster.policy import Policy
 from e2d.cluster.steps import RemovalReason
 from e2d.convergence.etcd_queries import EtcdQueries
 from e2d.convergence.observe import Observer
-from e2d.interfaces import EtcdUnavailable, IEtcdClient
+from e2d.interfaces import DataDirectoryError, EtcdUnavailable, IEtcdClient
 from e2d.model import (
     BootstrapPhase,
     BootstrapRecord,
@@ -399,6 +400,14 @@ class SwappedDirectory(FakeDataDirectory):
         return False
 
 
+class UnlockableDirectory(FakeDataDirectory):
+    """A directory on a failing disk."""
+
+    async def wal_is_in_place(self) -> bool:
+        """Fail."""
+        raise DataDirectoryError(BROKEN)
+
+
 class HeldTests(LookingCase):
     """Which data etcd runs on, where it was not started by this e2d."""
 
@@ -414,6 +423,15 @@ class HeldTests(LookingCase):
         held = self.held()
         assert held is not None
         self.assertEqual(held.cluster_id, ClusterID(2))
+
+    def test_failing_disk(self) -> None:
+        """A failed check is logged once, and is no reason to stop etcd."""
+        self.kind_of_directory = UnlockableDirectory
+        self.observer = self.observer_of(self.leader)
+        with capturedLogs() as events:
+            self.look()
+            self.assertTrue(self.look().data_in_place)
+        self.assertEqual(" ".join(map(formatEvent, events)).count(BROKEN), 1)
 
     def test_another_disk(self) -> None:
         """Another log tells nothing of it."""

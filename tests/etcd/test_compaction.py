@@ -1,5 +1,7 @@
 """Early compaction and recounts, by the real services on a fake etcd."""
 
+from types import SimpleNamespace
+
 from attrs import evolve
 
 from twisted.internet.defer import Deferred
@@ -8,7 +10,7 @@ from twisted.logger import Logger, formatEvent
 from e2d.cluster.situation import Situation
 from e2d.etcd.compaction import oldest_revision
 from e2d.etcd.recount import RECOUNT_SECONDS, Recounts
-from e2d.etcd.repair import EAGER_SECONDS, SpaceRepair
+from e2d.etcd.repair import EAGER_SECONDS, SAVE_SECONDS, SpaceRepair
 from e2d.interfaces import EtcdRefused
 from e2d.model import DataKind, RecoveryRecord, RestorePhase
 from e2d.model.maintenance import MaintenanceReport, Space
@@ -292,6 +294,14 @@ class RepairTests(CompactionCase):
         self.wait(1)
         self.assertLess(abs(self.kept() - 1 / 2), 0.02)
         self.assertEqual(self.done(self.direct.alarms()), {})
+
+    def test_slow_snapshot(self) -> None:
+        """The log says that the compaction does not wait for it any longer."""
+        self.successResultOf(self.repair.stopService())
+        hanging = SimpleNamespace(save_changes=Deferred)
+        self.run_service(evolve(self.repair, snapshots=hanging))
+        self.wait(SAVE_SECONDS + 10)
+        self.assertRegex(str(self.logged), "without a snapshot.*compacting")
 
     def test_long_wait(self) -> None:
         """It takes no turns of the loop."""

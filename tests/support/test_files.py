@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import chdir
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -37,3 +38,15 @@ class RoomTests(SynchronousTestCase):
         self.assertRaises(NoRoom, require_room_beside, str(data), str(disk), 1)
         (data / "member/snap").rename(data / "member/wal")
         self.assertRaises(NoRoom, require_room_beside, str(data), str(disk), 1)
+
+    def test_other_user(self) -> None:
+        """A user who cannot see where etcd's data is leaves room on any disk."""
+        root = Path(self.mktemp()).absolute()
+        root.mkdir(mode=0o755)
+        (root / "data").mkdir(mode=0o700)
+        mount_disk(self, root / "disk", 1)
+        self.enterContext(chdir(root))
+        os.seteuid(65534)
+        self.addCleanup(os.seteuid, 0)
+        error = self.assertRaises(NoRoom, require_room_beside, "data", "disk", 1)
+        self.assertIn("data/member", error.strerror)

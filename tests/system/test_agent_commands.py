@@ -136,7 +136,9 @@ class OtherTests(Case):
                 self.assertNotIn("stranger", done.out)
         self.assertEqual(self.fetched(agent), BOTH)
         member.kill()
-        agent.command("snapshot", "prune", "--yes")
+        pruned = agent.e2d("snapshot", "prune", "--yes")
+        self.assertEqual(pruned.code, 0)
+        self.assertIn("cannot check", pruned.err)
         self.restore_as_printed(agent, [member], "recover")
         self.assertEqual(keys_of(member), BOTH)
 

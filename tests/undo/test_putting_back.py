@@ -95,9 +95,9 @@ class WriterTests(SynchronousTestCase):
         self.client, self.machine = one_etcd(self.clock, Random(0))
         self.writer = Writer(self.clock, self.client)
 
-    def quota(self, size, *, is_agent=False, **answers):
-        """Make one for a member without metrics, whose peers cannot be reached."""
-        peers = SimpleNamespace(client=lambda _urls: None)
+    def quota(self, size, *, is_agent=False, peer=None, **answers):
+        """Make one for a member without metrics. By default no peer answers."""
+        peers = SimpleNamespace(client=lambda _urls: peer)
         client = SimpleNamespace(
             alarms=self.client.alarms,
             status=self.client.status,
@@ -121,9 +121,27 @@ class WriterTests(SynchronousTestCase):
         quota = self.quota(10**9, gauge=lambda _name: succeed(10**6))
         self.failureResultOf(quota.require(10**7), UndoError)
 
+    def test_no_metrics(self) -> None:
+        """The operator learns that the quota is only assumed."""
+        self.successResultOf(self.quota(10**9).require(1))
+        self.assertIn("assuming", str(self.notes))
+
+    def test_quota_of_peer(self) -> None:
+        """A member that still runs with a lower quota sets the limit."""
+        [own] = now(self.client.members_serializable())
+        members = [own, evolve(own, member_id=7)]
+        peer = SimpleNamespace(
+            status=self.client.status, gauge=lambda _name: succeed(10**6)
+        )
+        quota = self.quota(
+            10**9, peer=peer, members_serializable=lambda: succeed(members)
+        )
+        self.failureResultOf(quota.require(10**7), UndoError)
+
     def test_silent_member(self) -> None:
         """It prevents no undo, but is named once."""
-        self.successResultOf(self.quota(10**9).require(1))
+        healthy = self.quota(10**9, gauge=lambda _name: succeed(10**9))
+        self.successResultOf(healthy.require(1))
         self.assertEqual(self.notes, [])
         [own] = now(self.client.members_serializable())
         members = [own, evolve(own, member_id=7, name="silent")]

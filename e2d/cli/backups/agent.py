@@ -7,11 +7,11 @@ import secrets
 from e2d.advice import Command
 from e2d.agent.identity import own_lineage
 from e2d.archive.names import ClusterFolder
-from e2d.cli.terminal import Failed
+from e2d.cli.terminal import Failed, print_note
 from e2d.etcd.bundled import bundled_tool
 from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.scratch.tools import ADDED_REVISIONS
-from e2d.interfaces import ISnapshotStore
+from e2d.interfaces import EtcdUnavailable, ISnapshotStore
 from e2d.snapshots.fetching import Backup
 from e2d.snapshots.stores.listing import catalogue_in, heartbeat_in
 from e2d.status.text import printable
@@ -40,6 +40,14 @@ async def recognize(client: EtcdClient, store: ISnapshotStore) -> ClusterFolder 
             f" {store.url}: it was wiped or replaced; see `e2d explain E2D-H27`"
         )
     return latest[lineage] if lineage else None
+
+
+async def recognize_if_up(client: EtcdClient, store: ISnapshotStore) -> None:
+    """As `recognize`, but etcd may be down: the backups may have filled its disk."""
+    try:
+        await recognize(client, store)
+    except EtcdUnavailable as error:
+        print_note(f"cannot check that the backups are from this cluster: {error}")
 
 
 async def restore_steps(store: ISnapshotStore, backup: Backup, given: list[str]) -> str:

@@ -8,7 +8,6 @@ backup can be fetched on a machine on which nothing else is left.
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
@@ -54,7 +53,7 @@ from e2d.cli.terminal import (
     require_terminal,
 )
 from e2d.config import needs
-from e2d.interfaces import EtcdUnavailable, ISnapshotStore, ObjectMissing, StoreError
+from e2d.interfaces import ISnapshotStore, ObjectMissing, StoreError
 from e2d.snapshots.contents import answer, contents_of
 from e2d.snapshots.encryption_keys import load_keys
 from e2d.snapshots.fetching import Backup, SnapshotFetcher
@@ -356,15 +355,14 @@ def prune(config: str | None, *, yes: bool, as_json: bool) -> None:
     configuration = load_or_refuse(config, needs.PRUNE).configuration
 
     async def clear(pool: SnapshotThreads, store: ISnapshotStore) -> Pruning:
-        from e2d.cli.backups.agent import recognize
+        from e2d.cli.backups.agent import recognize_if_up
         from e2d.tap.backups.building import make_pruner
         from e2d.tap.etcd import make_client
 
         if configuration.is_agent:
             client = make_client(configuration, pool)
             try:
-                with suppress(EtcdUnavailable):  # the backups may have filled its disk
-                    await recognize(client, store)
+                await recognize_if_up(client, store)
             finally:
                 await client.close()
         catalogue, pruner = await catalogue_in(store), make_pruner(configuration, store)

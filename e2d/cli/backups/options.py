@@ -152,6 +152,11 @@ def point_lines(point: Point, wanted: int | datetime | None) -> list[str]:
     if point.newest > point.revision:
         later = format_count(point.newest - point.revision, "later revision")
         lines.append(f"It lacks {later} that the store has, up to {point.newest}.")
+    if point.unchecked is not None:
+        lines.append(
+            "WARNING: this state has no authentication. e2d cannot check whether it was"
+            f" on by then, because snapshot {point.unchecked.version} is unreadable."
+        )
     if point.other_users is not None:
         lines.append(
             f"It has the users and roles of snapshot {point.base.version}. They were"

@@ -16,7 +16,7 @@ from twisted.internet.protocol import ClientCreator, Protocol
 from e2d.advice import Advice, Command
 from e2d.cli.daemon import exchange
 from e2d.cli.daemon.answers import RecoveryAnswer, RestartOrder
-from e2d.cli.daemon.exchange import ANSWER_TIMEOUT_SECONDS, NoAnswer, NoSuchCommand
+from e2d.cli.daemon.exchange import ANSWER_TIMEOUT_SECONDS, NoAnswer
 from e2d.cli.daemon.following import await_answer
 from e2d.cli.terminal import understood
 from e2d.cluster.quota import disk_seconds
@@ -101,28 +101,15 @@ class DaemonClient:
 
     async def save_changes(self) -> None:
         """
-        Save changes since the last snapshot. Old daemons, which can't, do nothing.
+        Save changes since the last snapshot.
 
         :raises click.ClickException: it failed or took too long.
         """
         request = exchange.format_request("POST", "snapshot")
         try:
             await self._ask_once(request, SAVE_TIMEOUT_SECONDS)
-        except NoSuchCommand:
-            return
         except NoAnswer as error:
             raise click.ClickException(str(error)) from None
-
-    async def members_to_remove(self, body: Document) -> Document:
-        """
-        Ask which members ``scale`` would remove; none if the daemon is too old.
-
-        :param body: the body for ``scale``.
-        """
-        try:
-            return await self.post("scale/leaving", body)
-        except NoSuchCommand:
-            return {"leaving": []}
 
     async def recover(self, command: str, body: Document) -> RecoveryAnswer:
         """

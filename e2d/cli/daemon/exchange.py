@@ -16,8 +16,6 @@ import time
 from collections.abc import Sequence
 from http import HTTPStatus
 
-import click
-
 from e2d.advice import encoding, older
 from e2d.advice.target import map_texts
 from e2d.cli.terminal import (
@@ -46,10 +44,6 @@ class NoAnswer(Exception):
         super().__init__(reason)
         self.is_denied = number == errno.EACCES
         self.hangs = number == errno.ETIMEDOUT
-
-
-class NoSuchCommand(click.ClickException):
-    """The daemon does not know the command, because it is older."""
 
 
 def get(path: str, route: str) -> Document:
@@ -123,7 +117,7 @@ def _parse_body(code: int, body: bytes) -> Document:
     if code == HTTPStatus.BAD_REQUEST:
         raise WrongUsage(message)
     if code == HTTPStatus.NOT_FOUND:
-        raise NoSuchCommand(
+        raise Failed(
             "the running e2d is older than this command and does not support it:"
             " restart e2d"
         )

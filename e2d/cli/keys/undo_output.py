@@ -410,6 +410,14 @@ class RestoreOutput:
                 " and be deleted again; try an earlier revision:"
             )
             lines += [f"  {_short(each)}" for each in marked[:SHOWN]]
+        if counters := planned.counters:
+            self._more.fields["counters"] = list(map(_base64, counters[:NAMED]))
+            lines.append(
+                f"WARNING: {_keys(len(counters))} of e2db counters would go back"
+                f" to revision {self._past.revision}. Any numbers or automatic keys"
+                " that were handed out since can be handed out again:"
+            )
+            lines += [f"  {_short(key)}" for key in counters[:SHOWN]]
         self._say(*lines, *self._more.lines, *map(str, self.repairs))
 
     def unchanged(self, planned: Tally, *, dry_run: bool) -> None:

@@ -28,7 +28,7 @@ from e2d.etcd.client.etcd_client import EtcdClient
 from e2d.etcd.client.metrics import ReceivedBytes, read_metrics
 from e2d.etcd.client.session import ClusterSessions, Login
 from e2d.etcd.client.tls import ClientTLS
-from e2d.interfaces import EtcdUnavailable, IDaemonReactor, IEtcdClient, IEtcdPeers
+from e2d.interfaces import EtcdUnavailable, IDaemonReactor, IEtcdPeers
 from e2d.model import Address, MemberID
 
 MAX_CLIENTS = 32
@@ -103,7 +103,7 @@ class EtcdPeers:
     _closed: bool = field(default=False, init=False)
     _log: Logger = field(factory=Logger, init=False)
 
-    def client(self, client_urls: Sequence[str]) -> IEtcdClient | None:
+    def client(self, client_urls: Sequence[str]) -> EtcdClient | None:
         """`IEtcdPeers.client`; None after `close`, too."""
         address = self._usable_address(client_urls)
         if address is None or self._closed:

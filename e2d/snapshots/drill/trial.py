@@ -9,10 +9,11 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from attrs import frozen
+from attrs import field, frozen
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
 
 from e2d.advice import ELSEWHERE, Advice, Command
 from e2d.archive.errors import ArchiveError
@@ -90,6 +91,7 @@ class Drill:
     _directory: str
     _timeout: float
     _is_agent: bool = False
+    _log: Logger = field(factory=Logger)
 
     async def check_possible(self, database_bytes: int, version: str) -> None:
         """:raises DrillSkipped: this node lacks the keys, the room or the tools."""
@@ -288,6 +290,8 @@ class Drill:
                 self._clock, self._run_in_pool, snapshot, partial(count, "checking")
             )
             await self._require(room_to_boot(keys))
+            if (await self._run_in_pool(self._free_room)).memory_bytes is None:
+                self._log.warn("Cannot check the memory for a drill: no /proc/meminfo")
             report(JobProgress(f"restoring {backup.title}"))
             began = self._clock.seconds()
             await self._tools.restore(

@@ -44,6 +44,13 @@ class SavingTests(SynchronousTestCase):
         error = self.failureResultOf(self.saving, click.ClickException)
         self.assertEqual(str(error.value), "no answer within 30 s")
 
+    def test_unknown_route(self) -> None:
+        """A daemon that cannot take a snapshot has not taken one."""
+        self.protocol.dataReceived(b"HTTP/1.0 404 Not Found\r\n\r\n{}")
+        self.protocol.connectionLost(None)
+        error = self.failureResultOf(self.saving, click.ClickException)
+        self.assertIn("older", str(error.value))
+
     def test_interrupted(self) -> None:
         """Ctrl-C is no failure of the snapshot, after which a command would go on."""
         self.saving.cancel()

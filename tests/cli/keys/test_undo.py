@@ -220,6 +220,23 @@ class RestoreTests(SynchronousTestCase):
             ".*not all at once.*the undo.*Done: put back 7 keys",
         )
 
+    def test_counters(self) -> None:
+        """The preview names the e2db counters that are written, and no other key."""
+        past = {b"/e2db/a/counters/deleted": b"3", b"/e2db/a/tables/T/last-id": b"3"}
+        past[b"/e2db/a/tables/counters/schema"] = b""
+        present = {b"/e2db/a/counters/added": b"7", b"/e2db/a/tables/T/last-id": b"7"}
+
+        def named(*, overwrite):
+            tally, _ = UndoPlan(compared(past, present), overwrite).preview()
+            output = RestoreOutput(Past(5, 1), "the diff", as_json=False)
+            preview = partial(output.preview, existed=True)
+            text = printed(preview, tally, Selection(b"/", True))
+            lines = text.partition("WARNING")[2].splitlines()[1:]
+            return [line.rpartition("/")[2] for line in lines]
+
+        self.assertEqual(named(overwrite=False), ["deleted"])
+        self.assertEqual(named(overwrite=True), ["deleted", "last-id", "added"])
+
     def test_json(self) -> None:
         """Standard output has only the document."""
         found = json.loads(self.shown(as_json=True))

@@ -10,7 +10,7 @@ from attrs import define, evolve
 
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
-from twisted.logger import LogLevel
+from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from e2d.archive.manifest import Manifest, decode_manifest
 from e2d.archive.recipients import PublicKey
@@ -176,6 +176,14 @@ class ScheduleTests(DrillCase):
         self.assertEqual(drilled.key_hash.revision, drilled.revision)
         self.assertEqual(self.record().verified_at, drilled.verified_at)
         self.assertFalse(self.directory.exists())
+
+    def test_unknown_memory(self) -> None:
+        """The drill runs, and the log says that the memory was not checked."""
+        self.room = evolve(PLENTY, memory_bytes=None)
+        with capturedLogs() as events:
+            self.run_for(20)
+        self.assertEqual(self.drills.report().passed, 1)
+        self.assertEqual(" ".join(map(formatEvent, events)).count("meminfo"), 1)
 
     def test_idle(self) -> None:
         """The record of a drill causes no snapshot, and so no other drill."""
