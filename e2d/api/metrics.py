@@ -26,10 +26,11 @@ from e2d.cluster.codes import Code
 from e2d.cluster.membership.members import MemberReport
 from e2d.interfaces import IDaemonView
 from e2d.model import EtcdMember, EtcdRole, EtcdStatus, JobKind, RingTraffic
-from e2d.status.document import pause_in_force
+from e2d.status.document import pause_in_force, status_of
 from e2d.status.performance import STALE_SECONDS
 from e2d.status.report import Report, SpaceReport
 from e2d.status.ring_report import RingReport
+from e2d.status.verdict import verdict_of
 
 CHILD_STATES = (
     "absent",
@@ -82,6 +83,10 @@ class ReportCollector(Collector):
         if report.agent is not None:
             text = "Whether this agent finds the backups current."
             yield _gauge("e2d_backups_current", text, report.ready)
+        elif report.ready:
+            verdict = verdict_of(status_of(report))
+            is_healthy = verdict.state == "healthy" and verdict.code is None
+            yield _gauge("e2d_healthy", "Whether the status says healthy.", is_healthy)
         yield from _loop(report)
         yield from _child(report)
         yield from _cluster(report)

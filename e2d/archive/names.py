@@ -8,28 +8,41 @@ How the objects of a backup are named.
 
 Names sort like the backups themselves: by generation, then by revision. The time is
 only for people. The version is random, so that two writers never write the same object.
+Decisions read these names too, so their classes are defined in `e2d.model.store`.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from datetime import UTC, datetime
 
-from attrs import frozen
+from e2d.model.store import (
+    MANIFEST_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    TIME_FORMAT,
+    ClusterFolder,
+    SnapshotName,
+    is_snapshot_file,
+    parse_time,
+)
 
-from e2d.model import ClusterID, Revision
-
-SNAPSHOT_SUFFIX = ".snap"
-MANIFEST_SUFFIX = ".json"
+__all__ = [
+    "FOUNDING_CLAIM",
+    "MANIFEST_SUFFIX",
+    "RESTORE_CLAIM",
+    "SNAPSHOT_SUFFIX",
+    "TIME_FORMAT",
+    "ClusterFolder",
+    "SnapshotName",
+    "is_snapshot_file",
+    "parse_time",
+    "skippable_prefix",
+]
 
 FOUNDING_CLAIM = re.compile(r"founding-(?P<number>[0-9]{6})\.json")
 RESTORE_CLAIM = re.compile(r"(?P<lineage>[0-9a-f]{16})/(?P<generation>[0-9]{6})\.json")
 """The names of claims: see `e2d.snapshots.claims`."""
 
-TIME_FORMAT = "%Y%m%dT%H%M%SZ"
-_FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")
-_NAME = re.compile(r"([0-9]{20})-([0-9]{8}T[0-9]{6}Z)-([0-9a-f]{8})")
 
 _DIGIT, _HEX = "0123456789", "0123456789abcdef"
 _GENERATION = (*[_HEX] * 16, "/", *[_DIGIT] * 6)
@@ -58,98 +71,3 @@ def _matching(name: str, letters: Sequence[str]) -> int:
         if letter not in allowed:
             return index
     return min(len(name), len(letters))
-
-
-def parse_time(text: str) -> datetime | None:
-    """Parse the time in a name; None if there is no such time."""
-    try:
-        return datetime.strptime(text, TIME_FORMAT).replace(tzinfo=UTC)
-    except ValueError:
-        return None
-
-
-def is_snapshot_file(name: str) -> bool:
-    """Whether a file in any folder is named like the snapshot of a backup."""
-    return _NAME.fullmatch(name.removesuffix(SNAPSHOT_SUFFIX)) is not None
-
-
-@frozen(kw_only=True, order=True)
-class ClusterFolder:
-    """
-    The folder of one cluster's backups.
-
-    :param lineage: 16 hex digits. A cluster that is restored from a snapshot keeps the
-        lineage of the cluster that the snapshot is of.
-    :param generation: 1 for a new cluster, and one more with each restore.
-    """
-
-    lineage: str
-    generation: int
-    cluster_id: ClusterID
-
-    def __str__(self) -> str:
-        """The path relative to the store."""
-        return f"{self.lineage}/{self.generation:06d}-{self.cluster_id:016x}"
-
-    @classmethod
-    def parse(cls, text: str) -> ClusterFolder | None:
-        """Parse a path relative to the store; None if e2d has no such folders."""
-        found = _FOLDER.fullmatch(text)
-        if found is None:
-            return None
-        lineage, generation, cluster_id = found.groups()
-        return cls(
-            lineage=lineage,
-            generation=int(generation),
-            cluster_id=ClusterID(int(cluster_id, 16)),
-        )
-
-
-@frozen(kw_only=True, order=True)
-class SnapshotName:
-    """
-    The name of one backup. Names are ordered from old to new.
-
-    :param revision: etcd's revision right before the snapshot, which holds at least
-        this one.
-    :param taken_at: in UTC, in whole seconds.
-    :param version: 8 random hex digits, by which commands name the backup.
-    """
-
-    folder: ClusterFolder
-    revision: Revision
-    taken_at: datetime
-    version: str
-
-    def __str__(self) -> str:
-        """The path relative to the store, without the suffix."""
-        time = self.taken_at.strftime(TIME_FORMAT)
-        return f"{self.folder}/{self.revision:020d}-{time}-{self.version}"
-
-    @property
-    def snapshot(self) -> str:
-        """The name of the object that holds the snapshot."""
-        return f"{self}{SNAPSHOT_SUFFIX}"
-
-    @property
-    def manifest(self) -> str:
-        """The name of the object that describes the snapshot."""
-        return f"{self}{MANIFEST_SUFFIX}"
-
-    @classmethod
-    def parse(cls, text: str) -> SnapshotName | None:
-        """Parse a path without its suffix; None if e2d writes no such names."""
-        place, _, name = text.rpartition("/")
-        folder, found = ClusterFolder.parse(place), _NAME.fullmatch(name)
-        if folder is None or found is None:
-            return None
-        revision, time, version = found.groups()
-        taken_at = parse_time(time)
-        if taken_at is None:
-            return None
-        return cls(
-            folder=folder,
-            revision=Revision(int(revision)),
-            taken_at=taken_at,
-            version=version,
-        )

@@ -81,14 +81,16 @@ def check(path: str | None, *, as_json: bool) -> None:
         errors = error.problems
     else:
         notice = loaded.notice
+        tls_errors, tls_warnings = _mixed_tls_problems(loaded)
         errors = (
             *_key_errors(loaded),
-            *_mixed_tls_problems(loaded),
+            *tls_errors,
             *_certificate_problems(loaded, errors=True),
         )
         warnings = (
             *_unacknowledged(loaded, *loaded.warnings, *exposure_warnings(loaded)),
             *_certificate_problems(loaded, errors=False),
+            *tls_warnings,
             *snapshot_warnings(loaded),
             *_hook_warnings(loaded),
             *_etcd_version_warnings(loaded),
@@ -378,13 +380,19 @@ def _to_be_issued(
             yield leaf, renewal, leaf.contents(authority, now)
 
 
-def _mixed_tls_problems(loaded: Loaded) -> Iterator[Problem]:
+def _mixed_tls_problems(loaded: Loaded) -> tuple[list[Problem], list[Problem]]:
+    """The errors and the warnings about the stage of the switch to TLS."""
+    from e2d.etcd.data.membership import MAXIMUM_LOG_BYTES
     from e2d.etcd.data.stage_check import skipped_stage
+    from e2d.interfaces import DataDirectoryError
 
-    configuration = loaded.configuration
-    refusal = skipped_stage(configuration.data_dir, configuration.tls_stage)
-    if refusal is not None:
-        yield _problem(loaded, "caCert", refusal)
+    node = loaded.configuration
+    try:
+        refusal = skipped_stage(node.data_dir, node.tls_stage, MAXIMUM_LOG_BYTES)
+    except DataDirectoryError as error:
+        unchecked = _problem(loaded, "dataDir", str(error), "a start checks it again")
+        return [], [unchecked] if node.gossip_ring.enabled else []
+    return [_problem(loaded, "caCert", refusal)] if refusal else [], []
 
 
 def _problem(loaded: Loaded, key: str, message: str, remedy: str = "") -> Problem:

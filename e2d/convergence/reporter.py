@@ -91,7 +91,10 @@ class Reporter(BaseReporter):
 
     def _warnings(self, report: Report) -> Iterator[StatusWarning]:
         yield from choices(WarningCode.ETCD, *self._server.standing_warnings())
-        yield from coded(WarningCode.ETCD, *self._server.warnings())
+        failures = self._server.failures()
+        for text in self._server.warnings():
+            code = WarningCode.NODE_FAILURE if text in failures else WarningCode.ETCD
+            yield StatusWarning(code, text)
         yield from coded(WarningCode.NOT_RECORDED, self._step_runner.warning)
         yield from ring_warnings(report.ring)
         if (situation := self._loop.last_situation()) is not None:

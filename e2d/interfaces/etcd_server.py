@@ -33,6 +33,9 @@ class IEtcdServer(Interface):
     def warnings() -> Sequence[str]:
         """Warnings for the operator about the binary or the process, one line each."""
 
+    def failures() -> Sequence[str]:
+        """Those of the `warnings` that report a failure, rather than a setting."""
+
     def standing_warnings() -> Sequence[str]:
         """Warnings about the chosen settings and version, apart from `warnings`."""
 

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+import re
+from datetime import UTC, datetime
 from enum import Enum
 
 from attrs import field, frozen
 
 from e2d.model.etcd import EtcdMember
-from e2d.model.identities import ClusterID, MemberID
+from e2d.model.identities import ClusterID, MemberID, Revision
 from e2d.model.recovery import RestoreOffer, RestoreProposal, SnapshotSource
+
+SNAPSHOT_SUFFIX = ".snap"
+MANIFEST_SUFFIX = ".json"
+
+TIME_FORMAT = "%Y%m%dT%H%M%SZ"
+_FOLDER = re.compile(r"([0-9a-f]{16})/([0-9]{6})-([0-9a-f]{16})")
+_NAME = re.compile(r"([0-9]{20})-([0-9]{8}T[0-9]{6}Z)-([0-9a-f]{8})")
 
 SHARED_LOG = (
     "WARNING: a clone or a rolled-back disk also used this generation of the backups."
@@ -164,3 +172,101 @@ class StoreAnswer:
     is_partial: bool = field(default=False, kw_only=True)
     asked_at: float = field(default=0.0, kw_only=True, eq=False)
     watched_for: float = field(default=0.0, kw_only=True, eq=False)
+
+
+# -- names of backups: see `e2d.archive.names` ---------------------------------------
+
+
+def parse_time(text: str) -> datetime | None:
+    """Parse the time in a name; None if there is no such time."""
+    try:
+        return datetime.strptime(text, TIME_FORMAT).replace(tzinfo=UTC)
+    except ValueError:
+        return None
+
+
+def is_snapshot_file(name: str) -> bool:
+    """Whether a file in any folder is named like the snapshot of a backup."""
+    return _NAME.fullmatch(name.removesuffix(SNAPSHOT_SUFFIX)) is not None
+
+
+@frozen(kw_only=True, order=True)
+class ClusterFolder:
+    """
+    The folder of one cluster's backups.
+
+    :param lineage: 16 hex digits. A cluster that is restored from a snapshot keeps the
+        lineage of the cluster that the snapshot is of.
+    :param generation: 1 for a new cluster, and one more with each restore.
+    """
+
+    lineage: str
+    generation: int
+    cluster_id: ClusterID
+
+    def __str__(self) -> str:
+        """The path relative to the store."""
+        return f"{self.lineage}/{self.generation:06d}-{self.cluster_id:016x}"
+
+    @classmethod
+    def parse(cls, text: str) -> ClusterFolder | None:
+        """Parse a path relative to the store; None if e2d has no such folders."""
+        found = _FOLDER.fullmatch(text)
+        if found is None:
+            return None
+        lineage, generation, cluster_id = found.groups()
+        return cls(
+            lineage=lineage,
+            generation=int(generation),
+            cluster_id=ClusterID(int(cluster_id, 16)),
+        )
+
+
+@frozen(kw_only=True, order=True)
+class SnapshotName:
+    """
+    The name of one backup. Names are ordered from old to new.
+
+    :param revision: etcd's revision right before the snapshot, which holds at least
+        this one.
+    :param taken_at: in UTC, in whole seconds.
+    :param version: 8 random hex digits, by which commands name the backup.
+    """
+
+    folder: ClusterFolder
+    revision: Revision
+    taken_at: datetime
+    version: str
+
+    def __str__(self) -> str:
+        """The path relative to the store, without the suffix."""
+        time = self.taken_at.strftime(TIME_FORMAT)
+        return f"{self.folder}/{self.revision:020d}-{time}-{self.version}"
+
+    @property
+    def snapshot(self) -> str:
+        """The name of the object that holds the snapshot."""
+        return f"{self}{SNAPSHOT_SUFFIX}"
+
+    @property
+    def manifest(self) -> str:
+        """The name of the object that describes the snapshot."""
+        return f"{self}{MANIFEST_SUFFIX}"
+
+    @classmethod
+    def parse(cls, text: str) -> SnapshotName | None:
+        """Parse a path without its suffix; None if e2d writes no such names."""
+        place, _, name = text.rpartition("/")
+        folder, found = ClusterFolder.parse(place), _NAME.fullmatch(name)
+        if folder is None or found is None:
+            return None
+        revision, time, version = found.groups()
+        taken_at = parse_time(time)
+        if taken_at is None:
+            return None
+        return cls(
+            folder=folder,
+            revision=Revision(int(revision)),
+            taken_at=taken_at,
+            version=version,
+        )

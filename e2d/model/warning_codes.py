@@ -28,6 +28,7 @@ class WarningCode(Enum):
     NOT_ENCRYPTED = "E2D-W54"
     READABLE_SECRET = "E2D-W55"  # noqa: S105 - a code
     OPEN_PEER_PORT = "E2D-W56"
+    NODE_FAILURE = "E2D-W57"
     PUBLIC_KEYS = "E2D-W59"
 
 

@@ -127,9 +127,6 @@ class LogReader:
     _allow_unsigned: bool = False
     _warn: Warn = lambda _subject, _weakness: None
     _weaknesses: set[Weakness] = field(factory=set, init=False)
-    _last_signed: tuple[Header | None, Mapping[str, object]] = field(
-        default=(None, {}), init=False
-    )
     _last_key: tuple[str, bytes] = field(default=("", b""), init=False, repr=False)
 
     async def read(
@@ -187,11 +184,7 @@ class LogReader:
         """
         key = self._unwrap(segment.header)
         if key is not None or self._keys.encrypts or self._keys.misread_keys:
-            header, document = self._last_signed
-            signed = header is segment.header
-            if not signed:
-                document = segment.document
-            _, found = examine(document, segment.header.keys, self._keys, signed=signed)
+            _, found = examine(segment.document, segment.header.keys, self._keys)
             self._weaknesses.update(found)
         return key
 
@@ -292,7 +285,6 @@ class LogReader:
             return
         try:
             check_signature(signed, keys.trusted_keys)
-            self._last_signed = header, signed
         except KeyMissing:
             if keys.signing_keys and not self._allow_unsigned and wanted(header):
                 raise

@@ -50,22 +50,16 @@ def log_weakness(subject: str, weakness: Weakness) -> None:
 
 
 def examine(
-    document: Mapping[str, object],
-    wrapped: Sequence[WrappedKey],
-    keys: SnapshotKeys,
-    *,
-    signed: bool = False,
+    document: Mapping[str, object], wrapped: Sequence[WrappedKey], keys: SnapshotKeys
 ) -> tuple[bool, list[Weakness]]:
     """
     Examine a manifest or the header of a segment. Blocks.
 
     :param wrapped: its data key; empty if it is not encrypted.
-    :param signed: whether a trusted key is already known to have signed it.
     :return: whether one of our keys or passphrases signed it, and its weaknesses.
     :raises ArchiveError: it was changed after it was signed.
     """
-    signed = signed or _is_signed(document, keys.trusted_keys)
-    signed = signed or is_signed_by_passphrase(
+    signed = _is_signed(document, keys.trusted_keys) or is_signed_by_passphrase(
         document, wrapped, [phrase for phrase in keys.passphrases if not phrase.misread]
     )
     found = []

@@ -142,7 +142,7 @@ class SnapshotService(PeriodicService):
             blind=self._taker.only_seals,
             users_unsaved_seconds=self._taker.unlogged.users_unsaved_seconds,
             unrestorable=self._taker.unlogged.unrestorable,
-            users_unknown=self._taker.unlogged.users_unknown,
+            users_unknown=self._taker.unlogged.users_stay_unknown,
         )
 
     def retry(self) -> None:

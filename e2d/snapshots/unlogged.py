@@ -14,10 +14,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
+from math import inf
 
 from attrs import define, field
 
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
 
 from e2d.advice import Advice
 from e2d.archive.database import AuthState
@@ -47,6 +49,11 @@ _MIXED_KEYS = "another node has written the change log with other keys"
 _LOG_CHECK_SECONDS = (1.0, 5.0, 15.0, 45.0)
 """After a snapshot with new keys: see Note [Other keys] of the change log's service."""
 
+_BRIEF_FAILURE_SECONDS = 10.0
+"""Longer than an election, or than one request that times out."""
+
+_log = Logger()
+
 
 @define(eq=False, repr=False, kw_only=True)
 class UnloggedChanges:
@@ -75,6 +82,8 @@ class UnloggedChanges:
     _auth_was_on: dict[ClusterFolder, int] = field(factory=dict, init=False)
     _compared: tuple[str, object] = field(default=("", None), init=False, repr=False)
     _log_checks: list[float] = field(factory=list, init=False)
+    _log_pause: float = field(default=0.0, init=False)
+    _excused_until: float = field(default=-inf, init=False)
     _raft_index: int | None = field(default=None, init=False)
     _last: LastSnapshot | None = field(default=None, init=False)
     _saved_auth: AuthState | None = field(default=None, init=False)
@@ -88,6 +97,11 @@ class UnloggedChanges:
         if not self._users_differ or self._saved_at is None:
             return None
         return self._clock.seconds() - self._saved_at
+
+    @property
+    def users_stay_unknown(self) -> bool:
+        """Like `users_unknown`, but a failure of `look` counts only if it lasts."""
+        return self.users_unknown and self._clock.seconds() >= self._excused_until
 
     @property
     def needs_snapshot(self) -> bool:
@@ -115,6 +129,8 @@ class UnloggedChanges:
         try:
             await self._look_at_etcd()
         except (SnapshotFailed, EtcdError, StoreError):
+            if not self.users_unknown:
+                self._excused_until = self._clock.seconds() + _BRIEF_FAILURE_SECONDS
             self.users_unknown = True
         with suppress(StoreError):
             if self._last is not None:
@@ -137,6 +153,7 @@ class UnloggedChanges:
             other_line = self._last is not None and not state.has_line_of(self._last)
             self._is_unusable = other_line or self._last != state.last_snapshot
             self.users_unknown = state.auth is None
+            self._excused_until = -inf
             if state.auth is not None:
                 self._compare_users(state, state.auth)
             elif self._last is not None:
@@ -217,15 +234,27 @@ class UnloggedChanges:
         self._compared = pair
 
     async def _check_log(self, last: LastSnapshot) -> None:
-        """
-        If it is due, find out whether the keys open the log after a snapshot.
-
-        :raises StoreError: the check stays due.
-        """
+        """If it is due, find out whether the keys open the log after a snapshot."""
         now, name = self._clock.seconds(), SnapshotName.parse(last.name)
         is_due = any(each <= now for each in self._log_checks)
         if not is_due or name is None or self.keys_differ:
             return
+        try:
+            await self._open_log(name.folder, last)
+            self._log_pause = 0.0
+        except StoreError as error:
+            if not self._log_pause:
+                _log.warn(
+                    "Cannot check whether the new keys open the change log, so keep the"
+                    " old ones; e2d retries: {reason}",
+                    reason=str(error),
+                )
+            self._log_pause = min(2 * self._log_pause + 1, _LOG_CHECK_SECONDS[-1])
+            if all(due <= now for due in self._log_checks):
+                self._log_checks.append(self._clock.seconds() + self._log_pause)
+        self._log_checks = [due for due in self._log_checks if due > now]
+
+    async def _open_log(self, folder: ClusterFolder, last: LastSnapshot) -> None:
         keys = await self._run_in_pool(self._keys)
         reader = LogReader(self._store, keys)
 
@@ -236,7 +265,7 @@ class UnloggedChanges:
             if not keys.only_seals:
                 reader.data_key(segment)
 
-        for stored in await list_log(self._store, name.folder, last.revision):
+        for stored in await list_log(self._store, folder, last.revision):
             try:
                 await reader.read(stored.name, try_keys, is_needed)
             except KeyMissing:
@@ -244,7 +273,6 @@ class UnloggedChanges:
                 break
             except ArchiveError:
                 break  # that is left to the next check, and to the log's upkeep
-        self._log_checks = [each for each in self._log_checks if each > now]
 
 
 def _is_for(content: bytes, keys: SnapshotKeys) -> bool:

@@ -41,7 +41,7 @@ from e2d.status.report import (
     SpaceReport,
 )
 from e2d.status.ring_report import RingReport
-from e2d.status.warnings import display_order
+from e2d.status.warnings import for_display
 
 if TYPE_CHECKING:
     from e2d.cluster.etcd_keys import LastSnapshot
@@ -188,7 +188,7 @@ class Status:
     """
     ``/status``; see `Report`.
 
-    :param warning_details: the warnings of all reachable nodes, in `display_order`.
+    :param warning_details: the warnings of all reachable nodes, the most urgent first.
     :param sent: the JSON that a command read it from, with fields that are not known.
     """
 
@@ -215,13 +215,12 @@ class Status:
     other_nodes: tuple[OtherNode, ...] = ()
     agent: AgentReport | None = None
     warnings: tuple[str, ...]
-    warning_details: tuple[NodeWarning, ...] = field()
+    warning_details: tuple[NodeWarning, ...] = field(converter=for_display)
     sent: Document = field(factory=dict, eq=False, metadata={"json": False})
 
     @warning_details.default
     def _from_older_daemon(self) -> tuple[NodeWarning, ...]:
-        found = (NodeWarning.from_older(e, self.node.name) for e in self.warnings)
-        return tuple(sorted(found, key=display_order))
+        return tuple(NodeWarning.from_older(e, self.node.name) for e in self.warnings)
 
     def summary_from(self, node: str | None) -> NodeSummary | None:
         """What another node says of itself, if it is reachable."""
@@ -280,7 +279,7 @@ def status_of(report: Report) -> Status:
         other_nodes=report.other_nodes,
         agent=report.agent,
         warnings=tuple(map(str, report.warnings)),
-        warning_details=tuple(sorted(warnings, key=display_order)),
+        warning_details=warnings,
     )
 
 

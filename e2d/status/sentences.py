@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from math import ceil
 
-from e2d.advice import HERE, Advice, Command, Place, on_nodes
+from e2d.advice import ELSEWHERE, HERE, Advice, Command, Place, on_nodes
 from e2d.cluster.wording import duration_text, list_names
 from e2d.model import Alarm
 from e2d.model.summary import Paused
@@ -201,11 +201,20 @@ def loss_phrases(cost: Snapshots) -> tuple[str, str] | None:
     return lost, takes
 
 
-def users_rows(status: Status) -> Iterator[str]:
-    """That changes of users may be missing from the backups, if e2d cannot tell."""
-    if status.snapshots is not None and status.snapshots.users_unknown:
+def doubt_rows(status: Status) -> Iterator[str]:
+    """The doubts about the backups that have no warning, each with its remedy."""
+    if (backups := status.snapshots) is None:
+        return
+    if status.ready and backups.late and not backups.failure:
+        writer = backups.changes.writer if backups.changes else None
+        command = Command("e2d status", where=writer or ELSEWHERE)
+        yield Advice(f"{backups.late}: run ", command, f" on {writer or 'the leader'}")
+    has_figure = backups.loss_seconds is not None or backups.no_promise
+    if status.ready and backups.newest and not has_figure:
+        yield "the age of the backups is not known: if this lasts, check the clocks"
+    if backups.users_unknown:
         yield Advice(
-            "etcd does not tell whether users or roles have changed since the last"
+            "e2d cannot find out whether users or roles have changed since the last"
             " snapshot: run ",
             Command("e2d snapshot save"),
             " after you change them",

@@ -32,7 +32,7 @@ def space_report(
     unused = _worth_freeing(situation)
     return SpaceReport(
         quota_bytes=space.quota_bytes if space.quota_bytes > 0 else None,
-        disk_free_bytes=(space.fullest or space).free_bytes,
+        disk_free_bytes=space.fullest.free_bytes if space.fullest else None,
         growing=None if seconds is None else seconds < inf,
         full_in_seconds=None if seconds is None or seconds == inf else round(seconds),
         members=None
@@ -82,13 +82,11 @@ def _waits_for(situation: Situation, status: EtcdStatus) -> str | None:
 def room_warnings(situation: Situation) -> Iterator[StatusWarning]:
     """That this member's disk or quota will stop writes early."""
     space, membership = situation.observation.space, situation.membership
-    free = (space.fullest or space).free_bytes
-    if free is not None and free < _LOW_DISK_BYTES:
-        place = space.fullest.directory if space.fullest else "the database"
+    if (disk := space.fullest) and disk.free_bytes < _LOW_DISK_BYTES:
         yield StatusWarning(
             WarningCode.NEARLY_FULL,
-            f"the disk of {place} has only {mebibytes(free)} free, and"
-            " etcd exits when it is full",
+            f"the disk of {disk.directory} has only {mebibytes(disk.free_bytes)} free,"
+            " and etcd exits when it is full",
             remedy="free some space or enlarge the disk",
         )
     if membership is None or restart_under_way(situation.observation):

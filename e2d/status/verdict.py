@@ -7,6 +7,7 @@ Note [Healthy]
 --------------
 A cluster is healthy if it has a leader, as many voters as its target size, all of them
 answer, there is no alarm, the backups are not in doubt, and no node reports a failure.
+A check that could not be made has not passed.
 Warnings about settings don't change this word, since some last for months.
 """
 
@@ -267,7 +268,19 @@ def _concern(status: Status, notices: Sequence[Notice]) -> str | None:
     if names := without_e2d(status.cluster):
         return f"e2d does not answer on {names}"
     is_paused = (status.pause or status.cluster.paused_nodes) and not status.plan.code
-    return _failure(notices) or ("e2d is paused" if is_paused else None)
+    return _failure(notices) or ("e2d is paused" if is_paused else _unchecked(status))
+
+
+def _unchecked(status: Status) -> str | None:
+    """A check that could not be made, unless etcd or the plan explain that."""
+    if status.plan.code or is_degraded(status.cluster) or not is_known(status.cluster):
+        return None
+    if status.snapshots and status.snapshots.loss_seconds is None:
+        return "the age of the backups is not known"
+    if status.snapshots and status.snapshots.users_unknown:
+        return "the backups may lack changes of users"
+    silent = [node.name for node in status.other_nodes if node.summary is None]
+    return f"the state of e2d on {list_names(silent)} is not known" if silent else None
 
 
 def _failure(notices: Sequence[Notice]) -> str | None:

@@ -7,9 +7,10 @@ plan that waits, it has a code with a page in ``docs/runbook``.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from e2d.cluster.codes import Code
 from e2d.model.summary import NodeWarning
@@ -52,6 +53,12 @@ def choices(code: WarningCode, *texts: str) -> list[StatusWarning]:
     return [StatusWarning(code, text, is_choice=True) for text in texts]
 
 
+_OLD_PUBLIC_KEYS = (
+    "snapshots are encrypted to public keys only,",
+    "snapshots are sealed for public keys only,",
+)
+"""Up to 1.1.0, only these words tell that choice from a failure of the backups."""
+
 CONCERNS = {
     Code.NO_SPACE.value: "the database is full",
     WarningCode.NEARLY_FULL.value: "the database may run out of room",
@@ -83,3 +90,14 @@ def display_order(warning: NodeWarning) -> tuple[int, bool, float]:
     """Sort the most urgent warning first, and the newest of equally urgent ones."""
     since = warning.since.timestamp() if warning.since else 0
     return urgency(warning.code), not warning.is_plan, -since
+
+
+def for_display(warnings: Iterable[NodeWarning]) -> tuple[NodeWarning, ...]:
+    """The warnings of any release, with today's codes and in `display_order`."""
+    current = (
+        evolve(warning, code=WarningCode.PUBLIC_KEYS.value)
+        if warning.text.startswith(_OLD_PUBLIC_KEYS)
+        else warning
+        for warning in warnings
+    )
+    return tuple(sorted(current, key=display_order))

@@ -217,8 +217,11 @@ class Daemon(Service):
         if node.gossip_ring.enabled:
             from e2d.etcd.data.stage_check import skipped_stage
 
-            if refusal := skipped_stage(node.data_dir, node.tls_stage):
-                raise _exit_with(refusal, EXIT_CONFIGURATION)
+            try:
+                if refusal := skipped_stage(node.data_dir, node.tls_stage):
+                    raise _exit_with(refusal, EXIT_CONFIGURATION)
+            except DataDirectoryError as error:
+                self._log.warn("{reason}", reason=str(error))
         super().startService()
         share_one_arena()
         self._clock.start(self._reactor)

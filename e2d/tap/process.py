@@ -206,19 +206,21 @@ class BaseComposition:
         """
         if self._warnings is None:
             self._warnings = tuple(self._find_warnings())
-        pending = []
+        warnings = list(self._warnings)
         if keys := ", ".join(self.not_applied):
-            pending.append(f"the change of {keys} applies once you restart e2d")
+            text = f"the change of {keys} applies once you restart e2d"
+            warnings.append(StatusWarning(WarningCode.CONFIGURATION, text))
         if self._reactor.seconds() > self._checking_since + _CHECK_SECONDS:
-            pending.append("cannot check the secret files: look for a disk that hangs")
-        return (*self._warnings, *coded(WarningCode.CONFIGURATION, *pending))
+            text = "cannot check the secret files: look for a disk that hangs"
+            warnings.append(StatusWarning(WarningCode.NODE_FAILURE, text))
+        return tuple(warnings)
 
     def _find_warnings(self) -> Iterator[StatusWarning]:
         loaded = self._loaded
         # bbolt writes in the machine's byte order; `e2d.archive` reads little endian.
         unsupported = "big-endian machines are not supported: do not rely on backups"
         yield from coded(
-            WarningCode.CONFIGURATION,
+            WarningCode.NODE_FAILURE,
             unsupported if byteorder == "big" else None,
             *password_file_warnings(loaded.configuration),
         )

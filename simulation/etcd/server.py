@@ -92,6 +92,10 @@ class FakeEtcdServer:
         """See `IEtcdServer.warnings`."""
         return ()
 
+    def failures(self) -> Sequence[str]:
+        """See `IEtcdServer.failures`."""
+        return ()
+
     def standing_warnings(self) -> Sequence[str]:
         """See `IEtcdServer.standing_warnings`."""
         return ()
@@ -242,6 +246,10 @@ class WorldServer:
 
     def warnings(self) -> Sequence[str]:
         """See `IEtcdServer.warnings`."""
+        return ()
+
+    def failures(self) -> Sequence[str]:
+        """See `IEtcdServer.failures`."""
         return ()
 
     def standing_warnings(self) -> Sequence[str]:

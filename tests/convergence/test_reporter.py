@@ -52,6 +52,14 @@ class FeatureTests(NodeCase):
         self.assertEqual(report.discovery, FOUND)
         self.assertEqual(list(map(str, report.warnings)), ["E2D-W41: it is slow"])
 
+    def test_failure_of_etcd(self) -> None:
+        """It does not have the code of a setting."""
+        view = self.node().view
+        self.patch(type(view._server), "warnings", lambda _: ("not applied", "hangs"))
+        self.patch(type(view._server), "failures", lambda _: ("hangs",))
+        said = list(map(str, view.report().warnings))
+        self.assertEqual(said, ["E2D-W34: not applied", "E2D-W57: hangs"])
+
     def test_newest_first(self) -> None:
         """A failure does not become new when its text changes."""
         node = self.node()

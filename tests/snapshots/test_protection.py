@@ -21,7 +21,6 @@ from e2d.archive.names import SnapshotName
 from e2d.archive.packing import OpenedSnapshot
 from e2d.archive.recipients import Passphrase, _scrypt, parse_key
 from e2d.archive.replay import Replay
-from e2d.archive.segments import Segment
 from e2d.cli.backups.access import _with_its_log
 from e2d.cli.backups.commands import _warn_of_log
 from e2d.cli.backups.options import Wanted
@@ -239,12 +238,6 @@ class MisreadTests(StoreCase):
             result(_warn_of_log(fetcher, self.backup, unsigned=False))
         self.assertIn("first and last", said.getvalue())
         self.assertEqual(set(found), {Weakness.UNSIGNED, Weakness.MISREAD})
-
-    def test_header_is_checked_once(self) -> None:
-        """A signed header is not parsed again to find its weaknesses."""
-        self.use("signed-mark")
-        self.patch(Segment, "document", None)
-        self.assertEqual(self.verify(), [Weakness.MISREAD_SIGNER] * 2)
 
     def test_log_is_not_listed(self) -> None:
         """A named snapshot is used alone then, with a warning."""

@@ -26,7 +26,9 @@ from tests.cluster.maintenance.test_no_space import (
 from tests.status.test_document import sent
 
 MB = 1_000_000
-SPACE = Space(quota_bytes=2000 * MB, free_bytes=40_000 * MB)
+SPACE = Space(
+    quota_bytes=2000 * MB, free_bytes=40_000 * MB, fullest=DiskRoom("/d", 40_000 * MB)
+)
 
 
 def seen(size=500, in_use=400, alarms=(), **changes):
@@ -147,7 +149,7 @@ class WarningTests(SynchronousTestCase):
     def test_disk(self) -> None:
         """It is named before etcd exits."""
         self.assertEqual(list(room_warnings(Situation(seen(), THREE))), [])
-        tight = seen(space=evolve(SPACE, free_bytes=28 * MB))
+        tight = seen(space=evolve(SPACE, fullest=DiskRoom("/d", 28 * MB)))
         [found] = room_warnings(Situation(tight, THREE))
         self.assertIn("only 27 MiB free", found.text)
 

@@ -8,13 +8,17 @@ from attrs import evolve
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from e2d.api.metrics import ReportCollector
 from e2d.api.systemd import status_line
 from e2d.cli.status.rendering import status_lines
 from e2d.model.warning_codes import STANDING, WarningCode
 from e2d.status.document import Status, status_of
 from e2d.status.json_form import from_json, to_json
 from e2d.status.report import AgentReport, ChangeLogReport, RecoveryReport
+from e2d.status.timeline import Timeline
+from e2d.status.verdict import verdict_of
 from e2d.status.warnings import coded
+from simulation.fake_daemon import FakeDaemon
 from tests.api.page.shown import Shown, beside
 from tests.api.page.test_verdict import HEALTHY
 from tests.cluster.builders import NOON
@@ -75,6 +79,34 @@ class VerdictTests(SynchronousTestCase):
         """They are a choice, and no failure."""
         report = evolve(HEALTHY, warnings=tuple(parts(blind=True).warnings()))
         self.assertIn("healthy, with 1 warning", self.agreed(report))
+
+    def test_public_keys_of_older(self) -> None:
+        """e2d 1.1 gives them the code of failing backups."""
+        line = (
+            "E2D-W38: snapshots are encrypted to public keys only, so this node cannot"
+            " read them: a restore needs the private key (--key)"
+        )
+        report = beside(HEALTHY, n2={"warnings": (line,)})
+        self.assertIn("serving: healthy", self.agreed(report))
+        self.assertIsNotNone(verdict_of(status_of(report)).backups.saved_until)
+
+    def test_not_checked(self) -> None:
+        """A check that could not be made is named, and has not passed."""
+        self.assertIn("users", self.agreed(backups(users_unknown=True)))
+        self.assertIn("not known", self.agreed(backups(loss_seconds=None)))
+        self.assertIn("n2 is not known", self.agreed(beside(HEALTHY, n2=None)))
+
+    def test_late(self) -> None:
+        """The reason is shown, with a remedy."""
+        report = backups(late="5 m behind")
+        for text in (printed(report), Shown(report, Timeline())["body"]):
+            self.assertRegex(text, "5 m behind: run .?e2d status")
+
+    def test_metric(self) -> None:
+        """The dashboard gets the same verdict."""
+        for report, value in ((HEALTHY, b"1"), (backups(problem="full"), b"0")):
+            _, text = ReportCollector(FakeDaemon(report)).exposition("")
+            self.assertTrue(b"\ne2d_healthy " + value in text)
 
     def test_start(self) -> None:
         """The process may be ahead of the loop's last turn."""

@@ -191,7 +191,8 @@ class DashboardTests(ClusterTestCase):
         self.store.touch()
         cluster.write(cluster.leader())
         screen = self.await_screen(
-            orders, {"Cluster": "serving: healthy", "Backups": "behind or failing"}
+            orders,
+            {"Cluster": "serving: needs attention", "Backups": "behind or failing"},
         )
         self.assertIn("e2d explain E2D-W38", [each[-1] for each in to_do(screen)])
         self.await_screen(

@@ -245,4 +245,4 @@ class UnsavedWritesTests(RestoreTestCase):
         kept = command(old, "recover", "--keep", "n4", "--dry-run").out
         for text in (plan["reason"], kept):
             self.assertRegex(text, rf"revision {header['revision']} .* backups seen")
-        self.assertRegex(plan["remedy"], r"lose .*about 3\d on")
+        self.assertRegex(plan["remedy"], r"lose .*about 3\d or more on")

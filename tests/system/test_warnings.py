@@ -3,6 +3,9 @@
 import sys
 from urllib.request import Request, urlopen
 
+from e2d.status.document import Status
+from e2d.status.headline import headline
+from e2d.status.json_form import from_json
 from tests.harness.clusters import FORMING
 from tests.harness.lines import newest
 from tests.harness.logged import LOGGED, LogCase
@@ -84,3 +87,46 @@ class WarningTests(LogCase):
         self.assertRegex(old.e2d("status").out, "(?s)E2D-W48.*E2D-W33")
         install(new, "5d52910")
         self.assertIn("E2D-W48: hook 1", new.e2d("status").out)
+
+
+@long
+class SteadyTests(LogCase):
+    """A healthy cluster raises no false alarm while keys and users are added."""
+
+    def check(self, release=None, **snapshot):
+        """:param release: that of the leader, which writes the backups."""
+        snapshot = {**self.directory(), **snapshot}
+        cluster = self.backed_up(newest(), snapshot=snapshot)
+        first, *others = nodes = cluster.prepare(3)
+        for node in nodes:
+            socket = str(node.root / "control.sock")
+            node.configure(api={**node.keys["api"], "socket": socket})
+        if release:
+            install(first, release)
+        start(*nodes)
+        cluster.await_voters(*cluster.nodes)
+        member_id = first.status()["cluster"]["member"]["member_id"]
+        cluster.leader().ctl("move-leader", member_id)
+
+        def alarms():
+            lines = (headline(from_json(Status, node.status())) for node in nodes)
+            return [line for line in lines if not line.startswith("serving: healthy")]
+
+        until("all are healthy", lambda: not alarms(), FORMING)
+        for number in range(300):
+            cluster.write(others[0], 1)
+            if number % 100 == 50:
+                first.ctl("role", "add", f"role{number}")
+            self.assertEqual(alarms(), [])
+
+    def test_log(self) -> None:
+        """With the change log."""
+        self.check(**LOGGED)
+
+    def test_no_log(self) -> None:
+        """Without it."""
+        self.check(continuous={"enabled": False})
+
+    def test_older_writer(self) -> None:
+        """Beside e2d 1.1.0."""
+        self.check("254e059", **LOGGED)

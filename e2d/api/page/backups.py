@@ -24,7 +24,7 @@ from e2d.api.page.elements import (
 from e2d.api.page.timeline import LATE_SECONDS, Hole, current_spans, draw, holes_of
 from e2d.cluster.wording import duration_text
 from e2d.status.document import Drill, Snapshots, Status
-from e2d.status.sentences import loss_phrases, users_rows
+from e2d.status.sentences import doubt_rows, loss_phrases
 from e2d.status.text import format_size, format_time
 from e2d.status.timeline import RestorableSpan, Timeline
 from e2d.status.verdict import Tone
@@ -48,7 +48,7 @@ def backups_section(status: Status, timeline: Timeline | None, *, warned: bool) 
     drill, agent = snapshots.drill, status.agent
     is_cut_off = status.cluster.denied or (agent and agent.others is None)
     remarks = [element("li", each) for each in _remarks(timeline, holes, now)]
-    remarks += [element("li", marked(row)) for row in users_rows(status)]
+    remarks += [element("li", marked(row)) for row in doubt_rows(status)]
     return section(
         "Backups",
         draw(timeline, spans, holes, list(_drill_marks(drill)), now),

@@ -27,6 +27,7 @@ from e2d.status.sentences import (
     STANDING_WORDS,
     TRANSIENT_STATES,
     agent_facts,
+    doubt_rows,
     job_row,
     loss_phrases,
     order_rows,
@@ -35,7 +36,6 @@ from e2d.status.sentences import (
     restart_rows,
     restored_rows,
     space_outlook,
-    users_rows,
 )
 from e2d.status.text import format_count, format_days_left, format_size, printable
 from e2d.status.verdict import printed_warnings, verdict_of
@@ -175,7 +175,7 @@ def _total_loss(status: Status, snapshots: Snapshots) -> Iterator[str]:
         yield f"a total loss would cost {phrases[0]}{takes}"
     if snapshots.no_promise:
         yield snapshots.no_promise
-    yield from users_rows(status)
+    yield from doubt_rows(status)
 
 
 def _changes(changes: ChangeLogReport | None, loss: float | None) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from attrs import evolve, frozen
@@ -16,6 +15,7 @@ from e2d.model import (
     StoredCluster,
     format_id,
 )
+from e2d.model.store import SnapshotName
 
 
 @frozen(kw_only=True)
@@ -99,11 +99,11 @@ def unrestored_writes(situation: Situation, restore: RestoreProposal) -> str:
     writes = "the writes that only the old cluster has"
     if view.own_revision and isinstance(source, SnapshotSource):
         # Revisions of another cluster, or of a plain file, cannot be compared.
-        name = re.search(r"-([0-9a-f]{1,16})/([0-9]{20})-", source.snapshot)
-        if name and int(name[1], 16) == view.local.holds:
-            count = view.own_revision - (source.revision or int(name[2]))
-            if count > 0:
-                return f"{writes} (about {count} on this node)"
+        name = SnapshotName.parse(source.snapshot)
+        if name and name.folder.cluster_id == view.local.holds:
+            count = view.own_revision - (source.revision or name.revision)
+            if count > 0:  # the WAL may have more than the database
+                return f"{writes} (about {count} or more on this node)"
     return f"{writes} (e2d cannot count them)"
 
 

@@ -72,6 +72,7 @@ class EtcdClient(Connection):
     """A client of one member: the calls of etcd's API, on a `Connection`."""
 
     _defragmenting: DeferredLock = field(factory=DeferredLock, init=False)
+    _lacked_metrics: bool = field(default=False, init=False)
     _auth_status: tuple[object, int] = field(default=(None, 0), init=False)
 
     @property
@@ -142,12 +143,9 @@ class EtcdClient(Connection):
 
     async def auth_revision(self) -> int | None:
         """See Note [Revision of users and roles] of `e2d.etcd.client.metrics`."""
-        with suppress(EtcdUnavailable):
-            revision = await self.gauge(b"etcd_debugging_auth_revision")
-            if revision is not None:
-                return revision
         with suppress(EtcdUnavailable, EtcdRefused):
-            return await self._auth_revision_by_raft()
+            revision = await self.gauge(b"etcd_debugging_auth_revision")
+            return await self._auth_revision_by_raft() if revision is None else revision
         return None
 
     async def _auth_revision_by_raft(self) -> int | None:
@@ -171,7 +169,11 @@ class EtcdClient(Connection):
         try:
             value = (await self._read_metrics([name.decode()])).get(name.decode())
         except NoMetrics:
-            return None
+            if self._lacked_metrics:
+                return None
+            self._lacked_metrics = True  # but an etcd that stops drops a request, too
+            return await self.gauge(name)
+        self._lacked_metrics = False
         return None if value is None else int(value)
 
     async def metrics(self, names: Sequence[str]) -> Mapping[str, float] | None:

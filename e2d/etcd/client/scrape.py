@@ -75,12 +75,14 @@ class Scrape:
     _endpoint: IStreamClientEndpoint
     _address: Address
     _connection: LimitedConnection | None = field(default=None, init=False)
-    _has_body: bool = field(default=False, init=False)
+    _status: int | None = field(default=None, init=False)
 
     @property
     def was_rejected(self) -> bool:
-        """Whether a request that failed had a connection, and no page at all."""
-        return self._connection is not None and not self._has_body
+        """Whether a request that failed was dropped, or found no such page."""
+        if self._status is None:
+            return self._connection is not None
+        return HTTPStatus.OK < self._status < HTTPStatus.TOO_MANY_REQUESTS
 
     async def run(self, on_data: Callable[[bytes], None]) -> None:
         """
@@ -123,9 +125,9 @@ class Scrape:
         agent = Agent.usingEndpointFactory(self._reactor, self)
         headers = Headers({"Host": [str(self._address)]})
         response = await agent.request(b"GET", b"http://etcd/metrics", headers)
+        self._status = response.code
         if response.code != HTTPStatus.OK:
             raise UnreadableMetrics(f"/metrics returned HTTP status {response.code}")
-        self._has_body = True
         body = _Body(on_data)
         response.deliverBody(body)
         await body.done

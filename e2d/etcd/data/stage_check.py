@@ -9,22 +9,31 @@ from e2d.cluster.trust.tls_migration import stage_refusal
 from e2d.etcd.data.member_files import read_wal_head
 from e2d.etcd.data.membership import read_membership
 from e2d.etcd.data.wal import WalError
+from e2d.interfaces import DataDirectoryError
 from e2d.model.tls_stage import TLSStage
 
+_UNCHECKED = "cannot check whether the TLS settings fit those of the other members"
 
-def skipped_stage(data_dir: str, wanted: TLSStage) -> str | None:
+
+def skipped_stage(
+    data_dir: str, wanted: TLSStage, limit_bytes: float = inf
+) -> str | None:
     """
     The `stage_refusal` of the member in a directory. Blocks; etcd may be running.
 
-    :return: None also if there is no log, or if it can't be read.
+    :param limit_bytes: of the log. A start needs no limit, since etcd reads as much.
+    :return: None also if there is no log.
+    :raises DataDirectoryError: the check could not be made.
     """
     wal = os.path.join(data_dir, "member", "wal")
     try:
         head = read_wal_head(wal)
-    except (OSError, WalError):
+    except (FileNotFoundError, NotADirectoryError):
         return None
-    if head is None:
+    except (OSError, WalError) as error:
+        raise DataDirectoryError(f"{_UNCHECKED}: {error}") from error
+    if head is None or head.unwritten:
         return None
-    # No turn of the loop waits for this, and etcd reads as much at its start.
-    members = read_membership(wal, limit_bytes=inf)
-    return stage_refusal(wanted, head.member_id, members or ())
+    if (members := read_membership(wal, limit_bytes)) is None:
+        raise DataDirectoryError(f"{_UNCHECKED}: {wal} is unreadable or too long")
+    return stage_refusal(wanted, head.member_id, members)

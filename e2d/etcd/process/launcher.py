@@ -74,6 +74,8 @@ from e2d.model.etcd import MinorVersion
 from e2d.model.trust import TrustedCAs
 from e2d.support.files import RunInPool
 
+_RESTART_FAILS = "etcd is running, but a restart would fail: "
+
 _OOM_SCORE_INCREASE = 100
 """Added to e2d's own score, of 1000: out of memory, Linux kills e2d before etcd."""
 
@@ -128,6 +130,7 @@ class Launcher:
     :ivar version: of the etcd that runs, or else of the one that would be started. None
         until the binary was asked.
     :ivar trusted_cas: of the etcd that was last started or adopted, if known.
+    :ivar failures: what the last start could not write, or why the next would fail.
     """
 
     _reactor: IDaemonReactor
@@ -143,7 +146,7 @@ class Launcher:
     version: EtcdVersion | None = field(default=None, init=False)
     _command: tuple[str, ...] | None = field(default=None, init=False)
     _last_started: EtcdVersion | None = field(default=None, init=False)
-    _write_warnings: list[str] = field(factory=list, init=False)
+    failures: list[str] = field(factory=list, init=False)
     _file: LaunchFile = field(init=False)
     _binary_finder: BinaryFinder = field(init=False)
     _chooser: BinaryChooser = field(init=False)
@@ -209,10 +212,10 @@ class Launcher:
 
     @property
     def warnings(self) -> Sequence[str]:
-        """What the last start could not write or switch on, one line each."""
+        """How etcd differs from its settings or its peers, one line each."""
         gateway = gateway_warnings(self.settings, self._command or ())
         lines = self._chooser.warnings(self.version, self._peers())
-        return (*self._write_warnings, *gateway, *lines)
+        return (*gateway, *lines)
 
     def request_version(self) -> None:
         """Ask the binary for its version in the background, before a start needs it."""
@@ -265,7 +268,9 @@ class Launcher:
         self._require_allowed(binary.version)
         written, unchecked = await self._read_data(binary.version)
         last = self._last_started
-        if unchecked and last and last.line != binary.version.line:
+        # An etcd that was adopted without a record may be of any line.
+        moves = last.line != binary.version.line if last else self._command is not None
+        if unchecked and moves:
             raise LaunchFailed(unchecked)
         command = await self._checked_command(binary, start, written)
         await self._binary_finder.check_flags(binary, command[1:])
@@ -350,7 +355,7 @@ class Launcher:
         self._file.launch_id, self._command = launch.launch_id, launch.command
         self.version = binary.version  # a reload may have set another meanwhile
         self._last_started = binary.version
-        self._write_warnings.clear()
+        self.failures.clear()
         await self._write_record_if_possible(launch, binary.version.line)
         return PreparedLaunch(
             launch=launch,
@@ -436,10 +441,13 @@ class Launcher:
         """Turn a write error into a warning; see Note [Start on a full disk]."""
         if launch.start.state is not InitialState.EXISTING:
             raise LaunchFailed(disk_problem(error, what)) from error
-        self._write_warnings.append(
+        self._note_failure(
             f"{what}: {error}; etcd was started anyway, on its existing data"
         )
-        self._log.warn("{reason}", reason=self._write_warnings[-1])
+
+    def _note_failure(self, text: str) -> None:
+        self.failures.append(text)
+        self._log.warn("{reason}", reason=text)
 
     def execute(self, prepared: PreparedLaunch, on_exit: OnExit) -> Child:
         """
@@ -484,7 +492,7 @@ class Launcher:
             await self._file.remove()
         finally:
             self._command = None
-            self._write_warnings.clear()
+            self.failures.clear()
 
     async def adopt(self, on_exit: OnExit) -> tuple[Child, LaunchRecord | None] | None:
         """
@@ -523,7 +531,7 @@ class Launcher:
         This asks the binary for its version, which may take a while. May be cancelled.
 
         :param launch: how the adopted etcd was started, None if that is not known.
-        :return: a line for the operator, None if etcd runs as configured.
+        :return: a line for the operator if they differ. See also `failures`.
         """
         data_dir = self.settings.data_dir
         running = launch.release if launch and self._chooser.chooses else None
@@ -535,13 +543,15 @@ class Launcher:
         try:
             binary = await self._chooser.for_data(data_dir)
         except LaunchFailed as error:
-            return Advice("etcd is running, but a restart would fail: ", error)
+            self._note_failure(Advice(_RESTART_FAILS, error))
+            return None
         self._set_version(running or binary.version)
         if not is_supported(binary.version):
-            return (
-                "etcd is running, but a restart would fail: the installed etcd"
-                f" {binary.version} is not supported; install a supported version"
+            self._note_failure(
+                f"{_RESTART_FAILS}the installed etcd {binary.version} is not supported;"
+                " install a supported version"
             )
+            return None
         if launch is None:
             return Advice(
                 "etcd is running with unknown settings: run ",

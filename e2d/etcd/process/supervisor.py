@@ -179,9 +179,13 @@ class EtcdSupervisor:
 
     def warnings(self) -> Sequence[str]:
         """Warnings for the operator, one line each."""
+        lines = (*self._launcher.warnings, self._settings_warning, *self.failures())
+        return tuple(filter(None, lines))
+
+    def failures(self) -> Sequence[str]:
+        """See `IEtcdServer.failures`."""
         lines = (
-            *self._launcher.warnings,
-            self._settings_warning,
+            *self._launcher.failures,
             self._foreign_member_warning(),
             self._process.stop_problem,
         )

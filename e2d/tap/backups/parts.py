@@ -34,7 +34,7 @@ from e2d.snapshots.store_check import StoreCheck
 from e2d.snapshots.taking import SnapshotTaker
 from e2d.snapshots.timeline import TimelineReader
 from e2d.status.report import ChangeLogReport, PlanReport, Report, SnapshotReport
-from e2d.status.warnings import StatusWarning, coded
+from e2d.status.warnings import StatusWarning, choices, coded
 from e2d.tap.feature import Feature
 
 if TYPE_CHECKING:
@@ -147,6 +147,9 @@ class BackupParts(Feature):
         lags = [known for known in (lag, self._heard_lag()) if known is not None]
         known = evolve(own, loss_seconds=min(lags, default=None))
         cost = total_loss(situation, known, now_at=now_at, tick=self._tick)
+        bounds = [cost.loss_seconds or 0.0]
+        if observation.agents is None:  # an agent's readiness goes by the whole loss
+            bounds += [*lags, *other_writers(situation).values()]
         store = situation.recovery.store
         times = filter(None, (each.backup_at for each in store.clusters))
         at = store.newest.taken_at if store.newest else max(times, default=None)
@@ -155,7 +158,7 @@ class BackupParts(Feature):
             changes=changes,
             interval=snapshot_interval(situation),
             stored_age_seconds=None if at is None else (now_at - at).total_seconds(),
-            late=self._lateness(cost.loss_seconds or 0.0),
+            late=self._lateness(min(bounds)),
             **asdict(cost),
         )
 
@@ -172,7 +175,7 @@ class BackupParts(Feature):
             yield StatusWarning(WarningCode.BACKUP, lost, remedy=_SAVE)
         yield from (each for each in self._failures() if each.text != lost)
         if self.snapshots.report().blind:
-            yield StatusWarning(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
+            yield from choices(WarningCode.PUBLIC_KEYS, _CANNOT_RESTORE)
 
     def _failures(self) -> Iterator[StatusWarning]:
         own, drill = self.snapshots.report(), self._drills.report()

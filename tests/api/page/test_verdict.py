@@ -21,7 +21,10 @@ from simulation.fake_daemon import failed_report, serving_report, starting_repor
 from tests.api.page.shown import Shown, beside
 from tests.status.test_headline import three
 
-HEALTHY = evolve(three("well", "well"), snapshots=SnapshotReport(store="", interval=1))
+HEALTHY = evolve(
+    three("well", "well"),
+    snapshots=SnapshotReport(store="", interval=1, loss_seconds=1),
+)
 BACKUP = "E2D-W38: no snapshot was taken: the disk is full"
 
 

@@ -97,7 +97,7 @@ class ReplacedTests(SynchronousTestCase):
         halt = self.halt(1166)
         self.assertIn("at revision 1166", halt.reason)
         self.assertNotIn("5 s ago", halt.reason)
-        self.assertRegex(halt.remedy, "lose .*1157.* switch")
+        self.assertRegex(halt.remedy, "lose .*1157 or more.* switch")
 
     def test_not_known(self):
         """Without revisions that can be compared, it says so."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
+from twisted.internet.error import ConnectionLost
 from twisted.internet.testing import StringTransport
+from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -54,20 +56,47 @@ class GaugeTests(SynchronousTestCase):
         reactor.advance(3)
         self.failureResultOf(asked, EtcdUnavailable)
 
+    def answered(self, *answers):
+        """Ask a port that sends one of these on each connection, and closes it."""
+        reactor = MemoryDaemonReactor()
+        client = EtcdClient(reactor, AtOnce(), Address("127.0.0.1", 2379))
+        asked = Deferred.fromCoroutine(client.gauge(b"etcd_debugging_auth_revision"))
+        for answer, (_, _, factory, _, _) in zip(
+            answers, reactor.tcpClients, strict=False
+        ):
+            protocol = factory.buildProtocol(None)
+            protocol.makeConnection(StringTransport())
+            reactor.advance(0)
+            protocol.dataReceived(answer)
+            protocol.connectionLost(Failure(ConnectionLost()))
+        return asked
+
+    def test_server_error(self) -> None:
+        """It is a failure, with its reason."""
+        asked = self.answered(response(b"", status="503 Busy"))
+        self.assertIn("503", str(self.failureResultOf(asked, EtcdUnavailable).value))
+
+    def test_reset(self) -> None:
+        """Only a port that drops the request again has no metrics."""
+        self.assertEqual(self.successResultOf(self.answered(b"", response(METRICS))), 7)
+        self.assertIsNone(self.successResultOf(self.answered(b"", b"")))
+
 
 class Scripted(EtcdClient):
-    """A member of any version, whose metrics time out."""
+    """A member of any version, whose client port has no metrics."""
 
     version = "3.5.16"
     index = 10
     refusal = None
+    is_slow = False
 
     def __init__(self):
         super().__init__(MemoryDaemonReactor(), AtOnce(), Address("127.0.0.1", 2379))
 
     async def gauge(self, _name):
-        """Time out."""
-        raise EtcdUnavailable(self.endpoint, "no answer")
+        """Find none, or time out."""
+        if self.is_slow:
+            raise EtcdUnavailable(self.endpoint, "no answer")
 
     async def _call_once(self, method, _fields, _seconds, metadata):
         reply = message_class(method.response)
@@ -91,6 +120,13 @@ class WithoutMetricsTests(SynchronousTestCase):
 
     def test_not_known(self) -> None:
         """A cluster that may go back to 3.4 gets no entry in its log."""
+        self.assertIsNone(self.successResultOf(self.client.auth_revision()))
+        self.assertEqual(self.client.index, 10)
+
+    def test_slow(self) -> None:
+        """A member whose metrics time out gets no more work."""
+        self.client.version = "3.6.0"
+        self.client.is_slow = True
         self.assertIsNone(self.successResultOf(self.client.auth_revision()))
         self.assertEqual(self.client.index, 10)
 

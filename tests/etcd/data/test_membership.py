@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from e2d.etcd.data import membership
 from e2d.etcd.data.membership import read_membership
 from e2d.etcd.data.stage_check import skipped_stage
+from e2d.interfaces import DataDirectoryError
 from e2d.model import EtcdMember, EtcdRole
 from e2d.model.tls_stage import TLSStage
 from tests.etcd.written_logs import FILE_BYTES, WrittenLog
@@ -62,6 +63,17 @@ class FixtureTests(SynchronousTestCase):
         """A skipped stage of the switch to TLS is found in a log of any length."""
         self.patch(membership, "MAXIMUM_LOG_BYTES", 1)
         self.assertIsNotNone(skipped_stage(str(self.path / "3.6"), max(TLSStage)))
+
+    def test_stage_not_checked(self) -> None:
+        """A log that is damaged, or over a limit, does not pass. No log does."""
+        data = self.path / "3.6"
+        stage = max(TLSStage)
+        self.assertIsNone(skipped_stage(str(self.path / "new"), stage))
+        for path in data.glob("member/wal/*.wal"):
+            path.write_bytes(b"\xff" * 999)
+        self.assertRaises(DataDirectoryError, skipped_stage, str(data), stage)
+        with self.assertRaises(DataDirectoryError):
+            skipped_stage(str(self.path / "3.5"), stage, limit_bytes=1)
 
     def test_3_4(self) -> None:
         """Etcd 3.4."""

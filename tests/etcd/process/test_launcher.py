@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from twisted.internet.defer import Deferred
@@ -54,6 +55,28 @@ class UncheckedDataTests(SupervisorTests):
         (self.member / "snap/db").write_bytes(b"\xff" * 9999)
         self.assertIn("cannot check", self.restart_problem("3.6.14"))
         self.assertEqual(self.restart_problem("3.5.33"), "")
+
+    def adopt(self, version: str) -> None:
+        """Let the next e2d find etcd without a record, and this version installed."""
+        self._serving()
+        self._runs(os.getppid(), 777, E2D_LAUNCH=self._record()["launch_id"])
+        Path(self.directory, "e2d/launch.json").unlink()
+        self.supervisor = self._supervisor()
+        self.assertTrue(self.successResultOf(self.supervisor.adopt()))
+        self.addCleanup(self.supervisor._process.child.stop_watching)
+        self.reactor.processes[-1].prints(f"etcd Version: {version}\n".encode())
+
+    def test_line_not_known(self) -> None:
+        """Without a launch record, any restart may be a change of the line."""
+        self.adopt("3.6.14")
+        self.patch(membership, "MAXIMUM_LOG_BYTES", 1)
+        self.assertIn("too long", self.restart_problem("3.6.14"))
+        self.assertEqual(self.supervisor.failures(), ())
+
+    def test_restart_would_fail(self) -> None:
+        """That is a failure, unlike settings that are not applied."""
+        self.adopt("3.2.0")
+        self.assertIn("a restart would fail", self.supervisor.failures()[0])
 
     def test_start(self) -> None:
         """An etcd that is down is started with a warning, and can be restarted."""

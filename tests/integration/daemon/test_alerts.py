@@ -34,6 +34,7 @@ VERDICTS = (
     ("Cluster", "TWO clusters have this name", {"e2d_two_clusters{}": 1}),
     ("Cluster", "FULL: refuses writes", {'e2d_etcd_alarm{alarm="NOSPACE"}': 1}),
     ("Cluster", "serving, but a node has halted", {'e2d_plan_code{code="E2D-H01"}': 1}),
+    ("Cluster", "serving: needs attention", {"e2d_healthy{}": 0}),
     ("Cluster", "serving: degraded", {"e2d_cluster_size{}": 5}),
     ("Cluster", "serving: health unknown", {'e2d_members{standing="well"}': "_"}),
     ("Backups", "stored, not drilled", {}),

@@ -12,6 +12,7 @@ from e2d.cluster.situation import Situation
 from e2d.model import ChangeLogState, StoreAnswer, StoreState
 from e2d.status.report import ChangeLogReport, SnapshotReport
 from e2d.tap.backups.parts import BackupParts
+from tests.cluster.backups.test_change_log import OLD, READY, seeing
 from tests.cluster.backups.test_snapshots import saved_before
 from tests.cluster.builders import lasting
 from tests.cluster.restores import HEALTHY, POLICY, lost, store
@@ -21,7 +22,9 @@ from tests.status.test_document import full_report
 def parts(log=None, situation=None, **own):
     """Those of a node before its first turn. It has a change log if one is given."""
     report = evolve(SnapshotReport(store="file:///b/", interval=60), **own)
-    changes = SimpleNamespace(report=lambda: log, state=lambda: ChangeLogState(2))
+    changes = SimpleNamespace(
+        report=lambda: log, state=lambda: ChangeLogState(2), is_writing=False
+    )
     return BackupParts(
         (),
         store_check=None,
@@ -117,6 +120,23 @@ class BackupPartsTests(SynchronousTestCase):
         """The other nodes hear of it."""
         state = parts(users_unknown=True).change_log()
         self.assertTrue(ChangeLogState.from_values(state.values()).users_unknown)
+
+    def test_public_keys(self) -> None:
+        """Their warning can be acknowledged."""
+        (warning,) = parts(blind=True).warnings()
+        self.assertTrue(warning.is_choice)
+
+    def test_late(self) -> None:
+        """The margins of a follower's estimate do not make the log late."""
+
+        def late(told):
+            follower = parts(ChangeLogReport(), seeing(OLD, READY, told))
+            return follower.report(evolve(full_report(), at=OLD.now_at)).snapshots.late
+
+        self.assertIsNone(late(ChangeLogState(2, users_seconds=32)))
+        self.assertIsNone(late(ChangeLogState(32)))
+        self.assertIn("behind", late(ChangeLogState(64)))
+        self.assertIn("behind", late(READY))
 
     def test_told(self) -> None:
         """The others hear what the backups lack, also from a node without a log."""

@@ -1,0 +1,50 @@
+"""Tests of `e2d.snapshots.unlogged`: looks that fail."""
+
+from twisted.logger import capturedLogs, formatEvent
+
+from e2d.interfaces import EtcdUnavailable, StoreError
+from e2d.snapshots import unlogged
+from tests.snapshots.saved import SavedEtcd
+from tests.snapshots.test_service import SavingCase
+
+
+class FailureTests(SavingCase):
+    """The cluster has a snapshot."""
+
+    def setUp(self) -> None:
+        """Take it."""
+        super().setUp()
+        self.start()
+        self.saving.pass_seconds(3)
+
+    def test_etcd_fails(self) -> None:
+        """The status doubts the users only if that lasts longer than an election."""
+
+        async def fail(_client):
+            raise EtcdUnavailable("n1", "no leader")
+
+        failing = self.patch(SavedEtcd, "status", fail)
+        self.saving.pass_seconds(4)
+        self.assertFalse(self.service.report().users_unknown)
+        self.saving.pass_seconds(10)
+        self.assertTrue(self.service.report().users_unknown)
+        failing.restore()
+        self.saving.pass_seconds(3)
+        self.assertFalse(self.service.report().users_unknown)
+
+    def test_log_is_unreadable(self) -> None:
+        """The check of its keys is repeated ever more rarely, with one warning."""
+        attempts = []
+
+        async def fail(*arguments):
+            attempts.append(arguments)
+            raise StoreError("denied")
+
+        self.patch(unlogged, "list_log", fail)
+        changes = self.service._taker.unlogged
+        changes._log_checks = [0.0]
+        with capturedLogs() as events:
+            self.saving.pass_seconds(100)
+        self.assertIn(len(attempts), range(4, 8))
+        self.assertEqual("".join(map(formatEvent, events)).count("denied"), 1)
+        self.assertTrue(self.successResultOf(changes.look()))
