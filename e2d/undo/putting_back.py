@@ -189,12 +189,16 @@ class UndoPlan:
         for each in chain(self._comparison.as_written(), added):
             yield self._fate(each), each
 
+    def differences(self, prefix: bytes) -> Iterator[Difference]:
+        """The keys with a prefix that are not what they were."""
+        for kind in Kind:
+            yield from self._comparison.differences(kind, prefix)
+
     def writes(self, prefix: bytes) -> Iterator[Difference]:
         """The keys with a prefix that would be put or deleted."""
-        for kind in Kind:
-            for difference in self._comparison.differences(kind, prefix):
-                if self._fate(difference) in _WRITTEN:
-                    yield difference
+        for difference in self.differences(prefix):
+            if self._fate(difference) in _WRITTEN:
+                yield difference
 
     def _indexes_changed_row(self, key: bytes) -> bool:
         if (entry := _INDEX_ENTRY.fullmatch(key)) is None:

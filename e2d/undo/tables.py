@@ -8,6 +8,7 @@ neither a table's model nor its encryption key.
 from __future__ import annotations
 
 import re
+import sqlite3
 from collections.abc import Iterator
 from enum import StrEnum
 
@@ -18,7 +19,7 @@ from e2d.interfaces import EtcdError
 from e2d.model import Revision
 from e2d.undo.putting_back import UndoPlan
 from e2d.undo.sources import PAGE_KEYS, ServingCluster
-from e2d.undo.temporary_files import require_space, scratch_database
+from e2d.undo.temporary_files import UndoError, require_space, scratch_database
 
 _TABLE = re.compile(rb"/e2db/[^/]+/tables/[^/]+/")
 
@@ -43,7 +44,8 @@ async def check_tables(
     :param selected: the key or prefix that is restored.
     :param is_written: whether the plan has been carried out.
     """
-    matches = (_TABLE.match(write.key) for write in plan.writes(b"/e2db/"))
+    # Also tables without writes, since an interrupted run may have written to them.
+    matches = (_TABLE.match(changed.key) for changed in plan.differences(b"/e2db/"))
     found = []
     for prefix in sorted({match[0] for match in matches if match}):
         table = _Table(prefix, plan)
@@ -51,7 +53,7 @@ async def check_tables(
             await table.read(cluster)
             table.add_plan(is_written=is_written)
             damage = set(table.damage(is_whole=prefix.startswith(selected)))
-        except (EtcdError, Error) as error:
+        except (EtcdError, Error, UndoError, sqlite3.Error) as error:
             found.append((prefix, Damage.UNCHECKED, str(error)))
         else:
             found += [(prefix, kind, "") for kind in Damage if kind in damage]
@@ -136,13 +138,18 @@ class _Table:
     def _index_damage(
         self, path: str, checksum: int, flags: list[str]
     ) -> Iterator[Damage]:
-        previous = None
+        # Once it is encrypted, None looks like any other value.
+        is_optional = "?" in "".join(flags) or "." in path  # or its parent may be
+        hides_none = is_optional and "encrypted" in flags
+        previous = was_restored = None
         for key, revision, is_restored in self._below(path):
             value, _, row_id = key.partition(b"#")
             checksum -= hash(b"%d %s" % (revision, row_id))
             is_unique = "unique" in flags and value != b"!"  # None may be repeated
-            if is_unique and previous == (value, not is_restored):
+            is_suspect = not hides_none or is_restored != was_restored
+            if is_unique and value == previous and is_suspect:
                 yield Damage.DUPLICATES
-            previous = value, is_restored
+            previous = value
+            was_restored = is_restored
         if checksum:
             yield Damage.INDEXES

@@ -8,10 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from e2d.e2db.models.schema import Schema
 from e2d.interfaces import Put
+from e2d.undo import tables
 from e2d.undo.comparison import Comparison
 from e2d.undo.putting_back import UndoPlan, Writer
 from e2d.undo.sources import look_at_cluster
 from e2d.undo.tables import Damage, check_tables
+from e2d.undo.temporary_files import require_space
 from tests.undo.simulated import now, one_etcd
 
 TABLE = b"/e2db/app/tables/User/"
@@ -32,7 +34,7 @@ def row(name, email):
 class CheckTests(SynchronousTestCase):
     """One row is put back, and a client writes after the preview."""
 
-    def damage_after(self, keys):
+    def damage_after(self, keys, meanwhile=lambda: None):
         """The damage at the end, if the client writes these keys."""
         clock = Clock()
         client, _ = one_etcd(clock, Random(0))
@@ -44,6 +46,7 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual(now(check_tables(cluster, plan, TABLE, is_written=False)), [])
         now(client.transact([], [Put(key, b"new") for key in keys], []))
         self.successResultOf(Writer(clock, client).run(plan, int))
+        meanwhile()
         found = now(check_tables(cluster, plan, TABLE, is_written=True))
         return [damage for _, damage, _ in found]
 
@@ -62,3 +65,16 @@ class CheckTests(SynchronousTestCase):
     def test_unreadable_schema(self) -> None:
         """A check that cannot be made has not passed."""
         self.assertEqual(self.damage_after([TABLE + b"schema"]), [Damage.UNCHECKED])
+
+    def test_resumed(self) -> None:
+        """An interrupted run has put back one of two rows with the same value."""
+        twins = [*row(b"bob", b"b"), *row(b"cy", b"b")]
+        self.assertEqual(self.damage_after(twins), [Damage.DUPLICATES])
+
+    def test_no_room(self) -> None:
+        """A full disk after the last write is no interruption of the restore."""
+
+        def fill() -> None:
+            self.patch(tables, "require_space", lambda _: require_space(1 << 62))
+
+        self.assertEqual(self.damage_after([], fill), [Damage.UNCHECKED])

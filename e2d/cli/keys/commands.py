@@ -388,6 +388,7 @@ async def _write(
             "etcd has refused keys as too large: raise its max-request-bytes (in"
             " etcd.extraArgs, if e2d runs it), and run this again"
         )
+    output.require_consistent()
 
 
 @keys.command()

@@ -426,6 +426,13 @@ class RestoreOutput:
             "Nothing was changed." if planned.writes else "There is nothing to restore."
         )
         self._document(planned, dry_run=dry_run)
+        if not dry_run:
+            self.require_consistent()
+
+    def require_consistent(self) -> None:
+        """:raises Failed: a table needs repair."""
+        if self.repairs:
+            raise Failed("e2db tables still need the steps in the warnings above")
 
     def begin(self, revision: int, undo: str) -> None:
         """The first write follows."""

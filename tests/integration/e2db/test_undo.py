@@ -1,5 +1,6 @@
 """What docs/e2db/restores.rst says of ``e2d keys restore``."""
 
+import json
 import re
 import shlex
 from dataclasses import dataclass
@@ -48,7 +49,8 @@ class TableTests(UndoCase):
         prefix = f"--prefix=/e2db/app/tables/{table}"
         point = f"--revision={self.good}"
         planned = self.told("restore", prefix, point, "--dry-run", *words)
-        done = self.told("restore", prefix, point, "--yes", *words)
+        words = ("restore", prefix, point, "--yes", "--json", *words)
+        done = json.loads(self.keys(*words, code=1 if needs else 0).out)
         self.repairs = done.get("repairs", [])
         self.assertEqual([repair["problem"] for repair in self.repairs], [*needs])
         self.assertEqual(planned.get("repairs", []), self.repairs)
@@ -159,7 +161,8 @@ class TableTests(UndoCase):
         self.fill()
         self.users.clear()
         prefix = "--prefix=/e2db/app/tables/User/rows/"
-        out = self.keys("restore", prefix, f"--revision={self.good}", "--yes").out
+        point = f"--revision={self.good}"
+        out = self.keys("restore", prefix, point, "--yes", code=1).out
         self.assertNotIn("Done", out)
         self.assertLess(out.index("higher version"), out.index("To undo"))
         self.assertIn("higher version", out.splitlines()[-1])
@@ -192,6 +195,8 @@ class TableTests(UndoCase):
         rows[1] = secret.update(2, role="admin")
         self.restore(table="", needs=["duplicates"])
         self.assertEqual(self.repairs[0]["table"], "/e2db/app/tables/Secret/")
+        again = self.restore(table="", needs=["duplicates"])
+        self.assertEqual(again["put_back"], 0)
         secret.delete(twin.id)
         self.assertEqual(secret.all(), rows)
         self.assertEqual(secret.where(secret.role == "user").all(), rows[:1])
