@@ -17,9 +17,12 @@ from itertools import pairwise
 
 from e2d.archive.segments import EXACT, Mark
 
-_LEAP = timedelta(minutes=10)
+_LEAP = timedelta(seconds=30)
+_IDLE_LEAP = timedelta(minutes=10)
+"""The least leaps that are ignored. Within one revision, it may be a mere pause."""
+
 _BRIEF = 20
-"""A leap is ignored if it is longer than `_LEAP`, and so many times its duration."""
+"""An ignored leap is so many times its duration, or lasts twice `EXACT` at most."""
 
 _MAX_CANDIDATES = 4
 
@@ -59,6 +62,16 @@ def borders(marks: Sequence[Mark], moment: datetime) -> list[int]:
     return sorted({*changes, *(at - 1 for at in changes)})
 
 
+def before_jump(marks: Iterable[Mark], moment: datetime) -> Mark | None:
+    """The last mark of a log after which times jump over a moment, without a pause."""
+    for mark, later in reversed(list(pairwise(marks))):
+        is_far = later.began_at - mark.ended_at > EXACT
+        is_over = mark.ended_at <= moment < later.ended_at
+        if is_far and is_over and mark.revision < later.revision:
+            return mark
+    return None
+
+
 def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
     """The marks that are not ignored: see Note [Clock steps]."""
     ordered = sorted(marks, key=lambda mark: mark.revision)
@@ -67,8 +80,9 @@ def without_leaps(marks: Iterable[Mark], loose: Collection[Mark]) -> list[Mark]:
     for index, mark in enumerate(ordered[1:], 1):
         left_at = kept[-1].ended_at
         leap = abs(mark.ended_at - left_at)
-        if leap > _LEAP and mark in (ahead if mark.ended_at > left_at else behind):
-            brief = leap / _BRIEF
+        least = _IDLE_LEAP if mark.revision == kept[-1].revision else _LEAP
+        if leap > least and mark in (ahead if mark.ended_at > left_at else behind):
+            brief = max(leap / _BRIEF, 2 * EXACT)
             times = (later.ended_at for later in ordered[index:])
             back_at = next(
                 (at for at in times if abs(at - mark.ended_at) > brief), None
@@ -93,7 +107,10 @@ def is_unclear(
         return last in behind
     ignored = set(marks).difference(kept)
     is_within = any(last.revision < mark.revision <= first.revision for mark in ignored)
-    return is_within or last in behind or first in ahead
+    # A pause that ends with the step back includes the time, by either clock.
+    following = {mark for mark in kept if mark.revision == first.revision + 1}
+    is_pause = last.revision == first.revision and following and not following & ahead
+    return is_within or last in behind or (first in ahead and not is_pause)
 
 
 def candidates(marks: Iterable[Mark], moment: datetime) -> list[Mark]:

@@ -54,6 +54,9 @@ So many neighbouring snapshots are compared, since they may have ended in anothe
 If more have overlapped, an answer may be earlier than it need be, but is never later.
 """
 
+_BEFORE_JUMP = 16
+"""So many objects of the log are searched for the beginning of a clock's leap."""
+
 
 class Table(dict[_K, _V]):
     """What has been read of one kind, and the function that reads more."""
@@ -407,9 +410,16 @@ class History:
                 self._contents.logs[LogPart(self.folder, name.revision - 1, moment)]
             )
         if begun or any(part.name.ended_at < snapshots[0].taken_at for part in log):
-            for logged in _objects_around(log, moment):
-                marks += self._contents.marks[logged]
+            names = _objects_around(log, moment)
+            # A clock may have returned there from a step back that no name shows.
+            if edge := clock_steps.before_jump(self._marks_in(names), moment):
+                earlier = (part.name for part in log if part.name.last <= edge.revision)
+                names = sorted({*names, *sorted(earlier)[-_BEFORE_JUMP:]})
+            marks += self._marks_in(names)
         return marks, loose
+
+    def _marks_in(self, names: Iterable[LogName]) -> list[Mark]:
+        return [mark for name in names for mark in self._contents.marks[name]]
 
     def _precedes(self, name: SnapshotName, revision: int) -> bool:
         """Whether a snapshot is from before a revision, whatever its clock showed."""

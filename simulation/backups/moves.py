@@ -283,19 +283,34 @@ def _clock(world: World, random: Random) -> str:
 def _leap(world: World, random: Random) -> str:
     cluster = world.clusters[0]
     usual = world.clock_error
+    world.wait(10)  # a clock that was right more briefly would itself look like a leap
     is_clear = len(world.clusters) == 1 and world.clock_errors.is_right_at(world.now)
     is_clear &= _keeps_up(world)
-    before = _between_writes(world, random)
-    error = random.choice([7200, 7200, -7200, 400 * 86400, -400 * 86400])
+    times = [_between_writes(world, random)]
+    if random.choice([False, False, True]):
+        times.append(_quiet_time(world, random))
+    error = random.choice([1, -1]) * random.choice([45, 300, 7200, 400 * 86400])
     world.set_clock(error)
+    world.wait(random.choice([0, 2.5]))
     _put(world, cluster.life, random, 1)
     world.wait(random.choice([1.1, 2.5]))
     world.set_clock(usual)
-    after = _between_writes(world, random)
+    then = random.choice(["writes", "quiet, then writes", "quiet"])
+    if then != "writes":
+        times.append(_quiet_time(world, random))
+    if then != "quiet":
+        times.append(_between_writes(world, random))
     world.wait(random.choice([0, 0, 125]))  # for a merge
     if is_clear and _keeps_up(world) and (folder := cluster.daemon.folder):
-        world.clear_times += [(cluster.life, folder, at) for at in (before, after)]
-    return f"the writer's clock is {error} s ahead for one write"
+        world.clear_times += [(cluster.life, folder, at) for at in times]
+    return f"the writer's clock is {error} s ahead for one write; {then}"
+
+
+def _quiet_time(world: World, random: Random) -> float:
+    """Wait, and return a time in the middle."""
+    seconds = random.choice([20, 20, 45, 400])
+    world.wait(seconds)
+    return world.now - seconds / 2
 
 
 def _keeps_up(world: World) -> bool:

@@ -26,7 +26,7 @@ from random import Random
 
 from attrs import define, field, frozen
 
-from e2d.archive.names import ClusterFolder, SnapshotName
+from e2d.archive.names import ClusterFolder
 from simulation.backups.product import RETENTION
 from simulation.backups.questions import Answer, Refusal, Span, Undone
 from simulation.backups.states import State
@@ -354,8 +354,7 @@ class Oracle:
             _, newest = max(stored, key=lambda each: each[0])
             # Those that commands were still taking wait for the next pruning.
             stored = [(k, e) for k, e in stored if e.at < newest.at or e is newest]
-            names = (SnapshotName.parse(name) for name, _ in stored)
-            days = {name.taken_at.date() for name in names if name}
+            days = {date_of(capture.at).date() for _, capture in stored}
             most = (
                 RETENTION.last + min(len(days), RETENTION.daily) - 1 + SPARE_SNAPSHOTS
             )

@@ -280,6 +280,7 @@ class Daemon:
         given = self._given
         spool: Any = self._disk.spool
         return given.parts.changes(
+            client=given.client,
             clock=given.clock,
             wall_clock=given.wall_clock,
             store=given.store,

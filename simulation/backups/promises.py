@@ -124,7 +124,6 @@ class Promises:
         """End all trouble. Then e2d has to answer, and not only to refuse."""
         world = self._world
         world.bucket.resume(world.now)
-        world.set_clock(0)
         for life in world.lives:
             life.silent_until = min(life.silent_until, world.now)
         world.wait(QUIET_SECONDS + 2 * world.snapshot_seconds)
@@ -171,7 +170,8 @@ class Promises:
             answers["recovery"] = life.state, world.ask_as_new_node().recover()
             if cluster.daemon.promise() is None:
                 oracle.fail("no promise", f"{life.name} does not say what a loss costs")
-        timed = oracle.at_time(time, generation)
+        error = world.clock_error if cluster is world.clusters[0] else 0.0
+        timed = oracle.at_time(time + error, generation)
         if isinstance(timed, Answer) or world.clock_errors.is_right_at(time):
             answers["time"] = then, timed
         for what, (true, answer) in answers.items():

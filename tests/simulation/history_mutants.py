@@ -103,8 +103,9 @@ MUTANTS = (
         ("right time hidden", "leap", 2),
         (
             _HISTORY,
-            "marks += self._contents.marks[logged]",
-            "marks += self._contents.marks[logged]\n"
+            "marks += self._marks_in(names)",
+            "for logged in names:\n"
+            "                marks += self._contents.marks[logged]\n"
             "                if marks[-1].ended_at > moment: break",
         ),
     ),
@@ -112,6 +113,11 @@ MUTANTS = (
         "a time that is far behind is believed",
         ("right time hidden", "leap", 0),
         ("archive.clock_steps", "behind.add(mark)", "pass"),
+    ),
+    _mutant(
+        "a step of the clock is stored only with a client's write",
+        ("right time hidden", "leap", 2),
+        ("snapshots.changes.clock_watch", "await self._write(mark)", "pass"),
     ),
     _mutant(
         "users that etcd does not tell count as unchanged",

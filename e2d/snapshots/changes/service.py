@@ -40,9 +40,10 @@ from twisted.logger import Logger
 from e2d.archive.names import ClusterFolder
 from e2d.archive.segments import Mark, Position
 from e2d.cluster.etcd_keys import LastSnapshot
-from e2d.interfaces import ISnapshotStore, SnapshotFailed, StoreError
+from e2d.interfaces import IEtcdClient, ISnapshotStore, SnapshotFailed, StoreError
 from e2d.model import ChangeLogState
 from e2d.model.changes import MAX_BACKLOG
+from e2d.snapshots.changes.clock_watch import ClockWatch
 from e2d.snapshots.changes.recording import (
     FAILURES,
     SEGMENT_BYTES,
@@ -101,6 +102,7 @@ class ChangeLogService(Service):
 
     _clock: IReactorTime
     _wall_clock: Callable[[], datetime]
+    _client: IEtcdClient
     _store: ISnapshotStore
     _recorder: Recorder
     _spool: Spool
@@ -121,6 +123,7 @@ class ChangeLogService(Service):
     _gap: Position | None = field(default=None, init=False)
     _due: float = field(default=-inf, init=False)
     _lacks_room: bool = field(default=False, init=False)
+    _steps: ClockWatch = field(init=False)
     _tidier: LogTidier = field(init=False)
     _uploader: Uploader = field(init=False)
     _snapshot_due: float = field(default=0.0, init=False)
@@ -130,6 +133,7 @@ class ChangeLogService(Service):
     _repeaters: dict[str, Repeater] = field(init=False)
 
     def __attrs_post_init__(self) -> None:
+        self._steps = ClockWatch(self._clock, self._client, self._recorder, self._log)
         self._uploader = Uploader(
             self._clock, self._store, self._spool, self._run_in_pool
         )
@@ -308,7 +312,7 @@ class ChangeLogService(Service):
             return True
         doubt = _MAYBE_SET_BACK if self._position is None else ""
         start = self._position = self._position or await self._resume(folder)
-        mark = await self._recorder.mark()
+        mark = await self._steps.mark_after(start.mark)
         if self._position is not start:  # the spool was dropped meanwhile
             return False
         if mark.revision == start.revision:

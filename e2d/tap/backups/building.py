@@ -226,6 +226,7 @@ def make_change_log(
 
     spool = Spool(_spool_directory(configuration))
     return ChangeLogService(
+        client=client,
         clock=pool.reactor,
         wall_clock=wall_clock,
         store=store,

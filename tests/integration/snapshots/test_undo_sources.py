@@ -2,8 +2,9 @@
 
 import json
 import shutil
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
+from e2d.archive.change_log import LogName
 from tests.harness.clusters import FORMING
 from tests.harness.lines import on_newest_line
 from tests.harness.ports import free_ports
@@ -15,6 +16,18 @@ from tests.options import long
 
 PAST = numbered(20)
 PREFIX = "--prefix=/k/"
+
+WRONG_CLOCK = """
+from datetime import timedelta
+from pathlib import Path
+
+from e2d.tap import clock
+
+right = clock.wall_clock
+ahead = Path(__file__).with_name("ahead")
+clock.wall_clock = lambda: right() + timedelta(hours=2 if ahead.exists() else 0)
+"""
+"""A ``sitecustomize`` module: the clock is wrong while a file exists beside it."""
 
 
 @on_newest_line
@@ -34,6 +47,41 @@ class SourceTests(UndoCase):
         done = self.told("restore", PREFIX, point, "--yes")
         self.assertEqual((done["source"], done["counts"]["put_back"]), (source, 20))
         self.assertEqual(self.content(b"/k/"), PAST)
+
+    @long
+    def test_clock_step(self, etcd) -> None:
+        """The daemon's clock is two hours ahead for one write, then right again."""
+        self.begin(etcd)
+        node = self.node
+        node.stop()
+        self.gateway.close()
+        (node.root / "sitecustomize.py").write_text(WRONG_CLOCK)
+        node.start(
+            env={"PYTHONPATH": f"{node.environment()['PYTHONPATH']}:{node.root}"}
+        )
+        node.wait_ready()
+
+        def put(value):
+            self.stored(self.write({b"/k/a": value}), node)
+            return datetime.now(UTC)  # noqa: TID251 - for real processes
+
+        def last_time():
+            name = self.objects()[-1].relative_to(self.store)
+            return LogName.parse(str(name)).ended_at
+
+        times = {b"before": put(b"before")}
+        put(b"stale")
+        (node.root / "ahead").touch()
+        far = put(b"wrong") + timedelta(hours=1)
+        self.assertGreater(last_time(), far)
+        (node.root / "ahead").unlink()
+        until("the idle log has the right time again", lambda: last_time() < far)
+        times[b"wrong"] = datetime.now(UTC)  # noqa: TID251 - for real processes
+        times[b"after"] = put(b"after")
+        for value, time in times.items():
+            self.stored(self.delete(b"/k/"), node)
+            self.keys("restore", PREFIX, f"--time={time.isoformat()}", "--yes")
+            self.assertEqual(self.content(b"/k/"), {b"/k/a": value})
 
     @long
     def test_many_pages(self, etcd) -> None:

@@ -100,6 +100,7 @@ class Logging:
         saving, spool = self.saving, Spool(f"{self._directory}-{number}")
         common = {"wall_clock": saving.wall_clock, "run_in_pool": at_once}
         self.nodes[number] = self._code.ChangeLogService(
+            client=saving.etcd,
             clock=saving.clock,
             store=self.store,
             recorder=Recorder(

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext, redirect_stderr, redirect_stdout
+from datetime import timedelta
 from io import StringIO
 
 from e2d.archive.refusals import NotRestorable
@@ -39,6 +40,13 @@ class StepCase(PointCase):
         self.log.write(3)
         return found
 
+    def quiet(self, seconds):
+        """A time amid so many seconds without writes, and the revision then."""
+        self.saving.pass_seconds(seconds // 2)
+        found = self.saving.wall_clock(), self.revision
+        self.saving.pass_seconds(seconds // 2)
+        return found
+
     def assert_found(self, *moments) -> None:
         """Each time gives its revision, without a doubt."""
         for time, revision in moments:
@@ -73,6 +81,66 @@ class SearchTests(StepCase):
         self.leap(-2 * HOUR)
         self.assert_found(before, self.moment())
 
+    def test_small(self) -> None:
+        """One write is dated five minutes later, and another one a minute earlier."""
+        before = self.moment()
+        self.leap(300)
+        between = self.moment()
+        self.leap(-60)
+        self.assert_found(before, between, self.moment())
+
+    def test_last_write(self) -> None:
+        """No write follows the wrong one, and a tick with a wrong time precedes it."""
+        self.moment()
+        self.saving.off = 2 * HOUR
+        self.saving.pass_seconds(3)
+        self.leap(2 * HOUR)
+        time, revision = self.quiet(40)
+        self.assertEqual(self.chosen(time).revision, revision)
+
+    def test_restart(self) -> None:
+        """The clock is corrected while e2d does not run."""
+        self.moment()
+        self.leap(2 * HOUR)
+        self.log.kill(0)
+        self.log.start(0)
+        time, revision = self.quiet(40)
+        self.assertEqual(self.chosen(time).revision, revision)
+
+    def test_quiet(self) -> None:
+        """The wrong write is dated into the long pause before it."""
+        self.moment()
+        before = self.quiet(400)
+        self.saving.off = -300.0
+        self.saving.pass_seconds(3)
+        self.leap(-300)
+        self.assert_found(before, self.quiet(400), self.moment())
+
+    def test_idle_correction(self) -> None:
+        """A clock that is set back for good leaves the rest of a pause clear."""
+        self.moment()
+        before = self.quiet(100)
+        self.saving.off = -20.0
+        self.assert_found(before, self.quiet(100), self.moment())
+
+    def test_pause_is_no_leap(self) -> None:
+        """The clock is set back for good, by the length of the last pause."""
+        self.moment()
+        time, revision = self.quiet(60)
+        self.log.write(1)
+        self.saving.off = -60.0
+        self.log.write(70)
+        self.assertIn(revision, self.offered(time))
+
+    def test_right_clock(self) -> None:
+        """Without a step, an idle cluster gets no writes, even after a restart."""
+        self.moment()
+        revision = self.revision
+        self.log.kill(0)
+        self.quiet(40)
+        self.log.start(0)
+        self.assertEqual(self.quiet(40)[1], revision)
+
     def test_base_ahead(self) -> None:
         """The only snapshot that the log continues has a name from next year."""
         self.moment()
@@ -94,11 +162,12 @@ class SearchTests(StepCase):
     def test_within_leap(self) -> None:
         """The write with the wrong time may be before or after the time."""
         self.moment()
-        self.leap(2 * HOUR)
-        self.saving.pass_seconds(20)
-        time = self.saving.wall_clock()
+        time = self.saving.wall_clock() + timedelta(seconds=20)
+        self.saving.off = 2 * HOUR
+        self.log.write(1)
         revision = self.revision
-        self.saving.pass_seconds(2)
+        self.saving.pass_seconds(22)
+        self.saving.off = 0.0
         self.moment()
         self.assertIn(revision, self.offered(time))
 

@@ -1,0 +1,68 @@
+"""
+Gets the steps of the wall clock into the change log of an idle cluster.
+
+Note [Steps need a revision]
+----------------------------
+Marks are only stored with changes. Without one, nothing would contradict a wrong time
+at the end of the log, and a pause would hide a step. So e2d writes a key of its own:
+that segment has the marks just before and after the step. Once a clock that was set
+back has caught up, the key is written again, which ends the times that are in doubt.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from attrs import define, field
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from e2d.archive.segments import EXACT, Mark
+from e2d.cluster.etcd_keys import CLOCK
+from e2d.interfaces import EtcdRefused, IEtcdClient, Put
+from e2d.snapshots.changes.recording import Recorder
+
+
+@define(eq=False, repr=False)
+class ClockWatch:
+    """Compares the times of marks with the reactor's clock."""
+
+    _clock: IReactorTime
+    _client: IEtcdClient
+    _recorder: Recorder
+    _log: Logger
+    _offset: float | None = field(default=None, init=False)
+    _set_back_from: datetime | None = field(default=None, init=False)
+
+    async def mark_after(self, previous: Mark) -> Mark:
+        """
+        Read the next mark. After a step, it has a later revision.
+
+        :raises EtcdError: etcd did not answer.
+        """
+        mark = await self._recorder.mark()
+        offset = mark.ended_at.timestamp() - self._clock.seconds()
+        step = 0.0 if self._offset is None else offset - self._offset
+        is_back = previous.began_at - mark.ended_at > EXACT
+        has_caught_up = mark.began_at > (self._set_back_from or mark.began_at)
+        is_news = is_back or has_caught_up or step > EXACT.total_seconds()
+        if is_news and mark.revision == previous.revision:
+            await self._write(mark)
+            mark = await self._recorder.mark()
+        self._offset = offset
+        if is_back or has_caught_up:
+            self._set_back_from = previous.ended_at if is_back else None
+        return mark
+
+    async def _write(self, mark: Mark) -> None:
+        put = Put(CLOCK, mark.ended_at.isoformat().encode())
+        try:
+            await self._client.transact([], [put], [])
+        except EtcdRefused as error:
+            self._log.warn(
+                "Cannot record a step of the clock in the change log ({why}). To"
+                " restore a state near revision {revision}, use --revision",
+                why=str(error),
+                revision=mark.revision,
+            )
