@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from itertools import product
 from math import ceil
+from statistics import median
 
 from attrs import frozen
 
@@ -24,6 +26,9 @@ KEPT_SPANS = 3
 
 _MAX_UPLOAD_TIME = timedelta(days=1)
 
+_STRAY_FACTOR = 20
+"""A wrong date is so many times further from its neighbours than they are apart."""
+
 
 @frozen(kw_only=True)
 class RetentionPolicy:
@@ -31,7 +36,7 @@ class RetentionPolicy:
     How many backups are kept. A backup stays if any of these rules keeps it.
 
     Only hours, days and weeks that have backups are counted, and not from now on back.
-    So a month of downtime, or a step of the clock, counts as one period.
+    So a month of downtime, or a step of the clock, counts as one period at most.
 
     :param last: how many of the newest backups are kept.
     :param hourly: for how many hours the newest backup of the hour is kept.
@@ -56,9 +61,10 @@ def expired_snapshots(
         reverse=True,
     )
     kept = set(found[: max(1, policy.last)])
-    kept.update(_newest_of_each(found, policy.hourly, _hour))
-    kept.update(_newest_of_each(found, policy.daily, datetime.date))
-    kept.update(_newest_of_each(found, policy.weekly, _week))
+    dated = _without_wrong_dates(found)
+    kept.update(_newest_of_each(dated, policy.hourly, _hour))
+    kept.update(_newest_of_each(dated, policy.daily, datetime.date))
+    kept.update(_newest_of_each(dated, policy.weekly, _week))
     return tuple(each for each in reversed(found) if each not in kept)
 
 
@@ -126,6 +132,25 @@ def expired_revision(
     horizon = oldest_kept.ended_at.replace(minute=0, second=0)
     old = (s for s in snapshots if s.taken_at <= horizon and s.revision < first)
     return max((each.revision for each in old), default=0)
+
+
+def _without_wrong_dates(
+    newest_first: Sequence[StoredSnapshot],
+) -> list[StoredSnapshot]:
+    """A date is wrong if neighbours on both sides, and most days, agree against it."""
+    days = [snapshot.name.taken_at.toordinal() for snapshot in newest_first]
+    usual = median(set(days)) if days else 0
+
+    def is_wrong(at: int) -> bool:
+        return any(
+            0 < (newer - older + 1) * _STRAY_FACTOR < abs(days[at] - older)
+            and abs(older - usual) < abs(days[at] - usual)
+            for newer, older in product(
+                days[max(0, at - 2) : at], days[at + 1 : at + 3]
+            )
+        )
+
+    return [snapshot for at, snapshot in enumerate(newest_first) if not is_wrong(at)]
 
 
 def _newest_of_each(

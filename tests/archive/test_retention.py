@@ -77,6 +77,29 @@ class RetentionTests(SynchronousTestCase):
         later = evolve(catalogue, snapshots=(*catalogue.snapshots, late))
         self.assertEqual(len(self.kept(later, evolve(NOTHING, daily=7))), 4)
 
+    def kept_days(self, days: list[int], daily: int) -> list[int]:
+        """The days that stay of snapshots with these dates, the oldest first."""
+        names = (
+            evolve(taken(number), taken_at=START + timedelta(days=day, minutes=number))
+            for number, day in enumerate(days)
+        )
+        snapshots = tuple(StoredSnapshot(name=name, stored_bytes=1) for name in names)
+        catalogue = Catalogue(snapshots=snapshots, unfinished=(), unknown=())
+        kept = self.kept(catalogue, evolve(NOTHING, daily=daily))
+        return [(time - START).days for time in kept]
+
+    def test_wrong_dates(self) -> None:
+        """Snapshots with wrong dates do not take the places of real days."""
+        self.assertEqual(self.kept_days([1, 2, 3, 400, -400, 3], 3), [1, 2, 3])
+
+    def test_wrong_neighbours(self) -> None:
+        """A clock that shows one wrong date again and again outvotes no real day."""
+        self.assertEqual(self.kept_days([-900, 1, -900, -900, -900], 3), [1, -900])
+
+    def test_set_back(self) -> None:
+        """The days before a lasting correction stay."""
+        self.assertEqual(self.kept_days([400, 401, 2, 3, 4], 5), [400, 401, 2, 3, 4])
+
     def test_others(self) -> None:
         """Backups of other clusters and generations are never removed."""
         other = evolve(FOLDER, generation=2)
